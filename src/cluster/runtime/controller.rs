@@ -26,6 +26,9 @@ use crate::cluster::runtime::shutdown::Shutdown;
 /// Back-off after the first error of an object; it doubles with each.
 const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 const BACKOFF_MOST: Duration = Duration::from_secs(60);
+/// So many objects stand in line for their turn; any more get into it in no order. kube-runtime polls all that
+/// stand there whenever one moves, which would grow with the square of a fleet.
+const IN_LINE: u16 = 512;
 
 /// What a watch tells of the objects with these fields, without who owns which field: that is most of many
 /// objects.
@@ -71,6 +74,7 @@ pub async fn drive<K, F>(
     // wait: in a room that is busy all the time an unlucky one was not looked at for minutes.
     let turns = Arc::new(Semaphore::new(usize::from(ctx.concurrency.max(1))));
     let ends = turns.clone();
+    let line = controller::Config::default().concurrency(IN_LINE.saturating_add(ctx.concurrency));
     let state = Arc::new(State { room, ctx, backoff: Backoff::default() });
     let (counted, forget) = (state.clone(), state.clone());
     state.ctx.metrics.count(room, move || Counts {
@@ -78,6 +82,7 @@ pub async fn drive<K, F>(
         unparsable: store.state().into_iter().filter(|object| object.0.is_err()).count(),
     });
     controller
+        .with_config(line)
         .graceful_shutdown_on(async move {
             shutdown.wait().await;
             // Who still waits is not begun with.
