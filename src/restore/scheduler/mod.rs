@@ -123,6 +123,12 @@ impl Scheduler<'_> {
                     return;
                 }
             }
+            // Towards the end nothing else wakes this up, and all wait for the last sites.
+            let now = Instant::now();
+            let waits = again.iter().filter_map(|(_, name)| self.sites.get(name)?.again);
+            let pause = waits
+                .filter_map(|(at, _)| at.checked_duration_since(now))
+                .fold(TICK, Duration::min);
             tokio::select! {
                 Some(ended) = running.next() => {
                     let (place, job, settled, notices, progress, waiting_since) = ended;
@@ -155,7 +161,7 @@ impl Scheduler<'_> {
                     }
                 }
                 Some(()) = telling.next() => {}
-                () = tokio::time::sleep(TICK) => {}
+                () = tokio::time::sleep(pause) => {}
             }
             if !self.cancellation.is_cancelled() && looked.elapsed() >= TELL {
                 looked = Instant::now();

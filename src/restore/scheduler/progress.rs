@@ -14,7 +14,7 @@ use crate::restore::site::attempt::{Attempt, AttemptProgress, Prepared};
 /// How long a site's workloads may take to become ready again, and what is being deleted to go.
 pub const PATIENCE: Duration = Duration::from_secs(600);
 /// Between two looks at a site that waits: at first, and at most.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
+const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(15));
 
 const HOOK_PAUSE: Duration = Duration::from_secs(3);
 
