@@ -1,17 +1,24 @@
-//! A fleet is lost with its cluster and comes back in another one: every tenant hears it, though the operator
-//! is killed twice meanwhile.
+//! A fleet is lost with its cluster and comes back in another one: every tenant hears of the start, of how it
+//! stands and of the end, though the operator is killed twice meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use reprieve::sandbox::Sandbox;
+use reprieve::sandbox::proxy::{Fault, Rule, Verb};
 use serde_json::{Value, json};
 
 use super::receivers::{Hooks, Mail};
 use super::{KEY, event, mail_to, notifier, secret, site, until};
 use crate::user::{REPRIEVE, User, all_steps, copy_folder};
+
+/// Each message by the end of its letter's subject, and by its event.
+const BEGAN: [&str; 2] = [" is being restored", "RestoreBegan"];
+const UPDATE: [&str; 2] = [": update on the restore", "RestoreUpdate"];
+const BACK: [&str; 2] = [" is back", "SiteRestored"];
 
 /// What each page says, by the word in its address.
 fn states(pages: &Path) -> BTreeMap<String, String> {
@@ -26,7 +33,7 @@ fn states(pages: &Path) -> BTreeMap<String, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_tenant_of_a_lost_fleet_hears_that_the_site_is_back() {
-    let sites = if all_steps() { 400 } else { 24 };
+    let (sites, cadence) = if all_steps() { (400, 30) } else { (24, 10) };
     let Some(first) = Sandbox::for_test(REPRIEVE).await else { return };
     let step = crate::user::steps();
     first.install().await.expect("it can be installed");
@@ -71,19 +78,24 @@ async fn every_tenant_of_a_lost_fleet_hears_that_the_site_is_back() {
     copy_folder(&first.store_dir(), &second.store_dir());
     drop(first);
     second.install().await.expect("it can be installed");
-    let mut operator = second.start_operator(&flags).await.expect("the operator starts");
+    let proxy = second.start_proxy().expect("a proxy");
+    let kubeconfig = proxy.kubeconfig(&second.operator_kubeconfig()).expect("a kubeconfig");
+    let mut operator =
+        second.start_operator_as(&kubeconfig, &flags).await.expect("the operator starts");
     let missing = all_say("Missing");
     assert!(before.keys().eq(missing.keys()), "each page has its address still");
     let admin = User::admin(&second);
     let smtp = json!({"username": "user", "password": "right", "ca.crt": mail.ca});
-    let events = json!({
-        "cloudEvents": {}, "secretRef": {"name": "events"},
-        "delivery": {"allowedNetworks": ["127.0.0.0/8"], "maxPerMinute": 60000},
+    let delivery = json!({
+        "allowedNetworks": ["127.0.0.0/8"], "maxPerMinute": 60000, "minIntervalSeconds": 0, "updateEverySeconds": cadence,
     });
+    let events = json!({"cloudEvents": {}, "secretRef": {"name": "events"}, "delivery": delivery});
+    let mut letters = mail_to(&mail, &[]);
+    letters["delivery"] = delivery;
     for object in [
         secret("smtp", smtp),
         secret("events", json!({"key": KEY})),
-        notifier("mail", "Tenants", mail_to(&mail, &[])),
+        notifier("mail", "Tenants", letters),
         notifier("hooks", "Tenants", events),
     ] {
         admin.create(&object).worked();
@@ -92,14 +104,48 @@ async fn every_tenant_of_a_lost_fleet_hears_that_the_site_is_back() {
         "apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": "back"},
         "spec": {"source": {"store": "All"}},
     });
+    // So the restore takes as long as this test needs.
+    proxy.add(Rule::new(Fault::Hold).verb(Verb::Create).resource("namespaces"));
     admin.create(&back).worked();
-    for share in [4, 2] {
-        until("some of them told", || (mail.letters().len() >= sites / share).then_some(()));
+    let told = |subject: &str, tenants: usize| {
+        until(&format!("{tenants} tenants told {subject:?}"), || {
+            let letters = mail.letters();
+            let said =
+                letters.iter().map(|letter| letter.subject()).filter(|said| said.contains(subject));
+            (said.collect::<BTreeSet<_>>().len() >= tenants).then_some(())
+        });
+    };
+    let mut kill = || {
         operator.process_mut().kill().expect("it is killed");
         std::thread::sleep(Duration::from_secs(1));
         operator.process_mut().start().expect("it starts again");
         step("killed, and started again");
+    };
+    told(BEGAN[0], sites / 4);
+    kill();
+    told(UPDATE[0], sites);
+    for name in &names {
+        let (began, update) = until(&format!("an update for {name}"), || {
+            let posts = hooks.at(&format!("/{name}"));
+            let sent = |what: &str| {
+                let post = posts.iter().find(|post| event(post) == what)?;
+                post.json()["time"].as_str()?.parse::<DateTime<Utc>>().ok()
+            };
+            sent(BEGAN[1]).zip(sent(UPDATE[1]))
+        });
+        assert!((update - began).num_seconds() >= cadence, "{name}: at {began}, and at {update}");
     }
+    let mut letters = mail.to("t1@acme.example").into_iter();
+    let update = letters.find(|letter| letter.subject().contains(UPDATE[0])).expect("an update");
+    assert!(
+        update.body.contains("There is no reliable estimate yet. Next update at"),
+        "{}",
+        update.body
+    );
+    proxy.clear();
+    proxy.heal();
+    told(BACK[0], sites / 4);
+    kill();
     admin.kubectl("wait --for=condition=Succeeded restore back --timeout=600s").worked();
     step("restored");
     all_say("InService");
@@ -124,15 +170,16 @@ async fn every_tenant_of_a_lost_fleet_hears_that_the_site_is_back() {
     };
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for name in &names {
-        let ends = [format!("{name} is back"), "SiteRestored".to_owned()];
+        let [starts, ends] =
+            [BEGAN, BACK].map(|[subject, event]| [format!("{name}{subject}"), event.to_owned()]);
         let heard = until(&format!("the end of {name}"), || {
             let heard: [BTreeSet<(String, String)>; 2] = [by_mail(name), by_hook(name)];
             let ended =
                 heard.iter().zip(&ends).all(|(all, end)| all.iter().any(|(_, said)| said == end));
             ended.then_some(heard)
         });
-        for (all, end) in heard.iter().zip(&ends) {
-            assert_eq!(all.iter().filter(|(_, said)| said == end).count(), 1, "{name}: {all:?}");
+        for (all, once) in heard.iter().zip(&starts).chain(heard.iter().zip(&ends)) {
+            assert_eq!(all.iter().filter(|(_, said)| said == once).count(), 1, "{name}: {all:?}");
         }
         for (_, said) in heard.into_iter().flatten() {
             *counts.entry(said.replace(name.as_str(), "…")).or_default() += 1;
