@@ -109,7 +109,9 @@ spec:
             nullable: true
             properties:
               bytes:
-                description: Size of the archive in the store, in bytes.
+                description: >-
+                  Size of the archive that has its objects, in bytes. Backups of a site that has
+                  not changed share one.
                 format: int64
                 nullable: true
                 type: integer

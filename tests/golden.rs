@@ -1,6 +1,6 @@
 //! Archives that earlier versions have written, which every later one must read: see
 //! `docs/archive-format.md`. They are never written anew; a change of the format adds one.
-//! `v2-encrypted` is the first of version 2.
+//! `v2-encrypted` is the first of version 2; the newer archive in `v3-reference` refers to the other one there.
 //! `v1-plain` was written by commit 8f23921, before there were signatures.
 
 use std::fs;
@@ -88,15 +88,15 @@ async fn is_read(name: &str, signed: bool, encrypted: bool, owned: bool) {
     let store = opened(folder.path(), signed, encrypted).await;
     let listing = store.catalogue_of(|_| true).await.unwrap();
     assert!(listing.refused.is_empty(), "{name}: {:?}", listing.refused);
-    assert_eq!(listing.entries.len(), 1, "{name}");
-    let listed = &listing.entries[0];
+    let version = name.split_once('-').unwrap().0;
+    assert_eq!(listing.entries.len(), if version == "v3" { 2 } else { 1 }, "{name}");
+    let listed = listing.entries.last().unwrap();
     assert_eq!(listed.site, site());
 
     let expected = Expected { site: site(), digest: Some(listed.digest.clone()) };
     let reader = store.read_backup(&listed.location, expected.clone(), &listed.backup).await;
     let mut reader = reader.unwrap();
     let resource_version = owned.then(|| "48211".to_owned());
-    let version = name.split_once('-').unwrap().0;
     let header = header(&format!("reprieve.dev/archive/{version}"));
     assert_eq!(*reader.header(), Header { resource_version, ..header });
     assert_eq!(json!(listed.resource_versions)["last"].as_str(), owned.then_some("48230"));
@@ -107,9 +107,9 @@ async fn is_read(name: &str, signed: bool, encrypted: bool, owned: bool) {
     let manifest = reader.into_manifest().unwrap();
     assert_eq!(manifest.signature.is_some(), signed);
     let derived: Vec<Entry> = entries.extract_if(.., |entry| entry.derived).collect();
-    assert_eq!(derived, if version == "v2" { vec![pod()] } else { vec![] });
+    assert_eq!(derived, if version == "v1" { vec![] } else { vec![pod()] });
     for entry in &entries {
-        let expected = (version == "v2").then(|| live(&entry.object));
+        let expected = (version != "v1").then(|| live(&entry.object));
         assert_eq!(entry.live, expected, "{}", entry.key);
     }
     let objects = objects();
@@ -151,6 +151,11 @@ async fn with_everything_that_was_listed() {
 }
 
 #[tokio::test]
+async fn with_the_objects_of_another_one() {
+    is_read("v3-reference", true, true, true).await;
+}
+
+#[tokio::test]
 async fn plain() {
     is_read("v1-plain", false, false, false).await;
 }
@@ -175,9 +180,12 @@ async fn with_field_owners_and_resource_versions() {
 #[tokio::test]
 #[ignore = "writes files; for a new version of the format"]
 async fn write_new_ones() {
-    for (name, signed, encrypted) in
-        [("new-plain", false, false), ("new-signed", true, false), ("new-encrypted", true, true)]
-    {
+    for (name, signed, encrypted) in [
+        ("new-plain", false, false),
+        ("new-signed", true, false),
+        ("new-encrypted", true, true),
+        ("new-reference", true, true),
+    ] {
         let folder = golden(name);
         fs::create_dir_all(&folder).unwrap();
         let mut options = Options::new(&format!("file://{}", folder.display()));
@@ -212,8 +220,10 @@ async fn write_new_ones() {
             tenant: None,
             purpose: reprieve::api::BackupPurpose::Manual,
             time: header.time,
-            location: written.location,
-            digest: written.manifest.root_digest,
+            location: written.location.clone(),
+            objects_location: None,
+            keys_digest: None,
+            digest: written.manifest.root_digest.clone(),
             objects: written.manifest.count,
             bytes: written.size,
             resource_versions: Some(ReadVersions { first: "48211".into(), last: "48230".into() }),
@@ -225,6 +235,20 @@ async fn write_new_ones() {
             contents: None,
         };
         store.enter(&entry).await.unwrap();
+        if name == "new-reference" {
+            let header = Header { format: archive::REFERENCE_FORMAT.into(), ..header };
+            let location =
+                layout::archive(&site().id, "acme-golden", "9f2d-uid-of-the-backup", "2");
+            let writer = store.write(&location, &header).unwrap();
+            writer.refer(&written.location, &written.manifest).await.unwrap();
+            let entry = CatalogueEntry {
+                format: catalogue::REFERENCE_FORMAT.into(),
+                location,
+                objects_location: Some(written.location),
+                ..entry
+            };
+            store.enter(&entry).await.unwrap();
+        }
         fs::remove_file(folder.join("probe")).unwrap();
     }
 }

@@ -167,7 +167,7 @@ pub struct BackupStatus {
     /// Number of objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objects: Option<i64>,
-    /// Size of the archive in the store, in bytes.
+    /// Size of the archive that has its objects, in bytes. Backups of a site that has not changed share one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
     /// The key that signed the archive, by its public half. Absent: none did. Example: `ed25519:…`.

@@ -62,12 +62,13 @@ conditions! {
     "Backup" {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable
             DiscoveryFailed SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost;
-        Verified: Verified VerifyFailed;
+        Verified: Verified VerifyFailed ArchiveInvalid;
         Encrypted: Encrypted NotEncrypted;
         Drilled: Drilled DrillFailed;
         Reconciling: Progressing HookRunning Restoring ClocksDisagree StoreUnavailable DiscoveryFailed
             EntityNotActive VerifyFailed;
-        Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost;
+        Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
+            ArchiveInvalid;
     }
     "Restore" {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed

@@ -1,64 +1,63 @@
 //! Collects a site, writes it to the store and reads it back.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::PersistentVolume;
-use kube::Api;
 use serde_json::{Value, json};
 
+use super::batch::View;
+use super::claims::{self, Claim};
 use super::decide::replaced_namespace;
 use super::decision::Job;
 use super::facts::{Facts, MadeBackup, Outcome};
-use crate::api::{
-    ChangedObjects, LastBackup, Protection, ReadVersions, Reason, VolumeProtection, names,
-};
+use super::unchanged::{self, ReadBack, Unchanged};
+use crate::api::{ChangedObjects, LastBackup, ReadVersions, Reason, Time, names};
 use crate::cluster::objects::discovery::Kinds;
-use crate::cluster::objects::disks::snapshot_lists;
-use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
-use crate::cluster::objects::disks::volumes::not_its_own;
-use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::pages::Freshness;
-use crate::cluster::objects::readiness::ObjectState;
-use crate::cluster::objects::site_objects::{Collected, Walk, Whole};
-use crate::cluster::{Context, During, Error, Result, tell_site};
+use crate::cluster::objects::site_objects::{Collected, Survey, Walk, Whole};
+use crate::cluster::{Context, Error, Result, tell_site};
 use crate::store::{
     ArchiveWriter, CatalogueEntry, CataloguedApp, CataloguedKind, Contents, Entry, Expected,
-    Header, Store, StoreError,
+    Header, Store, StoreError, Written, archive, catalogue,
 };
 
 /// Makes a backup. Nothing of the site is written.
-pub async fn back_up(ctx: &Context, store: &Store, job: &Job) -> Outcome {
-    match try_back_up(ctx, store, job).await {
+pub async fn back_up(
+    ctx: &Context,
+    store: &Store,
+    job: &Job,
+    survey: Option<Arc<Survey>>,
+) -> Outcome {
+    match try_back_up(ctx, store, job, survey).await {
         Ok(outcome) | Err(outcome) => outcome,
     }
 }
 
-async fn try_back_up(ctx: &Context, store: &Store, job: &Job) -> Result<Outcome, Outcome> {
+async fn try_back_up(
+    ctx: &Context,
+    store: &Store,
+    job: &Job,
+    survey: Option<Arc<Survey>>,
+) -> Result<Outcome, Outcome> {
     // Before the work, not after it: a store that is away costs one small request.
     store.is_there().await.map_err(unavailable)?;
-    let kinds = ctx.kinds(Duration::ZERO).await.map_err(unseen)?;
-    let walk = begin(ctx, job, &kinds).await.map_err(unseen)?;
-    if let Some(why) = replaced_namespace(&job.recorded, walk.namespaces()) {
-        return Err(Outcome::Failed(Reason::EntityNotActive, why));
-    }
-    let header =
-        Header { resource_version: walk.begun_at().map(str::to_owned), ..job.header.clone() };
-    let mut writer = store.write(&job.location, &header).map_err(unavailable)?;
-    let read = match write(&mut writer, walk, &kinds).await {
-        Ok(read) => read,
-        Err(outcome) => {
-            writer.abort().await;
-            return Err(outcome);
+    let view = View::now(ctx, survey).await.map_err(unseen)?;
+    let same = unchanged::find(ctx, store, job, &view).await;
+    let same_as = same.as_ref().map(|same| same.archive.header.backup.clone());
+    let (entry, written, read) = match same {
+        Some(same) => {
+            let seen = ctx.now().plus_seconds(-clamp(view.age().as_secs()));
+            refer(store, job, same, seen).await.map_err(unavailable)?
         }
+        None => write_objects(store, job, &view).await?,
     };
-    let written = writer.finish().await.map_err(unavailable)?;
-    let (volumes, lost_disks) = disks(ctx, read.claims).await.map_err(unseen)?;
+    let (volumes, lost_disks) = claims::protection(ctx, read.claims).await.map_err(unseen)?;
     let result = MadeBackup {
         location: written.location.clone(),
         digest: written.manifest.root_digest.clone(),
         objects: clamp(written.manifest.count),
-        bytes: clamp(written.size),
+        bytes: clamp(entry.bytes),
+        same_as,
         lost_disks,
         volumes,
         versions: read.versions,
@@ -78,14 +77,65 @@ async fn try_back_up(ctx: &Context, store: &Store, job: &Job) -> Result<Outcome,
     let entry = CatalogueEntry {
         digest: result.digest.clone(),
         objects: written.manifest.count,
-        bytes: written.size,
         resource_versions: Some(result.versions.clone()),
         changed_objects: Some(result.changed.clone()).filter(|changed| changed.count > 0),
-        contents: Some(read.contents),
-        ..job.entry.clone()
+        contents: read.contents,
+        keys_digest: Some(store.keys_digest()),
+        ..entry
     };
     store.enter(&entry).await.map_err(unavailable)?;
+    if result.same_as.is_some() {
+        ctx.metrics.unchanged_backups.inc();
+    }
     Ok(Outcome::Verified(result))
+}
+
+/// Writes an archive without objects: those of another one are the site's still.
+async fn refer(
+    store: &Store,
+    job: &Job,
+    same: Unchanged,
+    seen: Time,
+) -> Result<(CatalogueEntry, Written, Read), StoreError> {
+    let Unchanged { entry: last, archive: ReadBack { manifest, claims, .. }, versions } = same;
+    // It must not pass for newer than a backup that has seen the site later.
+    let time = seen.min(job.header.time).max(last.time);
+    let header =
+        Header { format: archive::REFERENCE_FORMAT.to_owned(), time, ..job.header.clone() };
+    let writer = store.write(&job.entry.location, &header)?;
+    let written = writer.refer(last.objects_lie_at(), &manifest).await?;
+    let entry = CatalogueEntry {
+        format: catalogue::REFERENCE_FORMAT.to_owned(),
+        time,
+        objects_location: Some(last.objects_lie_at().to_owned()),
+        bytes: last.bytes,
+        ..job.entry.clone()
+    };
+    let changed = ChangedObjects::default();
+    Ok((entry, written, Read { claims, versions, changed, contents: last.contents }))
+}
+
+async fn write_objects(
+    store: &Store,
+    job: &Job,
+    view: &View,
+) -> Result<(CatalogueEntry, Written, Read), Outcome> {
+    let walk = begin(job, view).await.map_err(unseen)?;
+    if let Some(why) = replaced_namespace(&job.recorded, walk.namespaces()) {
+        return Err(Outcome::Failed(Reason::EntityNotActive, why));
+    }
+    let header =
+        Header { resource_version: walk.begun_at().map(str::to_owned), ..job.header.clone() };
+    let mut writer = store.write(&job.entry.location, &header).map_err(unavailable)?;
+    let read = match write(&mut writer, walk, view).await {
+        Ok(read) => read,
+        Err(outcome) => {
+            writer.abort().await;
+            return Err(outcome);
+        }
+    };
+    let written = writer.finish().await.map_err(unavailable)?;
+    Ok((CatalogueEntry { bytes: written.size, ..job.entry.clone() }, written, read))
 }
 
 fn unavailable(error: StoreError) -> Outcome {
@@ -130,9 +180,9 @@ impl Inventory {
     }
 }
 
-async fn begin(ctx: &Context, job: &Job, kinds: &Kinds) -> Result<Walk> {
+async fn begin(job: &Job, view: &View) -> Result<Walk> {
     let site = &job.header.site.name;
-    Walk::begin(&ctx.lists, kinds, site, &job.namespaces, Freshness::Live)
+    Walk::begin(&view.lists, &view.kinds, site, &job.namespaces, Freshness::Live)
         .await
         .map_err(|error| Error::answer(format!("collect the site {site}"), error))
 }
@@ -141,30 +191,19 @@ struct Read {
     claims: Vec<Claim>,
     versions: ReadVersions,
     changed: ChangedObjects,
-    contents: Contents,
-}
-
-struct Claim {
-    name: String,
-    volume: Option<String>,
-    bound: bool,
+    contents: Option<Contents>,
 }
 
 /// Writes all of a site, and looks what changed meanwhile.
-async fn write(writer: &mut ArchiveWriter, mut walk: Walk, kinds: &Kinds) -> Result<Read, Outcome> {
+async fn write(writer: &mut ArchiveWriter, mut walk: Walk, view: &View) -> Result<Read, Outcome> {
     let mut claims = vec![];
     let mut inventory = Inventory::default();
     while let Some(Whole { object, live, derived }) = walk.next_whole().await.map_err(unseen)? {
         if !derived {
-            inventory.add(&object, kinds);
+            inventory.add(&object, &view.kinds);
         }
-        if object.key.is("", "PersistentVolumeClaim") && !derived {
-            let namespace = object.key.namespace.as_deref().unwrap_or_default();
-            claims.push(Claim {
-                name: format!("{namespace}/{}", object.key.name),
-                volume: object.form["spec"]["volumeName"].as_str().map(str::to_owned),
-                bound: object.state == ObjectState::Ready,
-            });
+        if !derived && Claim::is(&object.key) {
+            claims.push(Claim::of(&object.key, &object.form, object.state));
         }
         let entry = Entry {
             key: object.key,
@@ -177,59 +216,9 @@ async fn write(writer: &mut ArchiveWriter, mut walk: Walk, kinds: &Kinds) -> Res
         };
         writer.add(&entry).await.map_err(unavailable)?;
     }
-    let (versions, changed) = walk.changes().await.map_err(unseen)?;
+    let (versions, changed) = walk.changes(view.survey.as_deref()).await.map_err(unseen)?;
     let contents = Contents { apps: inventory.apps, kinds: inventory.kinds.into_iter().collect() };
-    Ok(Read { claims, versions, changed, contents })
-}
-
-/// How the disk of each claim that has one is protected: kept, when its volume's reclaim policy is
-/// `Retain`; otherwise by a snapshot whose content is kept. And the claims whose volume is not there, or is
-/// another claim's, with what is so with each.
-async fn disks(ctx: &Context, claims: Vec<Claim>) -> Result<(Vec<VolumeProtection>, Vec<String>)> {
-    let api: Api<PersistentVolume> = Api::all(ctx.client.clone());
-    let (mut all, mut lost) = (vec![], vec![]);
-    for Claim { name: claim, volume, bound } in claims {
-        // One that was never bound has none.
-        let Some(volume) = &volume else { continue };
-        let mut protection = Protection::None;
-        let live = api.get_opt(volume).await.during(format!("read the volume {volume}"))?;
-        let (namespace, name) = claim.split_once('/').unwrap_or_default();
-        match not_its_own(volume, live.as_ref(), namespace, name) {
-            Some(why) if !bound => lost.push(format!("claim {claim}: {why}")),
-            Some(_) => {}
-            // It is not bound yet; or the disk is that of a Site which had the same names before.
-            None if !bound => continue,
-            None => {
-                let policy = live.and_then(|v| v.spec?.persistent_volume_reclaim_policy);
-                if policy.as_deref() == Some(RETAIN) {
-                    protection = Protection::RetainedDisk;
-                }
-            }
-        }
-        all.push(VolumeProtection { claim, protection, snapshot: None });
-    }
-    by_snapshots(ctx, &mut all).await?;
-    Ok((all, lost))
-}
-
-/// Says of claims whose disk may go whether the content of a snapshot stays.
-async fn by_snapshots(ctx: &Context, all: &mut [VolumeProtection]) -> Result<()> {
-    let bare = all.iter_mut().filter(|v| v.protection == Protection::None);
-    let named = |v: &mut VolumeProtection| {
-        let (namespace, claim) = v.claim.split_once('/').unwrap_or_default();
-        (namespace.to_owned(), claim.to_owned())
-    };
-    let claims: Vec<(String, String)> = bare.map(named).collect();
-    let failed = |error| Error::answer("look for snapshots of disks", error);
-    let found = snapshot_lists::of_claims(&ctx.client, &claims).await.map_err(failed)?;
-    let bare = all.iter_mut().filter(|v| v.protection == Protection::None);
-    for (volume, found) in bare.zip(found) {
-        if let ClaimSnapshot::Ready { name, kept: true } = found {
-            volume.protection = Protection::Snapshot;
-            volume.snapshot = Some(name);
-        }
-    }
-    Ok(())
+    Ok(Read { claims, versions, changed, contents: Some(contents) })
 }
 
 /// Tells the Site of its newest backup: that field alone, and only if it is still that Site.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 
-use super::decision::{Decision, Job, Next, Step};
+use super::decision::{Decision, Job, LastArchive, Next, Step};
 use super::facts::{Facts, MadeBackup, Outcome};
 use crate::api::words::counted;
 use crate::api::{
@@ -14,8 +14,13 @@ use crate::api::{
 };
 use crate::cluster::{EventRecord, clock_skew};
 use crate::store::{
-    CatalogueEntry, CataloguedTenant, Header, Identity, archive, catalogue, layout,
+    CatalogueEntry, CataloguedTenant, Header, Identity, StoreError, archive, catalogue, layout,
 };
+
+/// For so long later backups refer to an archive, as long as the site does not change: a week.
+const SERVES_SECONDS: i64 = 7 * 86_400;
+/// So long before it may expire they don't: a day, which is longer than any backup may take.
+const MARGIN_SECONDS: i64 = 86_400;
 
 const RESTORING: Duration = Duration::from_secs(10);
 
@@ -94,7 +99,6 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
         },
         namespaces: live.namespace_names(),
         recorded: live.status.iter().flat_map(|status| status.namespaces.clone()).collect(),
-        location: location.clone(),
         entry: CatalogueEntry {
             format: catalogue::FORMAT.to_owned(),
             backup: name,
@@ -106,12 +110,41 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             digest: String::new(),
             objects: 0,
             bytes: 0,
+            objects_location: None,
+            keys_digest: None,
             resource_versions: None,
             changed_objects: None,
             keep_until_time: backup.spec.keep_until_time,
             contents: None,
         },
+        // What a deletion rests on is that request's alone.
+        last: facts
+            .last
+            .as_ref()
+            .filter(|last| last.spec.purpose != BackupPurpose::BeforeDeletion)
+            .and_then(|last| {
+                let status = last.status.clone()?;
+                Some(Box::new(LastArchive {
+                    location: status.location?,
+                    digest: status.digest?,
+                    keep_seconds: live.spec.backup.as_ref().map(|backup| backup.keep_seconds),
+                }))
+            }),
     }
+}
+
+/// Whether another backup may refer to the archive of the last one, which was written then. Not for ever: what is
+/// in one file alone is lost with it. Nor where the last one may expire meanwhile.
+pub fn may_serve_again(
+    last: &CatalogueEntry,
+    written: Time,
+    keep_seconds: Option<i64>,
+    now: Time,
+) -> bool {
+    let by_site = keep_seconds.map(|seconds| last.time.plus_seconds(seconds));
+    let kept_until = last.keep_until_time.into_iter().chain(by_site).max();
+    now.seconds_since(written) < SERVES_SECONDS
+        && kept_until.is_none_or(|until| until > now.plus_seconds(MARGIN_SECONDS))
 }
 
 /// Why what was collected is not the site: one of its namespaces is another one than the Site has
@@ -148,7 +181,13 @@ fn verified(facts: &Facts, result: &MadeBackup, now: Time) -> Decision {
     let mut status = status_of(facts);
     status.completion_time = Some(now);
     write_down(&mut status, facts, result, now);
-    let mut message = format!("{} written and read back", counted(result.objects, "object"));
+    let objects = counted(result.objects, "object");
+    let mut message = match &result.same_as {
+        None => format!("{objects} written and read back"),
+        Some(backup) => {
+            format!("{objects}, unchanged since the Backup {backup}, whose archive was read back")
+        }
+    };
     let mut add = |number: usize, what: &str| {
         if number > 0 {
             message += &format!("; {number} {what}");
@@ -175,6 +214,18 @@ fn verified(facts: &Facts, result: &MadeBackup, now: Time) -> Decision {
         notes: lost_disks(result).into_iter().chain([verified]).collect(),
         next: Next::Done,
     }
+}
+
+/// What a Backup says that was verified, once the archive with its objects is found damaged. It stays ended: made
+/// again, it would be of another time.
+pub fn revoked(old: &BackupStatus, damage: &StoreError, now: Time) -> (BackupStatus, EventRecord) {
+    let (mut status, reason) = (old.clone(), Reason::ArchiveInvalid);
+    let message = format!(
+        "{damage}: this backup cannot be restored; the next one of the site has an archive of its own"
+    );
+    set(&mut status, ConditionType::Verified, false, reason, &message, now);
+    set(&mut status, ConditionType::Stalled, true, reason, &message, now);
+    (status, EventRecord::warning(reason, message))
 }
 
 /// What is told of claims without their disks: a backup cannot give them back what was on them.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::api::{ChangedObjects, ReadVersions};
+use crate::store::fixtures::catalogued;
 use serde_json::{Value, json};
 
 fn now() -> Time {
@@ -18,6 +19,7 @@ fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         site: site.map(|site| serde_json::from_value(site).unwrap()),
         follows: false,
         held_apps: vec![],
+        last: None,
         attempt: "0f".to_owned(),
         api_time: Some(now()),
     }
@@ -95,18 +97,35 @@ fn a_namespace_made_anew_is_not_the_site() {
 }
 
 #[test]
+fn an_archive_serves_for_a_week_while_it_is_kept() {
+    let day = 86_400;
+    let entry = |keep: Option<i64>| {
+        let site = Identity { name: "acme".into(), uid: "su".into(), id: "site-1".into() };
+        let keep_until_time = keep.map(|days| now().plus_seconds(days * day));
+        CatalogueEntry { keep_until_time, ..catalogued(site, "b", now(), "sites/site-1/b") }
+    };
+    let serves = |keep, by_site, days: i64| {
+        may_serve_again(&entry(keep), now(), by_site, now().plus_seconds(days * day))
+    };
+    assert!(serves(None, None, 6) && !serves(None, None, 7));
+    assert!(serves(Some(4), None, 2) && !serves(Some(4), None, 3), "it may expire within a day");
+    assert!(serves(Some(4), Some(9 * day), 6), "the Site wants more");
+}
+
+#[test]
 fn made_once_and_never_again() {
     let mut facts = facts(
         json!({"name": "acme", "uid": "su", "id": "site-1"}),
         Some(site(json!({}), json!({}))),
     );
     let Step::BackUp(job) = decide(&facts, now()) else { panic!("not made") };
-    assert_eq!(job.location, "sites/site-1/b.bu.0f.jsonl.zst");
+    assert_eq!(job.entry.location, "sites/site-1/b.bu.0f.jsonl.zst");
     let result = MadeBackup {
-        location: job.location,
+        location: job.entry.location,
         digest: "sha256:00".into(),
         objects: 3,
         bytes: 9,
+        same_as: None,
         volumes: vec![],
         lost_disks: vec![],
         versions: ReadVersions::default(),

@@ -18,9 +18,18 @@ pub struct Job {
     pub namespaces: Vec<String>,
     /// Those that the Site has recorded: another one of the same name is not what it had.
     pub recorded: Vec<NamespaceRef>,
-    pub location: String,
     /// The catalogue entry, but for what only the archive knows.
     pub entry: CatalogueEntry,
+    /// The archive to which this backup may refer, if the site has not changed since.
+    pub last: Option<Box<LastArchive>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastArchive {
+    pub location: String,
+    pub digest: String,
+    /// For how long the Site wants its backups kept.
+    pub keep_seconds: Option<i64>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

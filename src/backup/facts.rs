@@ -12,6 +12,8 @@ pub struct Facts {
     pub follows: bool,
     /// For what Apps of the Site are held. Asked only where the Site has hooks.
     pub held_apps: Vec<Deletion>,
+    /// The last verified backup of the Site, for one on schedule.
+    pub last: Option<Backup>,
     /// What tells this attempt from every other.
     pub attempt: String,
     /// The time by the API server's clock. None: the Backup has ended, and nobody needs it.
@@ -32,6 +34,8 @@ pub struct MadeBackup {
     pub digest: String,
     pub objects: i64,
     pub bytes: i64,
+    /// The Backup whose archive has the objects, where none had changed since.
+    pub same_as: Option<String>,
     pub volumes: Vec<VolumeProtection>,
     /// The claims whose disk is not there, in words.
     pub lost_disks: Vec<String>,

@@ -3,8 +3,8 @@
 use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 
-use crate::api::{DeletionRequest, Restore};
-use crate::cluster::{Context, During, Error, Pages, Result};
+use crate::api::{Backup, DeletionRequest, Restore};
+use crate::cluster::{Context, During, Error, Pages, Result, selectable};
 
 pub const PAGE: u32 = 200;
 
@@ -23,6 +23,13 @@ pub async fn requests(ctx: &Context) -> Result<Vec<DeletionRequest>> {
         request.0.map_err(|error| Error::answer("read every DeletionRequest", error.error))
     });
     all.collect()
+}
+
+/// The Backups that were made of the site with this id: those of the fleet are ten thousands.
+pub async fn backups_of(ctx: &Context, id: &str) -> Result<Vec<DeserializeGuard<Backup>>> {
+    let of_site = format!("status.site.id={}", selectable(id));
+    let doing = format!("list the Backups of the site with the id {id}");
+    every(ctx, Pages::of(PAGE).fields(&of_site), &doing).await
 }
 
 pub async fn every<K>(

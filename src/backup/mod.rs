@@ -8,6 +8,8 @@
 //! reclaim policy that a backup, a claim or a request may still need.
 
 mod act;
+mod batch;
+mod claims;
 mod decide;
 mod decision;
 pub mod expiry;
@@ -18,18 +20,21 @@ mod kept_disks;
 mod lists;
 mod observe;
 mod schedule;
+mod unchanged;
+mod watch;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
+use self::batch::Batches;
 use self::decision::{Decision, Job, Next, Step};
 use self::facts::{Facts, Outcome};
 use crate::api::Backup;
-use crate::cluster::{Context, Error, Result, Shutdown, controller, drive, write_status};
+use crate::cluster::objects::site_objects::Survey;
+use crate::cluster::{Context, Error, Result, Shutdown, drive, write_status};
 use crate::store::Store;
 
 /// Backups that are made at the same time: each has pages of its site in memory, and a page of large Secrets
@@ -43,25 +48,25 @@ const TELL_AFTER: Duration = Duration::from_secs(10);
 
 pub async fn run(mut ctx: Context, store: Store, down: Shutdown) {
     ctx.concurrency = ctx.concurrency.min(AT_ONCE);
-    let backups: Api<DeserializeGuard<Backup>> = Api::all(ctx.client.clone());
-    let controller = controller(backups);
-    let (context, known) = (ctx.clone(), controller.store());
+    let (controller, history) = watch::start(&ctx.client);
+    let (context, batches) = (ctx.clone(), Arc::new(Batches::of(controller.store())));
+    let trimmed = expiry::trim::run(ctx.clone(), store.clone(), history, down.clone());
     let scheduled = schedule::run(ctx.clone(), down.clone());
     let swept = housekeeping::run(ctx.clone(), store.clone(), down.clone());
     let made = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {
-        reconcile(context.clone(), store.clone(), known.clone(), backup)
+        reconcile(context.clone(), store.clone(), batches.clone(), backup)
     });
-    tokio::join!(made, scheduled, swept);
+    tokio::join!(made, scheduled, swept, trimmed);
 }
-
-type Known = kube::runtime::reflector::Store<DeserializeGuard<Backup>>;
 
 async fn reconcile(
     ctx: Context,
     store: Store,
-    known: Known,
+    batches: Arc<Batches>,
     backup: Arc<Backup>,
 ) -> Result<Action> {
+    // First: it may take a while, and what is decided on must not be as old.
+    let survey = batches.survey_for(&ctx, &backup).await;
     let Some(mut facts) = observe::observe(&ctx, &backup.name_any()).await? else {
         return Ok(Action::await_change());
     };
@@ -70,35 +75,26 @@ async fn reconcile(
         Step::BackUp(job) => match hooks::before(&ctx, &store, &mut facts).await? {
             Some(decision) => decision,
             None => {
-                let outcome = back_up(&ctx, &store, &job, &mut facts).await;
+                // Hooks may have run since.
+                let survey =
+                    survey.filter(|_| facts.backup.resource_version() == backup.resource_version());
+                let outcome = back_up(&ctx, &store, &job, survey, &mut facts).await;
                 decide::report(&facts, &outcome, ctx.now())
             }
         },
     };
-    // One that had ended before is looked at again at every start: there is nothing to trim for it.
-    let ends = decision.next == Next::Done && !facts.backup.has_ended();
-    // The watch has not told of it yet.
-    let own = Backup { status: Some(decision.status.clone()), ..facts.backup.clone() };
-    let action = finish(&ctx, &facts, decision).await?;
-    if ends {
-        let site = &own.spec.site_ref.name;
-        let others = |b: &Arc<DeserializeGuard<Backup>>| {
-            let other = b.0.as_ref().ok().filter(|b| b.uid() != own.uid());
-            other.filter(|b| b.spec.site_ref.name == *site).cloned()
-        };
-        let mut known: Vec<Backup> = known.state().iter().filter_map(others).collect();
-        known.push(own.clone());
-        // The backup is made: one object too many is no reason to do anything again.
-        if let Err(error) = expiry::trim::trim(&ctx, &store, known).await {
-            tracing::warn!(site, "older Backups stay for now: {error}");
-        }
-    }
-    Ok(action)
+    finish(&ctx, &facts, decision).await
 }
 
 /// Makes a backup; of one that takes long, its Backup says that it is under way.
-async fn back_up(ctx: &Context, store: &Store, job: &Job, facts: &mut Facts) -> Outcome {
-    let mut made = std::pin::pin!(act::back_up(ctx, store, job));
+async fn back_up(
+    ctx: &Context,
+    store: &Store,
+    job: &Job,
+    survey: Option<Arc<Survey>>,
+    facts: &mut Facts,
+) -> Outcome {
+    let mut made = std::pin::pin!(act::back_up(ctx, store, job, survey));
     if let Ok(outcome) = tokio::time::timeout(TELL_AFTER, &mut made).await {
         return outcome;
     }

@@ -6,7 +6,7 @@ use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 
 use super::facts::Facts;
-use crate::api::{App, Backup, Deletion, Site, names};
+use crate::api::{App, Backup, BackupPurpose, Deletion, Site, names};
 use crate::cluster::{Context, During, Error, Result, api_server_time};
 
 /// Reads the Backup and its Site. None: the Backup is gone.
@@ -24,11 +24,26 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         Some(site) => (follows(&backups, &backup).await?, apps_held(ctx, site).await?),
         None => (false, vec![]),
     };
+    let last = match &site {
+        Some(site) if backup.spec.purpose == BackupPurpose::Scheduled && !backup.has_ended() => {
+            last_verified(&backups, site).await?
+        }
+        _ => None,
+    };
     let api_time = match backup.has_ended() {
         true => None,
         false => Some(api_server_time(&ctx.client).await?),
     };
-    Ok(Some(Facts { backup, site, follows, held_apps, attempt: attempt()?, api_time }))
+    Ok(Some(Facts { backup, site, follows, held_apps, last, attempt: attempt()?, api_time }))
+}
+
+async fn last_verified(backups: &Api<Backup>, site: &Site) -> Result<Option<Backup>> {
+    let Some(last) = site.status.as_ref().and_then(|status| status.last_backup.as_ref()) else {
+        return Ok(None);
+    };
+    let backup = backups.get_opt(&last.name).await;
+    let backup = backup.during(format!("read the Backup {}", last.name))?;
+    Ok(backup.filter(Backup::is_verified))
 }
 
 async fn apps_held(ctx: &Context, site: &Site) -> Result<Vec<Deletion>> {

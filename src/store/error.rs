@@ -33,7 +33,7 @@ pub enum Damage {
     Trailing,
     #[error("is of the format {0:?}; this version reads {read}", read = READ.join(" and "))]
     Format(String),
-    #[error("is of the format {0:?}; this version reads {entry:?}", entry = super::catalogue::entry::FORMAT)]
+    #[error("is of the format {0:?}; this version reads {read}", read = super::catalogue::entry::READ.join(" and "))]
     UnknownEntry(String),
     #[error("is of {found}, not of {expected}")]
     ForeignSite { expected: Box<Identity>, found: Box<Identity> },

@@ -98,6 +98,8 @@ pub fn catalogued(site: Identity, backup: &str, time: Time, location: &str) -> C
         digest: "sha256:00".into(),
         objects: 1,
         bytes: 7,
+        objects_location: None,
+        keys_digest: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -39,7 +39,7 @@ pub(crate) mod fixtures;
 pub mod layout;
 mod pages;
 
-pub use archive::format::{Archive, Entry, Header, Identity, RawEntry};
+pub use archive::format::{Archive, Entry, Header, Identity, Manifest, RawEntry};
 pub use archive::reader::{ArchiveReader, Expected};
 pub use archive::writer::{ArchiveWriter, Written};
 pub use args::StoreArgs;

@@ -223,7 +223,7 @@ async fn what_changes_meanwhile(stage: &Stage) {
         "",
     );
     stage.admin.kubectl("annotate planet venus note=new").worked();
-    let (versions, changed) = walk.changes().await.unwrap();
+    let (versions, changed) = walk.changes(None).await.unwrap();
     assert_eq!(
         changed.first,
         [
@@ -266,7 +266,7 @@ async fn what_cannot_be_listed(stage: &Stage) {
     let mut walk = stage.walk().await;
     stage.admin.kubectl("delete crd planets.example.com").worked();
     while walk.next().await.is_ok_and(|next| next.is_some()) {}
-    let error = walk.changes().await.unwrap_err();
+    let error = walk.changes(None).await.unwrap_err();
     assert!(
         matches!(&error, CollectError::List { kind, .. } if kind == "example.com/v1 Planet"),
         "{error}"
@@ -278,7 +278,7 @@ async fn what_cannot_be_listed(stage: &Stage) {
     let mut walk = stage.walk_of(&["acme", "going"]).await;
     stage.admin.kubectl("delete namespace going --wait=false").worked();
     while walk.next().await.unwrap().is_some() {}
-    let error = walk.changes().await.unwrap_err();
+    let error = walk.changes(None).await.unwrap_err();
     assert!(
         matches!(&error, CollectError::NamespaceDeletedMeanwhile(name) if name == "going"),
         "{error}"

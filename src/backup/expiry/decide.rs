@@ -57,13 +57,18 @@ pub fn decide(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time
         return Verdict::default();
     }
     let last = last_ones(archives, owner);
-    let expired: Vec<CatalogueEntry> = entries
-        .iter()
-        .filter(|entry| !needed.locations.contains(&entry.location))
-        .filter(|entry| !last.contains(entry.location.as_str()))
-        .filter(|entry| kept_until(entry, owner, needed).is_some_and(|until| until < now))
-        .cloned()
-        .collect();
+    let may_go = |entry: &&CatalogueEntry| {
+        !needed.locations.contains(&entry.location)
+            && !last.contains(entry.location.as_str())
+            && kept_until(entry, owner, needed).is_some_and(|until| until < now)
+    };
+    let (expired, stay): (Vec<_>, Vec<_>) = entries.iter().partition(may_go);
+    // What a backup that stays refers to has its objects.
+    let objects: BTreeSet<&str> = stay.iter().map(|entry| entry.objects_lie_at()).collect();
+    let mut expired: Vec<CatalogueEntry> =
+        expired.into_iter().filter(|e| !objects.contains(e.location.as_str())).cloned().collect();
+    // An archive goes after those that refer to it.
+    expired.sort_by_key(|entry| entry.objects_location.is_none());
     let left_over = archives.files.iter().filter(|file| is_left_over(file, archives, now));
     let left_over = left_over.map(|file| file.location.clone()).collect();
     Verdict { expired, left_over }
@@ -73,8 +78,10 @@ pub fn decide(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time
 /// purged and restored has none of its own yet: the newest of its id is all that it has.
 fn last_ones<'a>(archives: &'a SiteArchives, owner: &Owner) -> BTreeSet<&'a str> {
     let whole = |entry: &CatalogueEntry| {
-        let same = |f: &ArchiveFile| f.location == entry.location && f.size == entry.bytes;
-        archives.files.iter().any(same)
+        let objects =
+            |f: &ArchiveFile| f.location == entry.objects_lie_at() && f.size == entry.bytes;
+        let own = |f: &ArchiveFile| f.location == entry.location;
+        archives.files.iter().any(objects) && archives.files.iter().any(own)
     };
     let mut last: BTreeMap<&str, &CatalogueEntry> = BTreeMap::new();
     for entry in archives.listing.entries.iter().filter(|entry| whole(entry)) {
@@ -114,7 +121,13 @@ fn kept_until(entry: &CatalogueEntry, owner: &Owner, needed: &Needed) -> Option<
 
 /// Whether this is an archive that was never a backup, or is half taken away.
 fn is_left_over(file: &ArchiveFile, archives: &SiteArchives, now: Time) -> bool {
-    let listed = |location: &str| archives.listing.entries.iter().any(|e| e.location == location);
+    let listed = |location: &str| {
+        archives
+            .listing
+            .entries
+            .iter()
+            .any(|e| e.location == location || e.objects_lie_at() == location)
+    };
     if listed(&file.location) || now.seconds_since(file.modified) < LEFT_OVER {
         return false;
     }

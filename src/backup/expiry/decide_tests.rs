@@ -72,6 +72,24 @@ fn the_latest_time_that_anybody_said_counts() {
 }
 
 #[test]
+fn an_archive_stays_as_long_as_backups_refer_to_it() {
+    let mut all: Vec<CatalogueEntry> = (0..4).map(|day| entry("u1", day, Some(1))).collect();
+    for refers in [1, 2] {
+        all[refers].objects_location = Some(all[0].location.clone());
+    }
+    let none = Needed::default();
+    let all = archives(all);
+    assert_eq!(gone(&all, &living(None), &none, 1), [""; 0], "two refer to the first");
+    assert_eq!(gone(&all, &living(None), &none, 2), ["b1"]);
+    assert_eq!(gone(&all, &living(None), &none, 3), ["b1", "b2", "b0"], "the objects last");
+    // The last backup is whole only where the archive with its objects is.
+    let mut cut = archives(all.listing.entries[..3].to_vec());
+    assert_eq!(gone(&cut, &living(None), &none, 99), ["b1"]);
+    cut.files[0].size = 3;
+    assert_eq!(gone(&cut, &living(None), &none, 99), [""; 0], "nothing is whole: all is kept");
+}
+
+#[test]
 fn what_something_depends_on_stays() {
     let all = || archives((0..4).map(|day| entry("u1", day, Some(1))).collect());
     let location = |n: usize| all().listing.entries[n].location.clone();

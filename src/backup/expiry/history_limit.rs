@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use kube::ResourceExt;
-
-use crate::api::{Backup, BackupPurpose, Time};
+use crate::api::{BackupPurpose, Time};
+use crate::backup::watch::Ended;
 
 /// How many verified Backups of a site stay; and how many of those that have failed for ever.
 const STAY: usize = 3;
@@ -13,18 +12,16 @@ const STAY: usize = 3;
 /// Which of a site's Backups are too many. `referenced` are those that something names. Whether
 /// anything would be lost with one is to be asked of the catalogue still.
 pub fn too_many<'a>(
-    backups: &'a [Backup],
+    backups: &'a [Ended],
     referenced: &BTreeSet<String>,
     now: Time,
-) -> Vec<&'a Backup> {
-    let created = |b: &Backup| b.metadata.creation_timestamp.as_ref().map(Time::from);
-    let mut all: Vec<&Backup> = backups.iter().collect();
-    all.sort_by_key(|b| std::cmp::Reverse((created(b), b.name_any())));
+) -> Vec<&'a Ended> {
+    let mut all: Vec<&Ended> = backups.iter().collect();
+    all.sort_by_key(|b| std::cmp::Reverse((b.created, &b.name)));
     let (mut verified, mut failed) = (0, 0);
     all.into_iter()
-        .filter(|b| b.has_ended())
         .filter(|backup| {
-            if backup.is_verified() {
+            if backup.verified {
                 verified += 1;
                 return verified > STAY;
             }
@@ -32,12 +29,12 @@ pub fn too_many<'a>(
             // What failed for ever goes with what was verified before it.
             verified >= STAY || failed > STAY
         })
-        .filter(|b| !referenced.contains(&b.name_any()))
+        .filter(|b| !referenced.contains(&b.name))
         // Its keepUntilTime is what a purge has made of it.
         .filter(|b| {
-            b.spec.purpose != BackupPurpose::BeforeDeletion
-                || !b.is_verified()
-                || b.spec.keep_until_time.is_some_and(|until| until < now)
+            b.purpose != BackupPurpose::BeforeDeletion
+                || !b.verified
+                || b.keep_until.is_some_and(|until| until < now)
         })
         .collect()
 }
@@ -45,6 +42,7 @@ pub fn too_many<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::Backup;
     use serde_json::json;
 
     fn backup(n: i64, type_: &str, purpose: &str, until: Option<&str>) -> Backup {
@@ -74,10 +72,11 @@ mod tests {
             backup(9, "Verified", "Scheduled", None),
             backup(10, "Stalled", "Scheduled", None),
         ];
+        let all: Vec<Ended> = all.iter().filter_map(Ended::of).collect();
         let names = |referenced: &[&str]| {
             let referenced = referenced.iter().map(|name| (*name).to_owned()).collect();
             let found = too_many(&all, &referenced, now);
-            found.iter().map(|b| b.name_any()).collect::<Vec<_>>()
+            found.iter().map(|b| b.name.clone()).collect::<Vec<_>>()
         };
         assert_eq!(names(&[]), ["b6", "b5", "b3", "b1"]);
         assert_eq!(names(&["b6", "b1"]), ["b5", "b3"]);
@@ -89,7 +88,8 @@ mod tests {
         let now: Time = chrono::DateTime::from_timestamp(1_900_000_000, 0).unwrap().into();
         let mut all = vec![backup(1, "Verified", "Scheduled", None)];
         all.extend((2..7).map(|n| backup(n, "Stalled", "Scheduled", None)));
+        let all: Vec<Ended> = all.iter().filter_map(Ended::of).collect();
         let found = too_many(&all, &BTreeSet::new(), now);
-        assert_eq!(found.iter().map(|b| b.name_any()).collect::<Vec<_>>(), ["b3", "b2"]);
+        assert_eq!(found.iter().map(|b| b.name.clone()).collect::<Vec<_>>(), ["b3", "b2"]);
     }
 }

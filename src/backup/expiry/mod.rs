@@ -2,7 +2,7 @@
 
 pub mod decide;
 mod history_limit;
-pub mod trim;
+pub(super) mod trim;
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
 use self::decide::{Needed, Owner, Verdict, decide};
-use super::lists::{PAGE, every, requests, running};
+use super::lists::{backups_of, requests, running};
 use crate::api::{Backup, EntityPhase, Reason, Site, TargetKind, Time};
 use crate::cluster::{
-    Context, During, Error, EventRecord, ObjectVersion, Pages, Result, api_server_time,
+    Context, During, Error, EventRecord, ObjectVersion, Result, api_server_time,
     delete_if_unchanged, selectable,
 };
 use crate::store::{CatalogueEntry, Store};
@@ -139,10 +139,7 @@ async fn read_cluster(ctx: &Context, id: &str) -> Result<ClusterState> {
     }
     let mut backups = vec![];
     let mut unknown = false;
-    // All of the fleet are ten thousands, and this is asked for every site of which something expired.
-    let of_site = format!("status.site.id={}", selectable(id));
-    let doing = format!("list the Backups of the site with the id {id}");
-    for backup in every::<Backup>(ctx, Pages::of(PAGE).fields(&of_site), &doing).await? {
+    for backup in backups_of(ctx, id).await? {
         let Ok(backup) = backup.0 else {
             unknown = true;
             continue;

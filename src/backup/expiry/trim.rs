@@ -1,20 +1,41 @@
 //! Takes Backups out of the cluster that are too many.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
+use futures::{StreamExt, stream};
 use kube::{Api, ResourceExt};
 
 use super::history_limit::too_many;
 use crate::api::{Backup, Restore};
 use crate::backup::lists::{PAGE, every, requests};
-use crate::cluster::{Context, During, Error, Pages, Result};
+use crate::backup::watch::{Ended, History};
+use crate::cluster::{Context, During, Error, Pages, Result, Shutdown};
 use crate::store::Store;
 
-/// Takes the Backups of a site out of the cluster that are too many. `known` are those that a watch
-/// has told of; each is read again before it goes.
-pub async fn trim(ctx: &Context, store: &Store, known: Vec<Backup>) -> Result<()> {
+const TICK: Duration = Duration::from_secs(1);
+/// For so many sites it is asked once which Backups something names.
+const TOGETHER: usize = 64;
+const AT_ONCE: usize = 8;
+
+/// Trims the history of each site of which a Backup has ended.
+pub async fn run(ctx: Context, store: Store, history: History, down: Shutdown) {
+    let trims = async {
+        loop {
+            tokio::time::sleep(TICK).await;
+            for sites in history.take_grown().chunks(TOGETHER) {
+                if let Err(error) = trim(&ctx, &store, sites).await {
+                    tracing::warn!("older Backups stay until the next one of their site: {error}");
+                }
+            }
+        }
+    };
+    tokio::select! { () = trims => {}, () = down.wait() => {} }
+}
+
+async fn trim(ctx: &Context, store: &Store, sites: &[Vec<Ended>]) -> Result<()> {
     let now = ctx.now();
-    if too_many(&known, &BTreeSet::new(), now).is_empty() {
+    if sites.iter().all(|known| too_many(known, &BTreeSet::new(), now).is_empty()) {
         return Ok(());
     }
     let mut referenced: BTreeSet<String> = BTreeSet::new();
@@ -30,16 +51,21 @@ pub async fn trim(ctx: &Context, store: &Store, known: Vec<Backup>) -> Result<()
             referenced.extend(refs.map(|backup| backup.name));
         }
     }
+    let surplus = sites.iter().flat_map(|known| too_many(known, &referenced, now));
+    let all: Vec<_> = surplus.map(|backup| take_out(ctx, store, backup)).collect();
+    // One that fails stops none of the others.
+    stream::iter(all).buffer_unordered(AT_ONCE).collect::<Vec<_>>().await.into_iter().collect()
+}
+
+/// What a watch has told of is read again before it goes.
+async fn take_out(ctx: &Context, store: &Store, Ended { name, uid, .. }: &Ended) -> Result<()> {
     let api: Api<Backup> = Api::all(ctx.client.clone());
-    let names: BTreeMap<String, Option<String>> =
-        too_many(&known, &referenced, now).into_iter().map(|b| (b.name_any(), b.uid())).collect();
-    for (name, uid) in names {
-        let live = api.get_opt(&name).await.during(format!("read the Backup {name}"))?;
-        let Some(backup) = live.filter(|backup| backup.uid() == uid) else { continue };
-        if is_told_by_the_catalogue(store, &backup).await? {
-            super::delete(ctx, &backup).await?;
-            tracing::info!(name, "newer Backups of the site are there; its archive stays");
-        }
+    let live = api.get_opt(name).await.during(format!("read the Backup {name}"))?;
+    if let Some(backup) = live.filter(|backup| backup.uid() == *uid)
+        && is_told_by_the_catalogue(store, &backup).await?
+    {
+        super::delete(ctx, &backup).await?;
+        tracing::info!(name, "newer Backups of the site are there; its archive stays");
     }
     Ok(())
 }

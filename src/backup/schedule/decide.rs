@@ -10,6 +10,8 @@ use crate::cluster::runtime::schedule::{Schedule, hash};
 
 /// The longest name of a Backup that begins with the Site's.
 const LONGEST_SITE: usize = 200;
+/// In so many groups begin the Sites of one schedule: each group shares a survey of the cluster.
+const GROUPS: i64 = 5;
 
 /// What is to be done about a Site's schedule, and what its status is to say of it.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,7 +32,7 @@ pub fn decide(site: &Site, now: Time) -> Decision {
         condition: Some((holds, reason, message)),
         next,
     };
-    let table = match timetable(spec, &site.uid().unwrap_or_default()) {
+    let table = match timetable(spec, site) {
         Ok(table) => table,
         Err(why) => {
             let message =
@@ -155,8 +157,12 @@ fn not_active(site: &Site) -> Option<String> {
 }
 
 /// When slots come, and by how much this Site's backups begin later: a fleet must not begin at once.
-fn timetable(spec: &BackupSchedule, uid: &str) -> Result<Schedule, String> {
-    Schedule::new("spec.backup", &spec.schedule, spec.time_zone.as_deref(), Some(uid))
+fn timetable(spec: &BackupSchedule, site: &Site) -> Result<Schedule, String> {
+    let uid = site.uid().unwrap_or_default();
+    let table =
+        Schedule::new("spec.backup", &spec.schedule, spec.time_zone.as_deref(), Some(&uid))?;
+    // Hooks dump databases: not hundreds in one second.
+    Ok(if site.hooks().before_backup.is_empty() { table.in_groups(GROUPS) } else { table })
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ fn site(schedule: &str, zone: Option<&str>, last: &str) -> Site {
 }
 
 fn jitter(site: &Site) -> i64 {
-    let table = timetable(site.spec.backup.as_ref().unwrap(), &site.uid().unwrap()).unwrap();
+    let table = timetable(site.spec.backup.as_ref().unwrap(), site).unwrap();
     table.jitter_seconds()
 }
 
@@ -99,7 +99,10 @@ fn missed_ones_are_made_up_for_once() {
 
 #[test]
 fn a_slot_begins_later_by_what_is_the_sites_own() {
-    let site = site("0 * * * *", None, "2026-06-01T08:00:00Z");
+    let mut site = site("0 * * * *", None, "2026-06-01T08:00:00Z");
+    assert_eq!(jitter(&site), 0, "it is of the first group, while it has no hook");
+    let hooks = json!({"beforeBackup": [{"name": "dump", "template": {"spec": {"template": {}}}}]});
+    site.spec.hooks = serde_json::from_value(hooks).unwrap();
     let begins = time("2026-06-01T09:00:00Z").plus_seconds(jitter(&site));
     assert!(jitter(&site) > 1);
     let before = decide(&site, begins.plus_seconds(-1));
@@ -237,6 +240,8 @@ fn a_fleet_does_not_begin_at_once() {
             .map(|i| jitter(&site_of(&format!("uid-{i}"), backup.clone(), json!({}))))
             .collect();
         assert!(all.iter().all(|jitter| (0..bound).contains(jitter)), "{schedule}");
+        let times: std::collections::BTreeSet<_> = all.iter().collect();
+        assert!(times.len() <= 6, "{schedule}: they begin in groups, not at {times:?}");
         // In each fifth of the time begins about a fifth of them.
         for fifth in 0..5 {
             let range = fifth * bound / 5..(fifth + 1) * bound / 5;

@@ -22,7 +22,7 @@ use crate::cluster::{
 };
 
 const TICK: Duration = Duration::from_secs(1);
-const AT_ONCE: usize = 4;
+const AT_ONCE: usize = 16;
 /// When to look again at a Site whose backup could not be begun, or whose last one is still made.
 const RETRY_SECONDS: i64 = 30;
 
@@ -65,7 +65,12 @@ fn apply(looks: &mut NextLooks, event: Event<DeserializeGuard<Site>>, now: Time)
             let Ok(site) = site.0 else { return };
             let decision = decide(&site, now);
             let to_do = decision.due.is_some() || new_status(&site, &decision, now).is_some();
-            looks.insert(name, if to_do { Some(now) } else { decision.next });
+            // No change of the Site tells of a Backup that fails.
+            let soon = open_slot(&site).map(|_| now.plus_seconds(RETRY_SECONDS));
+            looks.insert(
+                name,
+                decision.next.into_iter().chain(soon).chain(to_do.then_some(now)).min(),
+            );
         }
     }
 }
@@ -125,10 +130,16 @@ async fn look_at(ctx: &Context, name: &str) -> Result<Option<Time>> {
     Ok(decision.next.into_iter().chain(soon).min())
 }
 
+/// The last slot, while no backup has succeeded since.
+fn open_slot(site: &Site) -> Option<Time> {
+    let slot = site.status.as_ref()?.last_schedule_time;
+    slot.filter(|slot| !decide::has_succeeded_since(site, *slot))
+}
+
 /// The Backup of the last slot. Where none is due, it is of interest only until one was verified.
 async fn last_backup(ctx: &Context, site: &Site, due: bool) -> Result<Option<Backup>> {
     let slot = site.status.as_ref().and_then(|status| status.last_schedule_time);
-    let Some(slot) = slot.filter(|slot| due || !decide::has_succeeded_since(site, *slot)) else {
+    let Some(slot) = slot.filter(|_| due).or(open_slot(site)) else {
         return Ok(None);
     };
     let backups: Api<Backup> = Api::all(ctx.client.clone());

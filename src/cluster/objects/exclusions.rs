@@ -68,6 +68,29 @@ pub fn is_derived(live: &Value) -> bool {
     }
 }
 
+/// Whether it comes and goes while the site stays as it is: what CronJobs and hooks run, and its Pods. No
+/// restore has a use for it.
+pub fn comes_and_goes(live: &Value) -> bool {
+    match (group_of(live), live["kind"].as_str().unwrap_or_default()) {
+        ("batch", "Job") => is_derived(live),
+        ("", "Pod") => controller(live) == Some("Job"),
+        _ => false,
+    }
+}
+
+/// Whether a restore has no use for the status of an object, which changes all the time: when a CronJob ran
+/// last, what an autoscaler has measured, how much of a quota is taken.
+pub fn has_idle_status(group: &str, kind: &str) -> bool {
+    matches!(
+        (group, kind),
+        ("", "Namespace" | "ResourceQuota")
+            | ("batch", "CronJob")
+            | ("autoscaling", "HorizontalPodAutoscaler")
+            | ("policy", "PodDisruptionBudget")
+            | (names::GROUP, "Site" | "App")
+    )
+}
+
 /// What ties Pods to a target group of AWS, by its ARN.
 pub const TARGET_GROUP_BINDING: &str = "TargetGroupBinding";
 

@@ -6,7 +6,7 @@ pub(crate) mod canonical;
 pub mod digest;
 pub mod discovery;
 pub mod disks;
-pub(crate) mod exclusions;
+pub mod exclusions;
 pub mod hold_record;
 pub mod json_text;
 pub mod key;

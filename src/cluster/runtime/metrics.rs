@@ -49,6 +49,8 @@ metrics! {
         pub kept_disks: Family<KeptDisk, Gauge> = "kept_disks",
         /// Archives that were taken out of the store because they had expired
         pub expired_archives: Counter = "expired_archives",
+        /// Backups that refer to the archive of an earlier one, because their site had not changed
+        pub unchanged_backups: Counter = "unchanged_backups",
         /// Deletes of Sites, Apps and CustomResourceDefinitions that nobody asked for and that the guard
         /// did not stop
         pub unexpected_deletes: Family<Kind, Counter> = "unexpected_deletes",

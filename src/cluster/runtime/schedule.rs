@@ -22,6 +22,8 @@ pub struct Schedule {
     cron: Cron,
     zone: Tz,
     jitter: TimeDelta,
+    /// Below how many seconds every jitter of this schedule is.
+    spread: i64,
 }
 
 impl Schedule {
@@ -67,7 +69,13 @@ impl Schedule {
         }
         let bound = (period / SPREAD).clamp(1, SPREAD_MOST).unsigned_abs();
         let jitter = spread.map_or(0, |word| i64::try_from(hash(word) % bound).unwrap_or(0));
-        Ok(Self { cron, zone, jitter: TimeDelta::seconds(jitter) })
+        Ok(Self { cron, zone, jitter: TimeDelta::seconds(jitter), spread: bound.cast_signed() })
+    }
+
+    /// The same, where what is spread begins in so many groups, each together.
+    pub fn in_groups(self, groups: i64) -> Self {
+        let step = (self.spread / groups).max(1);
+        Self { jitter: TimeDelta::seconds(self.jitter.num_seconds() / step * step), ..self }
     }
 
     #[cfg(test)]

@@ -31,6 +31,8 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         digest: "d".into(),
         objects: 3,
         bytes: 1,
+        objects_location: None,
+        keys_digest: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

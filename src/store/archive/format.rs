@@ -7,6 +7,9 @@
 //! …
 //! {"manifest":{"count":…,"bytes":…,"contentDigest":"sha256:…","rootDigest":"sha256:…","signature":{…}}}
 //! ```
+//! An archive of a site that has not changed has no objects of its own, and one line in their place, of version
+//! 3: `{"reference":{"location":…,"contentDigest":…}}`, the archive whose objects they are.
+//!
 //! `object` is the object in its archived form, as Kubernetes' own JSON, and `live` the object as the API
 //! server gave it. `rootDigest` is over the sorted keys and digests of the site's own objects, so that
 //! equal content has an equal one, whatever controllers derive from it; `contentDigest` is over every
@@ -32,8 +35,10 @@ use crate::cluster::objects::readiness::ObjectState;
 
 /// The format that this version writes.
 pub const FORMAT: &str = "reprieve.dev/archive/v2";
+/// And where the objects lie in another archive.
+pub const REFERENCE_FORMAT: &str = "reprieve.dev/archive/v3";
 /// Those that it reads.
-pub const READ: [&str; 2] = ["reprieve.dev/archive/v1", FORMAT];
+pub const READ: [&str; 3] = ["reprieve.dev/archive/v1", FORMAT, REFERENCE_FORMAT];
 
 /// Whose archive it is. An archive is only ever used for the site that it is of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -208,11 +213,20 @@ impl Manifest {
     }
 }
 
+/// The archive of the same site that has the objects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Reference {
+    pub location: String,
+    pub content_digest: String,
+}
+
 /// A line, as it is written.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Line<'a> {
     Header(Cow<'a, Header>),
+    Reference(Cow<'a, Reference>),
     Object(Cow<'a, Entry>),
     Manifest(Cow<'a, Manifest>),
 }
@@ -222,6 +236,7 @@ pub enum Line<'a> {
 #[serde(rename_all = "camelCase")]
 pub enum ReadLine {
     Header(serde::de::IgnoredAny),
+    Reference(Reference),
     Object(RawEntry),
     Manifest(Manifest),
 }

@@ -5,12 +5,14 @@ pub(super) mod reader;
 pub(super) mod writer;
 
 #[cfg(test)]
+mod reference_tests;
+#[cfg(test)]
 mod tests;
 
 use object_store::PutMode;
 
-pub use self::format::FORMAT;
 use self::format::{Archive, Header, Manifest};
+pub use self::format::{FORMAT, REFERENCE_FORMAT};
 use self::reader::{ArchiveReader, Expected};
 use self::writer::ArchiveWriter;
 use crate::store::backend::Store;

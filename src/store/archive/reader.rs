@@ -11,7 +11,9 @@ use object_store::path::Path;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::format::{Entry, Header, Identity, Line, Manifest, READ, RawEntry, ReadLine};
+use super::format::{
+    Entry, Header, Identity, Line, Manifest, READ, REFERENCE_FORMAT, RawEntry, ReadLine, Reference,
+};
 use crate::cluster::objects::digest::{RootDigest, digest_text};
 use crate::store::backend::Store;
 use crate::store::crypto::encryption::Fault;
@@ -46,6 +48,8 @@ pub struct ArchiveReader {
     /// How much of what was unpacked, and is no whole line yet, was looked through.
     looked_at: usize,
     header: Header,
+    /// The archive that has the objects, with the digest that it must have.
+    referred: Option<(Box<Self>, String)>,
     manifest: Option<Manifest>,
     count: u64,
     bytes: u64,
@@ -108,6 +112,7 @@ impl ArchiveReader {
             decoder,
             lines: VecDeque::new(),
             looked_at: 0,
+            referred: None,
             manifest: None,
             count: 0,
             bytes: 0,
@@ -218,29 +223,78 @@ impl ArchiveReader {
         if self.manifest.is_some() {
             return Ok(None);
         }
-        let line = self.line().await?.ok_or_else(|| self.damage(Damage::Cut))?;
-        match serde_json::from_slice::<ReadLine>(&line).map_err(|e| self.corrupt(e))? {
-            ReadLine::Header(_) => Err(self.corrupt("it has two headers")),
-            ReadLine::Object(mut entry) => {
-                if !entry.check() {
-                    return Err(self.damage(Damage::Object(entry.key.to_string())));
+        if let Some(entry) = self.next_referred().await? {
+            return Ok(Some(entry));
+        }
+        loop {
+            let line = self.line().await?.ok_or_else(|| self.damage(Damage::Cut))?;
+            match serde_json::from_slice::<ReadLine>(&line).map_err(|e| self.corrupt(e))? {
+                ReadLine::Header(_) => return Err(self.corrupt("it has two headers")),
+                ReadLine::Reference(reference) => {
+                    self.take_in(&line);
+                    self.follow(reference).await?;
+                    if let Some(entry) = self.next_referred().await? {
+                        return Ok(Some(entry));
+                    }
                 }
-                self.take_in(&line);
-                if !entry.derived {
-                    self.root.add(&entry.key, &entry.digest);
-                    self.count += 1;
+                ReadLine::Object(mut entry) => {
+                    if !entry.check() {
+                        return Err(self.damage(Damage::Object(entry.key.to_string())));
+                    }
+                    self.take_in(&line);
+                    self.count_in(&entry);
+                    return Ok(Some(entry));
                 }
-                Ok(Some(entry))
-            }
-            ReadLine::Manifest(manifest) => {
-                if self.line().await?.is_some() {
-                    return Err(self.damage(Damage::Trailing));
+                ReadLine::Manifest(manifest) => {
+                    if self.line().await?.is_some() {
+                        return Err(self.damage(Damage::Trailing));
+                    }
+                    self.check(&manifest)?;
+                    self.manifest = Some(manifest);
+                    return Ok(None);
                 }
-                self.check(&manifest)?;
-                self.manifest = Some(manifest);
-                Ok(None)
             }
         }
+    }
+
+    fn count_in(&mut self, entry: &RawEntry) {
+        if !entry.derived {
+            self.root.add(&entry.key, &entry.digest);
+            self.count += 1;
+        }
+    }
+
+    /// Begins to read the archive that has the objects.
+    async fn follow(&mut self, to: Reference) -> Result<(), StoreError> {
+        let expected = Expected { site: self.header.site.clone(), digest: None };
+        let reader = Box::pin(Self::open(&self.store, &to.location, expected)).await?;
+        // Archives refer to archives with objects alone: nothing goes round in a circle.
+        if self.header.format != REFERENCE_FORMAT || reader.header.format == REFERENCE_FORMAT {
+            let why = format!("it must not refer to {}", to.location);
+            return Err(self.corrupt(why));
+        }
+        self.referred = Some((Box::new(reader), to.content_digest));
+        Ok(())
+    }
+
+    /// The next object of the archive that has them. None: there is none, or it has come to its end.
+    async fn next_referred(&mut self) -> Result<Option<RawEntry>, StoreError> {
+        let Some((reader, _)) = &mut self.referred else { return Ok(None) };
+        if let Some(entry) = Box::pin(reader.next_raw()).await? {
+            self.count_in(&entry);
+            return Ok(Some(entry));
+        }
+        if let Some((reader, expected)) = self.referred.take() {
+            let location = reader.location.clone();
+            let found = reader.into_manifest()?.content_digest;
+            if found != expected {
+                return Err(StoreError::Archive {
+                    location,
+                    damage: Damage::Other { expected, found },
+                });
+            }
+        }
+        Ok(None)
     }
 
     fn check(&mut self, manifest: &Manifest) -> Result<(), StoreError> {

@@ -8,7 +8,7 @@ use object_store::path::Path;
 use sha2::{Digest as _, Sha256};
 use zstd::stream::write::Encoder;
 
-use super::format::{Entry, Header, Line, Manifest};
+use super::format::{Entry, Header, Line, Manifest, Reference};
 use crate::cluster::objects::digest::{RootDigest, digest_text};
 use crate::store::backend::Store;
 use crate::store::backend::upload::Upload;
@@ -111,11 +111,29 @@ impl ArchiveWriter {
     }
 
     pub async fn finish(mut self) -> Result<Written, StoreError> {
+        let (count, root) = (self.count, std::mem::take(&mut self.root));
+        self.end(count, root.finish()).await
+    }
+
+    /// Ends an archive that has no objects of its own: they are those of another archive of the site, which has
+    /// this manifest.
+    pub async fn refer(
+        mut self,
+        location: &str,
+        objects: &Manifest,
+    ) -> Result<Written, StoreError> {
+        let content_digest = objects.content_digest.clone();
+        let reference = Reference { location: location.to_owned(), content_digest };
+        self.line(&Line::Reference(Cow::Owned(reference)))?;
+        self.end(objects.count, objects.root_digest.clone()).await
+    }
+
+    async fn end(mut self, count: u64, root_digest: String) -> Result<Written, StoreError> {
         let mut manifest = Manifest {
-            count: self.count,
+            count,
             bytes: self.bytes,
             content_digest: digest_text(std::mem::take(&mut self.content)),
-            root_digest: std::mem::take(&mut self.root).finish(),
+            root_digest,
             signature: None,
         };
         manifest.signature = self.store.keys.sign(&manifest.statement(&self.header));

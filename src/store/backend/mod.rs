@@ -12,6 +12,7 @@ use object_store::path::Path;
 use object_store::{Error, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 
 use self::options::Options;
+use crate::cluster::objects::digest::digest_of;
 use crate::store::crypto::encryption::Encryption;
 use crate::store::crypto::signing::Keys;
 use crate::store::error::StoreError;
@@ -87,6 +88,12 @@ impl Store {
             names if names.is_empty() => "none".to_owned(),
             names => names.join(", "),
         }
+    }
+
+    /// The same for as long as archives are signed and encrypted with the same keys.
+    pub fn keys_digest(&self) -> String {
+        let signer = self.signed_by().unwrap_or_default();
+        digest_of(format!("{signer}\n{}", self.encryption()).as_bytes())
     }
 
     /// Writes a small object as archives are written, and reads it back. One that is there is not written

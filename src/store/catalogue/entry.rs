@@ -7,6 +7,10 @@ use crate::api::{BackupPurpose, ChangedObjects, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
+/// Of an entry whose archive refers to another one. Whoever does not know it must take no archive away.
+pub const REFERENCE_FORMAT: &str = "reprieve.dev/catalogue/v2";
+/// Those that this version reads.
+pub const READ: [&str; 2] = [FORMAT, REFERENCE_FORMAT];
 
 /// A backup that was read back, as the store alone knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,8 +26,15 @@ pub struct CatalogueEntry {
     /// When the objects were listed.
     pub time: Time,
     pub location: String,
+    /// The archive that has the objects, where the one at `location` refers to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objects_location: Option<String>,
+    /// Digest of the public keys by which the archive is signed and encrypted. None: an older operator wrote it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_digest: Option<String>,
     pub digest: String,
     pub objects: u64,
+    /// Size of the archive that has the objects.
     pub bytes: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource_versions: Option<ReadVersions>,
@@ -76,6 +87,11 @@ pub struct CataloguedKind {
 }
 
 impl CatalogueEntry {
+    /// Where the archive lies that has the objects.
+    pub fn objects_lie_at(&self) -> &str {
+        self.objects_location.as_ref().unwrap_or(&self.location)
+    }
+
     /// What is signed: all of it, in canonical JSON.
     pub(super) fn statement(entry: &Value) -> Vec<u8> {
         format!("reprieve.dev/catalogue-signature/v1\n{entry}").into_bytes()

@@ -12,8 +12,8 @@ use futures::TryStreamExt;
 use object_store::path::Path;
 use serde_json::Value;
 
-use self::entry::CatalogueEntry;
-pub use self::entry::FORMAT;
+use self::entry::{CatalogueEntry, READ};
+pub use self::entry::{FORMAT, REFERENCE_FORMAT};
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::error::{Damage, StoreError};
@@ -153,7 +153,7 @@ impl Store {
         let corrupt = |error: serde_json::Error| Damage::Corrupt(error.to_string());
         let mut value: Value = serde_json::from_slice(bytes).map_err(corrupt)?;
         let format = value["format"].as_str().unwrap_or_default();
-        if format != FORMAT {
+        if !READ.contains(&format) {
             return Err(Damage::UnknownEntry(format.to_owned()));
         }
         let signature = value.as_object_mut().and_then(|fields| fields.remove("signature"));

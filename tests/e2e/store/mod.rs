@@ -89,6 +89,8 @@ fn listed(backup: &str, written: &Written) -> CatalogueEntry {
         digest: written.manifest.root_digest.clone(),
         objects: written.manifest.count,
         bytes: written.size,
+        objects_location: None,
+        keys_digest: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

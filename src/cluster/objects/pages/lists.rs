@@ -1,15 +1,16 @@
 //! The way to lists. Of most kinds a cluster has no object at all: while many sites are read, whether there is
 //! any is asked once for all of them, and not a list of nothing for each.
 //!
-//! An answer is as live as a list of one's own: the request for it begins after it was asked for.
+//! An answer is as live as a list of one's own: the request for it begins after the time that is asked about.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use kube::Client;
 use kube::api::ListParams;
-use tokio::sync::OnceCell;
 
 use super::page::{Listed, Page, PageMetadata};
 use crate::api::names;
@@ -21,7 +22,9 @@ const USED: Duration = Duration::from_secs(60);
 pub struct Lists {
     client: Client,
     /// None: each list is asked for by itself.
-    kinds: Option<Arc<Mutex<HashMap<Question, Kind>>>>,
+    kinds: Option<Arc<Mutex<HashMap<Question, Asked>>>>,
+    /// Since when a request answers. None: since the list was asked for.
+    since: Option<Instant>,
 }
 
 /// Whether there is an object of a kind, or one that the label gives to a site.
@@ -31,19 +34,19 @@ struct Question {
     by_label: bool,
 }
 
-#[derive(Default)]
-struct Kind {
-    /// When an object of it was seen last.
-    used: Option<Instant>,
-    /// Of those who ask, one at a time sends a request.
-    turn: Arc<tokio::sync::Mutex<()>>,
-    /// The answer for all who ask before the next request.
-    next: Arc<OnceCell<Option<PageMetadata>>>,
+/// The last request for a question.
+#[derive(Clone)]
+struct Asked {
+    /// Not yet, while the one before it is under way.
+    sent: Arc<OnceLock<Instant>>,
+    /// Whoever waits for it drives it: who asked first may be held up by the store. None: there is something, or
+    /// nobody can tell.
+    answer: Shared<BoxFuture<'static, Option<PageMetadata>>>,
 }
 
 impl From<&Client> for Lists {
     fn from(client: &Client) -> Self {
-        Self { client: client.clone(), kinds: None }
+        Self { client: client.clone(), kinds: None, since: None }
     }
 }
 
@@ -56,7 +59,12 @@ impl From<&Lists> for Lists {
 impl Lists {
     /// For many sites at a time.
     pub fn of_many(client: &Client) -> Self {
-        Self { client: client.clone(), kinds: Some(Arc::default()) }
+        Self { client: client.clone(), kinds: Some(Arc::default()), since: None }
+    }
+
+    /// For who needs to know what is so at this time or later: more can share an answer then.
+    pub fn since(&self, time: Instant) -> Self {
+        Self { since: Some(time), ..self.clone() }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -67,34 +75,43 @@ impl Lists {
     pub(super) async fn empty(&self, listed: &Listed) -> Option<Page> {
         let by_label = listed.namespace.is_none();
         let question = Question { path: listed.kind.path(None), by_label };
-        let (turn, next) = self.with(&question, |kind| {
-            let used = kind.used.is_some_and(|at| at.elapsed() < USED);
-            (!used).then(|| (kind.turn.clone(), kind.next.clone()))
-        })??;
-        let _turn = turn.lock().await;
-        let metadata = next.get_or_init(|| self.ask(&question)).await.clone()?;
-        Some(Page { items: None, is_first: true, metadata })
+        let answer = {
+            let mut kinds = self.kinds.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
+            let asked = match kinds.remove(&question) {
+                Some(last) if last.answers(self.since) => last,
+                last => Asked::after(last, self.client.clone(), question.clone()),
+            };
+            kinds.entry(question).or_insert(asked).answer.clone()
+        };
+        Some(Page { items: None, is_first: true, metadata: answer.await? })
+    }
+}
+
+impl Asked {
+    fn after(last: Option<Self>, client: Client, question: Question) -> Self {
+        let sent = Arc::new(OnceLock::new());
+        let begins = sent.clone();
+        let answer = async move {
+            if let Some(last) = last {
+                last.answer.await;
+            }
+            begins.get_or_init(Instant::now);
+            let mut params = ListParams::default().limit(1);
+            if question.by_label {
+                params = params.labels(names::LABEL_SITE);
+            }
+            let page = Page::request(&client, question.path, &params, true).await.ok()?;
+            let is_empty = page.items.is_none_or(|items| items.is_empty());
+            Some(page.metadata).filter(|metadata| is_empty && metadata.next().is_none())
+        };
+        Self { sent, answer: answer.boxed().shared() }
     }
 
-    /// None: there is something, or nobody can tell.
-    async fn ask(&self, question: &Question) -> Option<PageMetadata> {
-        // Who comes from now on comes too late for this request.
-        self.with(question, |kind| kind.next = Arc::default());
-        let mut params = ListParams::default().limit(1);
-        if question.by_label {
-            params = params.labels(names::LABEL_SITE);
-        }
-        let page = Page::request(&self.client, question.path.clone(), &params, true).await.ok()?;
-        if page.items.is_none_or(|items| items.is_empty()) && page.metadata.next().is_none() {
-            return Some(page.metadata);
-        }
-        self.with(question, |kind| kind.used = Some(Instant::now()));
-        None
-    }
-
-    fn with<T>(&self, question: &Question, of: impl FnOnce(&mut Kind) -> T) -> Option<T> {
-        let mut kinds = self.kinds.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
-        Some(of(kinds.entry(question.clone()).or_default()))
+    fn answers(&self, since: Option<Instant>) -> bool {
+        self.sent.get().is_none_or(|sent| {
+            let is_used = matches!(self.answer.peek(), Some(None)) && sent.elapsed() < USED;
+            is_used || since.is_some_and(|since| *sent > since)
+        })
     }
 }
 

@@ -67,3 +67,25 @@ async fn who_reads_one_site_asks_for_lists_alone() {
     assert!(Lists::from(lists.client()).empty(&jobs_of(1)).await.is_none());
     assert_eq!(asked.load(Ordering::Relaxed), 0);
 }
+
+#[tokio::test]
+async fn an_answer_counts_for_whoever_asks_about_a_time_before_it() {
+    let (lists, asked) = server(&Arc::default());
+    let early = lists.since(Instant::now());
+    for site in 0..3 {
+        assert!(early.empty(&jobs_of(site)).await.is_some());
+    }
+    assert_eq!(asked.load(Ordering::Relaxed), 1);
+    assert!(lists.since(Instant::now()).empty(&jobs_of(0)).await.is_some());
+    assert_eq!(asked.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test]
+async fn who_asked_and_does_not_listen_holds_up_nobody() {
+    let (lists, _) = server(&Arc::default());
+    let (first, second) = (jobs_of(1), jobs_of(2));
+    let mut stuck = Box::pin(lists.empty(&first));
+    assert!(futures::poll!(&mut stuck).is_pending());
+    let other = tokio::time::timeout(Duration::from_secs(30), lists.empty(&second)).await;
+    assert!(other.expect("it is answered").is_some());
+}

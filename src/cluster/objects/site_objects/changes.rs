@@ -1,5 +1,7 @@
 //! What became of a site while it was read: a second look at everything, by its metadata alone.
 
+use std::time::Instant;
+
 use futures::stream::{self, StreamExt, TryStreamExt};
 use kube::Client;
 
@@ -8,33 +10,39 @@ use crate::cluster::client::error::is_not_found;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::pages::{CollectError, Freshness, Listed, Lists, Reader, get};
+use crate::cluster::objects::pages::{CollectError, Listed, get};
 use crate::cluster::objects::site_objects::collected::Collected;
-use crate::cluster::objects::site_objects::walk::{Seen, Walk, get_namespace, get_site, note};
+use crate::cluster::objects::site_objects::survey::{Checksum, Survey};
+use crate::cluster::objects::site_objects::versions::{Glimpse, Look, look, note};
+use crate::cluster::objects::site_objects::walk::{Seen, Walk, get_namespace, get_site};
 
-/// Objects per page: metadata alone is small.
-const PAGE: u32 = 250;
-const AT_ONCE: usize = 16;
+pub(super) const AT_ONCE: usize = 16;
 /// How many objects with another resourceVersion are read again, to tell what concerns a backup
 /// from a new status. Any more count as changed.
-const READ_AGAIN: usize = 100;
+pub(super) const READ_AGAIN: usize = 100;
 /// How many that changed are named.
 const NAMED: usize = 10;
 
 impl Walk {
     /// Looks at everything a second time, once all of it was given: what is not told to have
     /// changed was as it was given during all of the time in between, so that the whole is the
-    /// site at one moment but for that.
-    pub async fn changes(mut self) -> Result<(ReadVersions, ChangedObjects), CollectError> {
+    /// site at one moment but for that. Where it was given as an `earlier` survey saw it, those were the two looks.
+    pub async fn changes(
+        mut self,
+        earlier: Option<&Survey>,
+    ) -> Result<(ReadVersions, ChangedObjects), CollectError> {
         let mut changed = self.changed_around().await?;
+        if changed.is_empty() && earlier.is_some_and(|survey| self.is_as_in(survey)) {
+            return Ok((self.versions, ChangedObjects::default()));
+        }
         let mut again = vec![];
         let lists: Vec<Listed> = std::mem::take(&mut self.listed);
-        let ways = self.lists.clone();
+        let ways = self.lists.since(Instant::now());
         let mut lists =
-            stream::iter(lists).map(|listed| second_look(ways.clone(), listed)).buffered(AT_ONCE);
-        while let Some((listed, versions, found)) = lists.try_next().await? {
+            stream::iter(lists).map(|listed| look(ways.clone(), listed)).buffered(AT_ONCE);
+        while let Some(Look { listed, versions, found }) = lists.try_next().await? {
             versions.iter().for_each(|version| note(&mut self.versions, &listed, version));
-            for (key, version, derived) in found {
+            for Glimpse { key, version, derived, .. } in found {
                 match self.seen.remove(&key.to_string()) {
                     Some(Seen { version: old, .. }) if old == version => {}
                     Some(Seen { digest: None, .. }) => {}
@@ -45,7 +53,9 @@ impl Walk {
         }
         drop(lists);
         for (at, (listed, key, digest)) in again.into_iter().enumerate() {
-            if at >= READ_AGAIN || differs(ways.client(), &listed, &key, digest).await? {
+            if at >= READ_AGAIN
+                || read_again(ways.client(), &listed, &key).await?.map(|now| now.digest) != digest
+            {
                 changed.push(key.to_string());
             }
         }
@@ -56,6 +66,16 @@ impl Walk {
         let count = changed.len().try_into().unwrap_or(i64::MAX);
         changed.truncate(NAMED);
         Ok((self.versions, ChangedObjects { count, first: changed }))
+    }
+
+    fn is_as_in(&self, survey: &Survey) -> bool {
+        let read = self
+            .seen
+            .iter()
+            .map(|(key, seen)| Checksum::of(key, &seen.version, seen.digest.is_none()));
+        let surveyed: Option<Checksum> =
+            self.listed.iter().map(|listed| survey.checksum(listed, &self.site)).sum();
+        surveyed.is_some_and(|surveyed| surveyed.own == read.sum::<Checksum>().own)
     }
 
     async fn changed_around(&mut self) -> Result<Vec<String>, CollectError> {
@@ -82,50 +102,22 @@ impl Walk {
     }
 }
 
-/// What a second look at a list gives: the versions of its pages, and of each object its version
-/// and whether it is derived, as far as its metadata tell.
-type Look = (Listed, Vec<String>, Vec<(ObjectKey, String, bool)>);
-
-async fn second_look(lists: Lists, listed: Listed) -> Result<Look, CollectError> {
-    let mut pages = Reader::of(listed, &lists, Freshness::Live, PAGE);
-    pages.metadata_alone = true;
-    let (mut versions, mut found) = (vec![], vec![]);
-    while let Some(page) = pages.next().await? {
-        if page.is_first {
-            found.clear();
-        }
-        for item in pages.listed.objects(&page) {
-            let item = item?;
-            let Some(key) = ObjectKey::of(&item) else {
-                return Err(CollectError::Nameless(item["kind"].to_string()));
-            };
-            let version = item["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-            found.push((key, version.to_owned(), is_derived(&item)));
-        }
-        versions.push(page.metadata.resource_version);
-    }
-    Ok((pages.listed, versions, found))
-}
-
-/// Whether an object with another resourceVersion is another one for a backup as well.
-async fn differs(
+/// An object with another resourceVersion, as a backup would have it now. None: it is gone, or derived.
+pub(super) async fn read_again(
     client: &Client,
     listed: &Listed,
     key: &ObjectKey,
-    digest: Option<String>,
-) -> Result<bool, CollectError> {
+) -> Result<Option<Collected>, CollectError> {
     let path = object_path(&listed.kind.path(key.namespace.as_deref()), &key.name);
     let mut live = match get(client, &key.kind, &key.name, &path).await {
         Ok(live) => live,
-        Err(CollectError::Get { source, .. }) if is_not_found(&source) => {
-            return Ok(digest.is_some());
-        }
+        Err(CollectError::Get { source, .. }) if is_not_found(&source) => return Ok(None),
         Err(error) => return Err(error),
     };
     live["apiVersion"] = listed.kind.resource.api_version.clone().into();
     live["kind"] = listed.kind.resource.kind.clone().into();
     if is_derived(&live) {
-        return Ok(digest.is_some());
+        return Ok(None);
     }
-    Ok(Some(Collected::of(live)?.digest) != digest)
+    Collected::of(live).map(Some)
 }

@@ -1,9 +1,12 @@
 //! Everything that a site holds, listed live, in its archived form: page by page in the order of a
 //! restore, so that what it takes of the memory does not grow with the site.
 
+mod archived;
 mod changes;
 mod collected;
 mod count;
+mod survey;
+mod versions;
 mod walk;
 
 use kube::Client;
@@ -12,8 +15,10 @@ use crate::cluster::objects::digest::RootDigest;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::{CollectError, Freshness};
 
+pub use archived::Archived;
 pub use collected::{Collected, Collection, Whole};
 pub use count::{Count, count};
+pub use survey::Survey;
 pub use walk::Walk;
 
 /// All that [`Walk`] gives, in memory.

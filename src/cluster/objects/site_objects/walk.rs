@@ -13,6 +13,7 @@ use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{CollectError, Freshness, Listed, Lists, Page, Reader, get};
 use crate::cluster::objects::site_objects::collected::{Collected, Whole};
+use crate::cluster::objects::site_objects::versions::{note, version_of};
 
 /// Objects per page. Small: an object may have 1.5 MB, and pages of several kinds are in memory.
 const PAGE: u32 = 20;
@@ -133,8 +134,8 @@ impl Walk {
                 let key = key.to_string();
                 // A list that was begun anew has what it had.
                 if !self.seen.contains_key(&key) {
-                    let version = live["metadata"]["resourceVersion"].as_str();
-                    return Ok(Some((key, version.unwrap_or_default().to_owned(), live)));
+                    let version = version_of(&live);
+                    return Ok(Some((key, version, live)));
                 }
             }
             if !self.more().await? {
@@ -167,7 +168,7 @@ impl Walk {
 }
 
 /// Every kind in every namespace, in the order in which a restore wants them.
-fn in_order(kinds: &Kinds, site: &str, namespaces: &[String]) -> Vec<Listed> {
+pub(super) fn in_order(kinds: &Kinds, site: &str, namespaces: &[String]) -> Vec<Listed> {
     let inside = kinds.of_a_site().flat_map(|kind| {
         namespaces.iter().map(move |namespace| Listed {
             kind: kind.clone(),
@@ -188,7 +189,7 @@ fn in_order(kinds: &Kinds, site: &str, namespaces: &[String]) -> Vec<Listed> {
     all
 }
 
-fn a_key(kind: &Kind, namespace: Option<&str>) -> ObjectKey {
+pub(super) fn a_key(kind: &Kind, namespace: Option<&str>) -> ObjectKey {
     ObjectKey {
         group: kind.resource.group.clone(),
         kind: kind.resource.kind.clone(),
@@ -203,18 +204,4 @@ pub(super) async fn get_site(client: &Client, site: &str) -> Result<Value, Colle
 
 pub(super) async fn get_namespace(client: &Client, name: &str) -> Result<Value, CollectError> {
     get(client, "Namespace", name, &format!("/api/v1/namespaces/{name}")).await
-}
-
-/// Takes the version of a list in. Other API servers than the core's count in their own way.
-pub(super) fn note(versions: &mut ReadVersions, listed: &Listed, version: &str) {
-    let number = |text: &str| text.parse::<u64>().ok();
-    let Some(new) = number(version).filter(|_| listed.kind.resource.group.is_empty()) else {
-        return;
-    };
-    if number(&versions.first).is_none_or(|first| new < first) {
-        version.clone_into(&mut versions.first);
-    }
-    if number(&versions.last).is_none_or(|last| new > last) {
-        version.clone_into(&mut versions.last);
-    }
 }

@@ -1,0 +1,104 @@
+//! The watch of Backups. Most have ended, three of each site: they are not reconciled, and a short row is all that
+//! is kept of each.
+
+use std::collections::{HashMap, HashSet};
+use std::future::ready;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::TryStreamExt;
+use kube::core::DeserializeGuard;
+use kube::runtime::watcher::Event;
+use kube::runtime::{Controller, WatchStreamExt, reflector};
+use kube::{Api, Client, ResourceExt};
+
+use crate::api::{Backup, BackupPurpose, Time};
+use crate::cluster::events;
+
+type Watched = DeserializeGuard<Backup>;
+
+/// A Backup that has ended.
+#[derive(Clone, Debug)]
+pub struct Ended {
+    pub name: String,
+    pub uid: Option<String>,
+    pub created: Option<Time>,
+    pub verified: bool,
+    pub purpose: BackupPurpose,
+    pub keep_until: Option<Time>,
+}
+
+impl Ended {
+    pub fn of(backup: &Backup) -> Option<Self> {
+        backup.has_ended().then(|| Self {
+            name: backup.name_any(),
+            uid: backup.uid(),
+            created: backup.metadata.creation_timestamp.as_ref().map(Time::from),
+            verified: backup.is_verified(),
+            purpose: backup.spec.purpose,
+            keep_until: backup.spec.keep_until_time,
+        })
+    }
+}
+
+/// The Backups that have ended, by the name of their site.
+#[derive(Clone, Default)]
+pub struct History(Arc<Mutex<Rows>>);
+
+#[derive(Default)]
+struct Rows {
+    sites: HashMap<String, Vec<Ended>>,
+    grown: HashSet<String>,
+}
+
+impl History {
+    /// Those of each site of which one has ended since this was asked last.
+    pub fn take_grown(&self) -> Vec<Vec<Ended>> {
+        let Rows { sites, grown } = &mut *self.rows();
+        grown.drain().filter_map(|site| sites.get(&site).cloned()).collect()
+    }
+
+    /// Takes an event in, and gives what it means for the Backups that are open.
+    fn take(&self, event: Event<Watched>) -> Option<Event<Watched>> {
+        let mut rows = self.rows();
+        match &event {
+            Event::Init => rows.sites.clear(),
+            Event::InitApply(DeserializeGuard(Ok(backup))) if backup.has_ended() => {
+                rows.set(backup, Ended::of(backup));
+                return None;
+            }
+            Event::Apply(DeserializeGuard(Ok(backup))) if backup.has_ended() => {
+                rows.set(backup, Ended::of(backup));
+                rows.grown.insert(backup.spec.site_ref.name.clone());
+                return Some(Event::Delete(DeserializeGuard(Ok(backup.clone()))));
+            }
+            Event::Delete(DeserializeGuard(Ok(backup))) => rows.set(backup, None),
+            _ => {}
+        }
+        Some(event)
+    }
+
+    fn rows(&self) -> MutexGuard<'_, Rows> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Rows {
+    fn set(&mut self, backup: &Backup, row: Option<Ended>) {
+        let (site, name) = (&backup.spec.site_ref.name, backup.name_any());
+        let mut all = self.sites.remove(site).unwrap_or_default();
+        all.retain(|other| other.name != name);
+        all.extend(row);
+        if !all.is_empty() {
+            self.sites.insert(site.clone(), all);
+        }
+    }
+}
+
+/// The controller of the Backups that are open, and the others.
+pub fn start(client: &Client) -> (Controller<Watched>, History) {
+    let ((open, writer), history) = (reflector::store(), History::default());
+    let rows = history.clone();
+    let all = events(Api::all(client.clone()), None);
+    let changed = all.try_filter_map(move |event| ready(Ok(rows.take(event))));
+    (Controller::for_stream(changed.reflect(writer).applied_objects(), open), history)
+}

@@ -1,0 +1,99 @@
+//! One look at all sites together: the metadata of each kind are listed once over the cluster, and of what a site
+//! has of it a checksum is kept. So memory grows with the sites, not with their objects.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::iter::Sum;
+use std::num::Wrapping;
+use std::ops::Add;
+use std::sync::LazyLock;
+use std::time::Instant;
+
+use futures::stream::{self, StreamExt, TryStreamExt};
+use kube::Client;
+use serde_json::Value;
+
+use super::versions::{Glimpse, Look, fold, note};
+use crate::api::{ReadVersions, names};
+use crate::cluster::objects::discovery::Kinds;
+use crate::cluster::objects::pages::{CollectError, Listed};
+
+/// Kinds that are listed at a time: few, so that the API server has time for others.
+const AT_ONCE: usize = 2;
+
+/// With a key that this process draws: no tenant can make two states of a site look the same.
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+
+/// Of the versions of some objects, in whichever order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Checksum {
+    pub own: Wrapping<u64>,
+    derived: Wrapping<u64>,
+}
+
+impl Checksum {
+    pub fn of(key: &str, version: &str, derived: bool) -> Self {
+        let hash = Wrapping(HASHER.hash_one((key, version)));
+        match derived {
+            true => Self { derived: hash, ..Self::default() },
+            false => Self { own: hash, ..Self::default() },
+        }
+    }
+}
+
+impl Add for Checksum {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { own: self.own + other.own, derived: self.derived + other.derived }
+    }
+}
+
+impl Sum for Checksum {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), Add::add)
+    }
+}
+
+/// By namespace; of cluster-scoped objects, by the site in their label.
+type Checksums = HashMap<String, Checksum>;
+
+pub struct Survey {
+    pub begun: Instant,
+    pub ended: Instant,
+    pub(super) versions: ReadVersions,
+    /// By the path of their kind.
+    kinds: HashMap<String, Checksums>,
+}
+
+impl Survey {
+    pub async fn take(client: &Client, kinds: &Kinds) -> Result<Self, CollectError> {
+        let begun = Instant::now();
+        let all = kinds.of_a_site().chain(kinds.beside_sites()).map(|kind| {
+            let labels = (!kind.namespaced).then(|| names::LABEL_SITE.to_owned());
+            fold(client.into(), Listed { kind: kind.clone(), namespace: None, labels }, add)
+        });
+        let mut all = stream::iter(all.collect::<Vec<_>>()).buffer_unordered(AT_ONCE);
+        let (mut versions, mut kinds) = (ReadVersions::default(), HashMap::new());
+        while let Some(Look { listed, versions: pages, found }) = all.try_next().await? {
+            pages.iter().for_each(|version| note(&mut versions, &listed, version));
+            kinds.insert(listed.kind.path(None), found);
+        }
+        Ok(Self { begun, ended: Instant::now(), versions, kinds })
+    }
+
+    /// Of this list of a site. None: its kind was not served then.
+    pub(super) fn checksum(&self, listed: &Listed, site: &str) -> Option<Checksum> {
+        let all = self.kinds.get(&listed.kind.path(None))?;
+        Some(all.get(listed.namespace.as_deref().unwrap_or(site)).copied().unwrap_or_default())
+    }
+}
+
+fn add(all: &mut Checksums, object: Glimpse, metadata: &Value) {
+    let Glimpse { key, version, derived, comes_and_goes } = object;
+    let place = key.namespace.as_deref().or(metadata["labels"][names::LABEL_SITE].as_str());
+    if let Some(place) = place.filter(|_| !comes_and_goes) {
+        let sum = all.entry(place.to_owned()).or_default();
+        *sum = *sum + Checksum::of(&key.to_string(), &version, derived);
+    }
+}
