@@ -11,12 +11,13 @@ use chrono::{DateTime, Utc};
 use clap::Parser;
 use kube::Client;
 use kube::api::{Api, PostParams};
-use reprieve::api::{ConditionType, Conditions as _, Restore, RestoreStatus, Site};
+use reprieve::api::{ConditionType, Conditions as _, Restore, RestoreStatus};
 use reprieve::sandbox::{Options, Sandbox};
 use serde_json::{Value, json};
 
 mod common;
-use common::{PATIENCE, back_up, in_parallel, lose, make_sites, name, post, ready, until};
+use common::fleet::{back_up, lose, make_sites, name, until_ready};
+use common::{PATIENCE, in_parallel, post};
 
 /// When so much of the objects is back, in percent, it is asked.
 const ASKED: [i64; 3] = [10, 50, 90];
@@ -62,14 +63,14 @@ async fn main() -> Result<()> {
     let client = sandbox.admin();
     let objects = make(&client, args.sites).await?;
     let operator = sandbox.start_operator(&[]).await?;
-    until(&client, |site: &Site| ready(site.status.as_ref().map(|s| &s.conditions)), args.sites)
-        .await?;
+    until_ready(&client, args.sites).await?;
     back_up(&client, args.sites).await?;
     drop(operator);
     println!("{} sites, {objects} objects, parallelism {}", args.sites, args.parallelism);
     let mut all = vec![];
     for round in 0..args.rounds {
-        lose(&sandbox, &client).await?;
+        lose(&client).await?;
+        sandbox.install().await?;
         let operator = sandbox.start_operator(&[]).await?;
         let (took, said) = restore(&client, &args, round).await?;
         drop(operator);
@@ -120,7 +121,7 @@ fn size(site: usize, sites: usize) -> usize {
 }
 
 async fn make(client: &Client, sites: usize) -> Result<usize> {
-    make_sites(client, sites).await?;
+    make_sites(client, sites, None).await?;
     let all: Vec<(String, Value)> =
         (0..sites).flat_map(|site| (0..size(site, sites)).map(move |n| object(site, n))).collect();
     let number = all.len();

@@ -6,34 +6,30 @@
 //! operator takes them in and backs them up, an administrator takes the guard away, deletes
 //! everything and puts the guard back, and the operator restores all of it (measured).
 //!
-//! `cargo bench --bench restore -- --sites 100,400,1600`
+//! `cargo bench --bench restore -- --sites 50,100,400`
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use chrono::{DateTime, Utc};
 use clap::Parser;
-use k8s_openapi::api::coordination::v1::Lease;
 use kube::Client;
 use kube::api::{Api, ListParams, PostParams};
-use reprieve::api::names::{self, OPERATOR_USER};
-use reprieve::api::{ConditionType, Conditions as _, Restore, Site};
+use kube::client::Body;
+use reprieve::api::names::OPERATOR_USER;
+use reprieve::api::{ConditionType, Conditions as _, Restore};
 use reprieve::sandbox::audit::AuditRecord;
 use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
 mod common;
-use common::{
-    IN_FLIGHT, PATIENCE, back_up, in_parallel, lose, make_sites, name, post, ready, until,
-};
+use common::bystander::Bystander;
+use common::fleet::{OBJECTS, back_up, lose, make_fleet, name, until_ready};
+use common::{IN_FLIGHT, PATIENCE, STOPS};
 
-/// Objects of a site, its namespace not counted.
-const OBJECTS: usize = 20;
 /// Backups that one Restore can name.
 const REFS: usize = 1000;
 /// Sites that one Restore has under way when it does not say how many.
@@ -43,7 +39,7 @@ const PARALLELISM: i32 = 16;
 #[derive(Debug, Parser)]
 struct Args {
     /// Numbers of sites, each in a cluster of its own.
-    #[arg(long, value_delimiter = ',', default_value = "100,400,1600")]
+    #[arg(long, value_delimiter = ',', default_value = "50,100,400")]
     sites: Vec<usize>,
     /// `spec.parallelism` of the Restore; of several, for all together. Default: the kind's own.
     #[arg(long)]
@@ -51,6 +47,12 @@ struct Args {
     /// Where to write each request during the restore, a line each.
     #[arg(long)]
     trace: Option<PathBuf>,
+    /// Where to write a profile, for `go tool pprof`, of a second API server that serves the operator alone.
+    #[arg(long)]
+    profile: Option<PathBuf>,
+    /// The operator's program: another build, to compare with.
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
+    operator: PathBuf,
     /// Given by `cargo bench`; it means nothing.
     #[arg(long, hide = true)]
     bench: bool,
@@ -104,7 +106,7 @@ async fn main() -> Result<()> {
         );
     }
     println!(
-        "aims: ratio until written 0.85, until verified 0.70, a bystander's p99 below 1000 ms, memory below 128 MiB"
+        "aims: ratio until verified 0.95, a bystander's p99 below 1000 ms, memory below 128 MiB"
     );
     Ok(())
 }
@@ -136,19 +138,19 @@ fn load() -> String {
 
 async fn measure(sites: usize, args: &Args) -> Result<Measured> {
     println!("\n{sites} sites of {OBJECTS} objects; load of the machine {}", load());
-    let sandbox = Sandbox::start(Options::new(env!("CARGO_BIN_EXE_reprieve"))).await?;
+    let sandbox = Sandbox::start(Options::new(&args.operator)).await?;
     sandbox.install().await?;
     let client = sandbox.admin();
 
     // On the emptier cluster: the comparison is not in the operator's favour.
     let (begun, cpu) = (Instant::now(), Cpu::of(&sandbox));
-    plain_loop(&client, sites).await?;
+    make_fleet(&client, sites, OBJECTS, None).await?;
     let plain = begun.elapsed().as_secs_f64();
     println!("plain loop, {IN_FLIGHT} in flight: {plain:.1} s; {}", cpu.until_now(&sandbox));
 
-    let operator = sandbox.start_operator(&[]).await?;
+    let mut operator = sandbox.start_operator(&[]).await?;
     let begun = Instant::now();
-    until(&client, |site: &Site| ready(site.status.as_ref().map(|s| &s.conditions)), sites).await?;
+    until_ready(&client, sites).await?;
     println!("taken in by the operator: {:.1} s", begun.elapsed().as_secs_f64());
     let begun = Instant::now();
     back_up(&client, sites).await?;
@@ -158,33 +160,44 @@ async fn measure(sites: usize, args: &Args) -> Result<Measured> {
         begun.elapsed().as_secs_f64(),
         stored / 1024
     );
-    drop(operator);
+    operator.process_mut().stop(STOPS)?;
 
     let begun = Instant::now();
-    lose(&sandbox, &client).await?;
+    lose(&client).await?;
+    sandbox.install().await?;
     println!("deleted past the guard: {:.1} s", begun.elapsed().as_secs_f64());
 
-    let operator = start_over(&sandbox, &client).await?;
+    let (mut kubeconfig, mut profiled) = (sandbox.operator_kubeconfig(), None);
+    if let Some(file) = &args.profile {
+        let server = sandbox.start_api_server(&["--profiling=true"]).await?;
+        kubeconfig = server.kubeconfig(&kubeconfig)?;
+        profiled = Some((server, file));
+    }
+    let operator = sandbox.start_operator_as(&kubeconfig, &[]).await?;
+    // What a start does is not the restore's.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     let started = operator.process().peak_memory() >> 20;
     let mut audit = sandbox.audit_from_now()?;
-    let (bystander, stop) = bystander(&sandbox).await?;
+    let bystander = Bystander::start(&sandbox).await?;
     let begun = Utc::now();
     println!("restore: load of the machine {}", load());
     let (cpu, own) = (Cpu::of(&sandbox), operator.process().cpu());
-    restore(&client, sites, args.parallelism).await?;
+    let profile = async {
+        let Some((server, file)) = &profiled else { return Ok(()) };
+        let admin = server.client_for(&sandbox.admin_kubeconfig()).await?;
+        let path = format!("/debug/pprof/profile?seconds={}", (1.5 * plain).ceil());
+        let answer = admin.send(http::Request::get(path).body(Body::empty())?).await?;
+        Ok(fs::write(file, answer.into_body().collect_bytes().await?)?)
+    };
+    tokio::try_join!(restore(&client, sites, args.parallelism), profile)?;
     let own = (operator.process().cpu() - own).as_secs_f64();
     println!("restore: {}, operator {own:.1}", cpu.until_now(&sandbox));
     let peak = operator.process().peak_memory() >> 20;
-    stop.store(true, Ordering::SeqCst);
-    let mut felt = bystander.await??;
-    felt.sort();
-    let p99 = felt.get(felt.len() * 99 / 100).copied().unwrap_or_default();
+    let p99 = bystander.p99().await?;
     let records = audit.read()?;
     let (written, verified) = times(&records, begun)?;
     println!("restore: {written:.1} s until written, {verified:.1} s until verified");
     println!("operator: peak memory {peak} MiB ({started} MiB at start)");
-    let p50 = felt.get(felt.len() / 2).copied().unwrap_or_default();
-    println!("bystander: {} requests, p50 {p50:.1?}, p99 {p99:.1?}", felt.len());
     requests(&records);
     if let Some(file) = &args.trace {
         trace(&records, begun, file)?;
@@ -193,167 +206,6 @@ async fn measure(sites: usize, args: &Args) -> Result<Measured> {
     drop(operator);
     sandbox.stop()?;
     Ok(Measured { sites, plain, written, verified, p99, peak, stored })
-}
-
-/// The objects of a site: accounts, roles, configs, secrets, services, deployments without replicas
-/// and a claim. Two of them the operator would make itself: the account of Apps and its binding.
-fn objects(site: usize) -> Vec<(String, Value)> {
-    let namespace = name(site);
-    let mut all = vec![];
-    let mut add = |path: &str, api_version: &str, kind: &str, name: &str, rest: Value| {
-        let mut object = rest;
-        object["apiVersion"] = json!(api_version);
-        object["kind"] = json!(kind);
-        object["metadata"] = json!({ "name": name, "labels": { "app": "shop" } });
-        let root = if api_version == "v1" { "api" } else { "apis" };
-        all.push((format!("/{root}/{api_version}/namespaces/{namespace}/{path}"), object));
-    };
-    let rbac = "rbac.authorization.k8s.io/v1";
-    let subject = |account: &str| json!([{ "kind": "ServiceAccount", "name": account, "namespace": namespace }]);
-    let role = |kind: &str, name: &str| json!({ "apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": name });
-    for account in ["reprieve-app", "shop"] {
-        add("serviceaccounts", "v1", "ServiceAccount", account, json!({}));
-    }
-    add(
-        "roles",
-        rbac,
-        "Role",
-        "shop",
-        json!({"rules": [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"]}]}),
-    );
-    add(
-        "rolebindings",
-        rbac,
-        "RoleBinding",
-        "reprieve-app",
-        json!({"roleRef": role("ClusterRole", "reprieve-app"), "subjects": subject("reprieve-app")}),
-    );
-    add(
-        "rolebindings",
-        rbac,
-        "RoleBinding",
-        "shop",
-        json!({"roleRef": role("Role", "shop"), "subjects": subject("shop")}),
-    );
-    let text: String = "configuration of a shop ".repeat(40);
-    for n in 0..4 {
-        add(
-            "configmaps",
-            "v1",
-            "ConfigMap",
-            &format!("config-{n}"),
-            json!({"data": {"site": namespace, "text": text}}),
-        );
-        add(
-            "secrets",
-            "v1",
-            "Secret",
-            &format!("secret-{n}"),
-            json!({"type": "Opaque", "data": {"password": "bm90LWEtcmVhbC1vbmU="}}),
-        );
-    }
-    for n in 0..3 {
-        let labels = json!({ "app": format!("web-{n}") });
-        add(
-            "services",
-            "v1",
-            "Service",
-            &format!("web-{n}"),
-            json!({"spec": {"selector": labels, "ports": [{"name": "http", "port": 80}]}}),
-        );
-        let container = json!({"name": "main", "image": "example.invalid/shop:1", "env": [{"name": "SITE", "value": namespace}], "ports": [{"containerPort": 8080}]});
-        add(
-            "deployments",
-            "apps/v1",
-            "Deployment",
-            &format!("web-{n}"),
-            json!({"spec": {
-                "replicas": 0, "selector": {"matchLabels": labels},
-                "template": {"metadata": {"labels": labels}, "spec": {"serviceAccountName": "shop", "containers": [container]}},
-            }}),
-        );
-    }
-    add(
-        "persistentvolumeclaims",
-        "v1",
-        "PersistentVolumeClaim",
-        "data",
-        json!({"spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "none", "resources": {"requests": {"storage": "1Gi"}}}}),
-    );
-    assert_eq!(all.len(), OBJECTS);
-    all
-}
-
-/// Sites and namespaces first, then all that is in them.
-async fn plain_loop(client: &Client, sites: usize) -> Result<()> {
-    make_sites(client, sites).await?;
-    let all = (0..sites).flat_map(objects);
-    in_parallel(all.map(|(path, object)| post(client, path, object))).await
-}
-
-/// Starts the operator again, and waits until it leads: one that was killed holds its lease until that
-/// expires, and neither that nor what a start does is the restore's.
-async fn start_over(sandbox: &Sandbox, client: &Client) -> Result<Operator> {
-    let leases: Api<Lease> = Api::namespaced(client.clone(), names::OPERATOR_NAMESPACE);
-    let holder = async || {
-        let lease = leases.get(names::LEASE).await?;
-        anyhow::Ok(lease.spec.and_then(|spec| spec.holder_identity))
-    };
-    let before = holder().await?;
-    let operator = sandbox.start_operator(&[]).await?;
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while holder().await? == before {
-        if Instant::now() > deadline {
-            bail!("the operator does not lead after a minute");
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    Ok(operator)
-}
-
-type Bystander = tokio::task::JoinHandle<Result<Vec<Duration>>>;
-
-/// A tenant's service account that creates, reads and lists in its own namespace, about 20 times a
-/// second, and notes how long each takes.
-async fn bystander(sandbox: &Sandbox) -> Result<(Bystander, Arc<AtomicBool>)> {
-    let admin = sandbox.admin();
-    let namespace =
-        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "bystander"}});
-    post(&admin, "/api/v1/namespaces".to_owned(), namespace).await?;
-    let account =
-        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "tenant"}});
-    post(&admin, "/api/v1/namespaces/bystander/serviceaccounts".to_owned(), account).await?;
-    let binding = json!({
-        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": "tenant"},
-        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"},
-        "subjects": [{"kind": "ServiceAccount", "name": "tenant", "namespace": "bystander"}],
-    });
-    let path = "/apis/rbac.authorization.k8s.io/v1/namespaces/bystander/rolebindings";
-    post(&admin, path.to_owned(), binding).await?;
-    let kubeconfig = sandbox.service_account_kubeconfig("bystander", "tenant").await?;
-    let client = sandbox.client_for(&kubeconfig).await?;
-    let stop = Arc::new(AtomicBool::new(false));
-    let stopped = stop.clone();
-    let task = tokio::spawn(async move {
-        let path = "/api/v1/namespaces/bystander/configmaps";
-        let mut felt = vec![];
-        let mut n = 0;
-        while !stopped.load(Ordering::SeqCst) {
-            let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{n}")}, "data": {"a": "b"}});
-            let begun = Instant::now();
-            post(&client, path.to_owned(), map).await?;
-            felt.push(begun.elapsed());
-            let begun = Instant::now();
-            let get = http::Request::get(format!("{path}/map-{n}")).body(vec![])?;
-            client.request::<Value>(get).await?;
-            felt.push(begun.elapsed());
-            n += 1;
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Ok(felt)
-    });
-    Ok((task, stop))
 }
 
 async fn restore(client: &Client, sites: usize, parallelism: Option<i32>) -> Result<()> {

@@ -1,0 +1,67 @@
+//! What others feel of the operator's work.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use reprieve::sandbox::Sandbox;
+use serde_json::json;
+use tokio::task::JoinHandle;
+
+use super::{get, post};
+
+/// A tenant's service account that creates and reads in its own namespace, about 20 times a second, and notes how
+/// long each takes. One in a cluster.
+pub struct Bystander {
+    task: JoinHandle<Result<Vec<Duration>>>,
+    stop: Arc<AtomicBool>,
+}
+
+impl Bystander {
+    pub async fn start(sandbox: &Sandbox) -> Result<Self> {
+        let admin = sandbox.admin();
+        let namespace =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "bystander"}});
+        post(&admin, "/api/v1/namespaces".to_owned(), namespace).await?;
+        let account =
+            json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "tenant"}});
+        post(&admin, "/api/v1/namespaces/bystander/serviceaccounts".to_owned(), account).await?;
+        let binding = json!({
+            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": "tenant"},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"},
+            "subjects": [{"kind": "ServiceAccount", "name": "tenant", "namespace": "bystander"}],
+        });
+        let path = "/apis/rbac.authorization.k8s.io/v1/namespaces/bystander/rolebindings";
+        post(&admin, path.to_owned(), binding).await?;
+        let kubeconfig = sandbox.service_account_kubeconfig("bystander", "tenant").await?;
+        let client = sandbox.client_for(&kubeconfig).await?;
+        let stop = Arc::new(AtomicBool::new(false));
+        let stopped = stop.clone();
+        let task = tokio::spawn(async move {
+            let path = "/api/v1/namespaces/bystander/configmaps";
+            let mut felt = vec![];
+            let mut n = 0;
+            while !stopped.load(Ordering::SeqCst) {
+                let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{n}")}, "data": {"a": "b"}});
+                let begun = Instant::now();
+                post(&client, path.to_owned(), map).await?;
+                felt.push(begun.elapsed());
+                let begun = Instant::now();
+                get(&client, &format!("{path}/map-{n}")).await?;
+                felt.push(begun.elapsed());
+                n += 1;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            Ok(felt)
+        });
+        Ok(Self { task, stop })
+    }
+
+    pub async fn p99(self) -> Result<Duration> {
+        self.stop.store(true, Ordering::SeqCst);
+        let mut felt = self.task.await??;
+        felt.sort();
+        Ok(felt.get(felt.len() * 99 / 100).copied().unwrap_or_default())
+    }
+}

@@ -1,0 +1,230 @@
+//! A fleet that is made, backed up, lost and restored.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::{Api, DeleteParams, ListParams};
+use kube::{Client, ResourceExt as _};
+use reprieve::api::{Backup, ConditionType, Conditions as _, Site};
+use serde_json::{Value, json};
+
+use super::{Count, PATIENCE, REPRIEVE, in_parallel, patch, post, status_when};
+
+/// Objects of a site, its namespace not counted.
+pub const OBJECTS: usize = 20;
+
+pub fn name(site: usize) -> String {
+    format!("site{site}")
+}
+
+/// Creates so many Sites, each with a namespace, of priorities in no order.
+pub async fn make_sites(client: &Client, sites: usize, schedule: Option<&str>) -> Result<()> {
+    in_parallel((0..sites).flat_map(|site| {
+        let mut entity = json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": name(site)},
+            "spec": {"id": format!("site-{site}"), "tenant": {"name": format!("Tenant {site}")},
+                     "priority": (site * 7919) % 1000},
+        });
+        if let Some(schedule) = schedule {
+            entity["spec"]["backup"] = json!({ "schedule": schedule });
+        }
+        let adopt = json!({ "reprieve.dev/adopt": name(site) });
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
+            "metadata": {"name": name(site), "annotations": adopt}});
+        [
+            post(client, "/apis/reprieve.dev/v1alpha1/sites".to_owned(), entity),
+            post(client, "/api/v1/namespaces".to_owned(), namespace),
+        ]
+    }))
+    .await
+}
+
+/// The objects of a site: accounts, roles, configs, secrets, services, deployments without replicas
+/// and a claim. Two of them the operator would make itself: the account of Apps and its binding.
+fn objects(site: usize) -> Vec<(String, Value)> {
+    let namespace = name(site);
+    let mut all = vec![];
+    let mut add = |path: &str, api_version: &str, kind: &str, name: &str, rest: Value| {
+        let mut object = rest;
+        object["apiVersion"] = json!(api_version);
+        object["kind"] = json!(kind);
+        object["metadata"] = json!({ "name": name, "labels": { "app": "shop" } });
+        let root = if api_version == "v1" { "api" } else { "apis" };
+        all.push((format!("/{root}/{api_version}/namespaces/{namespace}/{path}"), object));
+    };
+    let rbac = "rbac.authorization.k8s.io/v1";
+    let subject = |account: &str| json!([{ "kind": "ServiceAccount", "name": account, "namespace": namespace }]);
+    let role = |kind: &str, name: &str| json!({ "apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": name });
+    for account in ["reprieve-app", "shop"] {
+        add("serviceaccounts", "v1", "ServiceAccount", account, json!({}));
+    }
+    add(
+        "roles",
+        rbac,
+        "Role",
+        "shop",
+        json!({"rules": [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"]}]}),
+    );
+    add(
+        "rolebindings",
+        rbac,
+        "RoleBinding",
+        "reprieve-app",
+        json!({"roleRef": role("ClusterRole", "reprieve-app"), "subjects": subject("reprieve-app")}),
+    );
+    add(
+        "rolebindings",
+        rbac,
+        "RoleBinding",
+        "shop",
+        json!({"roleRef": role("Role", "shop"), "subjects": subject("shop")}),
+    );
+    let text: String = "configuration of a shop ".repeat(40);
+    for n in 0..4 {
+        add(
+            "configmaps",
+            "v1",
+            "ConfigMap",
+            &format!("config-{n}"),
+            json!({"data": {"site": namespace, "text": text}}),
+        );
+        add(
+            "secrets",
+            "v1",
+            "Secret",
+            &format!("secret-{n}"),
+            json!({"type": "Opaque", "data": {"password": "bm90LWEtcmVhbC1vbmU="}}),
+        );
+    }
+    for n in 0..3 {
+        let labels = json!({ "app": format!("web-{n}") });
+        add(
+            "services",
+            "v1",
+            "Service",
+            &format!("web-{n}"),
+            json!({"spec": {"selector": labels, "ports": [{"name": "http", "port": 80}]}}),
+        );
+        let container = json!({"name": "main", "image": "example.invalid/shop:1", "env": [{"name": "SITE", "value": namespace}], "ports": [{"containerPort": 8080}]});
+        add(
+            "deployments",
+            "apps/v1",
+            "Deployment",
+            &format!("web-{n}"),
+            json!({"spec": {
+                "replicas": 0, "selector": {"matchLabels": labels},
+                "template": {"metadata": {"labels": labels}, "spec": {"serviceAccountName": "shop", "containers": [container]}},
+            }}),
+        );
+    }
+    add(
+        "persistentvolumeclaims",
+        "v1",
+        "PersistentVolumeClaim",
+        "data",
+        json!({"spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "none", "resources": {"requests": {"storage": "1Gi"}}}}),
+    );
+    assert_eq!(all.len(), OBJECTS);
+    // A small site has these.
+    all.sort_by_key(|(_, object)| {
+        let name = &object["metadata"]["name"];
+        !["reprieve-app", "config-0", "secret-0"].iter().any(|first| name == first)
+    });
+    all
+}
+
+/// The plain loop: Sites and namespaces first, then so many objects in each.
+pub async fn make_fleet(
+    client: &Client,
+    sites: usize,
+    each: usize,
+    schedule: Option<&str>,
+) -> Result<()> {
+    make_sites(client, sites, schedule).await?;
+    let all = (0..sites).flat_map(|site| objects(site).into_iter().take(each));
+    in_parallel(all.map(|(path, object)| post(client, path, object))).await
+}
+
+/// Waits until so many Sites are ready, and counted.
+pub async fn until_ready(client: &Client, sites: usize) -> Result<()> {
+    let is_ready = |site: &Site| {
+        let counted = site.status.as_ref().filter(|status| status.inventory.is_some());
+        counted.is_some_and(|status| status.conditions.is_true(ConditionType::Ready))
+    };
+    Count::of(client, is_ready).reaches(sites).await
+}
+
+/// Backs up every site, and waits until all of it is verified.
+pub async fn back_up(client: &Client, sites: usize) -> Result<()> {
+    let verified = Count::of(client, Backup::is_verified);
+    in_parallel((0..sites).map(|site| {
+        let backup = json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name(site)},
+            "spec": {"siteRef": {"name": name(site)}},
+        });
+        post(client, format!("{REPRIEVE}/backups"), backup)
+    }))
+    .await?;
+    verified.reaches(sites).await
+}
+
+/// Restores all that the store has, which is so many sites.
+pub async fn restore_all(client: &Client, sites: usize) -> Result<()> {
+    let restore = json!({
+        "apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": "all"},
+        "spec": {"source": {"store": "All"}},
+    });
+    post(client, format!("{REPRIEVE}/restores"), restore).await?;
+    let has_ended = |status: &Value| !status["completionTime"].is_null();
+    let status = status_when(client, &format!("{REPRIEVE}/restores/all"), has_ended).await?;
+    ensure!(
+        status["sites"]["verified"] == sites,
+        "not all are back: {} {}",
+        status["sites"],
+        status["conditions"]
+    );
+    Ok(())
+}
+
+/// Takes the guard away, and deletes every Site and every namespace of the fleet.
+pub async fn lose(client: &Client) -> Result<()> {
+    let bindings: Api<ValidatingAdmissionPolicyBinding> = Api::all(client.clone());
+    for binding in bindings.list(&ListParams::default()).await? {
+        if binding.name_any().starts_with("reprieve-") {
+            bindings.delete(&binding.name_any(), &DeleteParams::default()).await?;
+        }
+    }
+    // The API server takes a moment until it goes by what is there.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let (sites, namespaces): (Api<Site>, Api<Namespace>) =
+        (Api::all(client.clone()), Api::all(client.clone()));
+    let all = sites.list_metadata(&ListParams::default()).await?;
+    in_parallel(all.iter().map(async |site| {
+        let free = json!({ "metadata": { "finalizers": null } });
+        patch(client, format!("{REPRIEVE}/sites/{}", site.name_any()), free).await?;
+        Ok(sites.delete(&site.name_any(), &DeleteParams::default()).await.map(drop)?)
+    }))
+    .await?;
+    let all = namespaces.list_metadata(&ListParams::default()).await?;
+    let all =
+        all.iter().map(|namespace| namespace.name_any()).filter(|name| name.starts_with("site"));
+    in_parallel(all.map(async |name| {
+        Ok(namespaces.delete(&name, &DeleteParams::background()).await.map(drop)?)
+    }))
+    .await?;
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let left = namespaces.list_metadata(&ListParams::default().match_any()).await?;
+        let left = left.iter().filter(|n| n.name_any().starts_with("site")).count();
+        if left == 0 {
+            break;
+        }
+        if Instant::now() > deadline {
+            bail!("{left} namespaces are still being deleted");
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Ok(())
+}

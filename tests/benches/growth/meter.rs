@@ -1,0 +1,136 @@
+//! What a job costs, and how that grows.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use reprieve::api::names::OPERATOR_USER;
+use reprieve::sandbox::{AuditRecord, Operator, Process, Program, Sandbox};
+use serde::Serialize;
+
+use crate::common::bystander::Bystander;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Cost {
+    pub job: &'static str,
+    pub sites: usize,
+    seconds: f64,
+    api_server_cpu_seconds: f64,
+    operator_cpu_seconds: f64,
+    requests: usize,
+    peak_mebibytes: u64,
+    bystander_p99_milliseconds: Option<u128>,
+    /// Against the fleet before: 0 does not grow, 1 grows as the fleet, 2 as its square.
+    exponents: Option<Exponents>,
+    requests_by_kind: BTreeMap<String, usize>,
+}
+
+#[derive(Serialize)]
+struct Exponents {
+    time: f64,
+    requests: f64,
+    memory: f64,
+}
+
+impl Cost {
+    pub const HEAD: &str = "job        sites     time  API server  operator  requests   memory     p99  exponents: time, requests, memory";
+
+    pub fn compare(&mut self, before: &Self) {
+        let exponent =
+            |now: f64, then: f64| (now / then).log(self.sites as f64 / before.sites as f64);
+        self.exponents = Some(Exponents {
+            time: exponent(self.seconds, before.seconds),
+            requests: exponent(self.requests.max(1) as f64, before.requests.max(1) as f64),
+            memory: exponent(self.peak_mebibytes as f64, before.peak_mebibytes as f64),
+        });
+    }
+
+    pub fn row(&self) -> String {
+        let Self { job, sites, seconds, requests, peak_mebibytes: peak, .. } = self;
+        let (server, own) = (self.api_server_cpu_seconds, self.operator_cpu_seconds);
+        let p99 = self.bystander_p99_milliseconds.map_or(String::new(), |p99| format!("{p99} ms"));
+        let grows = self.exponents.as_ref().map_or(String::new(), |by| {
+            format!("{:5.2} {:5.2} {:5.2}", by.time, by.requests, by.memory)
+        });
+        format!(
+            "{job:9} {sites:6} {seconds:6.1} s {server:9.1} s {own:7.1} s {requests:9} {peak:4} MiB {p99:>7}  {grows}"
+        )
+    }
+}
+
+pub struct Meter<'a> {
+    sandbox: &'a Sandbox,
+    begun: Instant,
+    api_server: Duration,
+    operator: Duration,
+    log: File,
+}
+
+fn api_server_cpu(sandbox: &Sandbox) -> Duration {
+    let server = sandbox.processes().find(|process| process.name() == Program::ApiServer.name());
+    server.map(Process::cpu).unwrap_or_default()
+}
+
+impl<'a> Meter<'a> {
+    /// Without an operator: it is about to start.
+    pub fn start(sandbox: &'a Sandbox, operator: Option<&Operator>) -> Result<Self> {
+        let process = operator.map(Operator::process);
+        process.map(Process::forget_peak).transpose()?;
+        let mut log = File::open(sandbox.audit_log())?;
+        log.seek(SeekFrom::End(0))?;
+        let operator = process.map(Process::cpu).unwrap_or_default();
+        Ok(Self {
+            sandbox,
+            begun: Instant::now(),
+            api_server: api_server_cpu(sandbox),
+            operator,
+            log,
+        })
+    }
+
+    pub async fn stop_beside(
+        self,
+        bystander: Bystander,
+        job: &'static str,
+        sites: usize,
+        operator: &Operator,
+    ) -> Result<Cost> {
+        let bystander_p99_milliseconds = Some(bystander.p99().await?.as_millis());
+        Ok(Cost { bystander_p99_milliseconds, ..self.stop(job, sites, operator)? })
+    }
+
+    pub fn stop(self, job: &'static str, sites: usize, operator: &Operator) -> Result<Cost> {
+        let mut cost = Cost {
+            job,
+            sites,
+            seconds: self.begun.elapsed().as_secs_f64(),
+            api_server_cpu_seconds: (api_server_cpu(self.sandbox) - self.api_server).as_secs_f64(),
+            operator_cpu_seconds: (operator.process().cpu() - self.operator).as_secs_f64(),
+            requests: 0,
+            peak_mebibytes: operator.process().peak_memory() >> 20,
+            bystander_p99_milliseconds: None,
+            exponents: None,
+            requests_by_kind: BTreeMap::new(),
+        };
+        // Line by line: the log of a large fleet has gigabytes.
+        for line in BufReader::new(self.log).lines() {
+            // The first and the last one may be halves.
+            let Ok(record) = AuditRecord::parse(&line?) else { continue };
+            let AuditRecord { verb, resource, subresource, user, user_agent, .. } = record;
+            // The benchmark uses the operator's account as well.
+            if user.name == OPERATOR_USER
+                && user_agent.starts_with("reprieve")
+                && verb != "watch"
+                && resource != "leases"
+            {
+                cost.requests += 1;
+                let kind = format!("{verb} {resource} {subresource}");
+                *cost.requests_by_kind.entry(kind.trim_end().to_owned()).or_default() += 1;
+            }
+        }
+        Ok(cost)
+    }
+}
