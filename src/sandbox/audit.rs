@@ -28,6 +28,8 @@ use bytes::BytesMut;
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
+/// How each event begins.
+const EVENT: &str = r#"{"kind":"Event","apiVersion":"audit.k8s.io/"#;
 /// What is read at once of a growing log.
 const CHUNK: u64 = 1 << 20;
 /// Between two looks at a log to which nothing was added.
@@ -235,7 +237,10 @@ impl AuditLog {
             let begin: String = line.chars().take(200).collect();
             format!("no audit event in {}: {begin}", self.path.display())
         };
-        AuditRecord::parse(&line).with_context(what).map(Some)
+        // An API server that is killed leaves half a line, behind which the next one writes.
+        let last =
+            |error| line.rfind(EVENT).map_or(Err(error), |at| AuditRecord::parse(&line[at..]));
+        AuditRecord::parse(&line).or_else(last).with_context(what).map(Some)
     }
 
     /// Waits for a record, and gives the first; those before it are passed over, those after it
@@ -330,5 +335,23 @@ impl AuditLog {
             self.file = None;
             self.rest.clear();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_a_line_of_a_killed_server_is_passed_over() {
+        let time = "2026-01-01T00:00:00Z";
+        let whole = format!(
+            r#"{EVENT}v1","verb":"delete","requestReceivedTimestamp":"{time}","stageTimestamp":"{time}"}}"#
+        );
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, format!("{}{whole}\n", &whole[..60])).unwrap();
+        assert_eq!(AuditLog::open(file.path()).read().unwrap()[0].verb, "delete");
+        fs::write(&file, format!("{}\n", &whole[..60])).unwrap();
+        assert!(AuditLog::open(file.path()).read().is_err(), "nothing whole follows it");
     }
 }
