@@ -87,7 +87,7 @@ async fn revoke(
     let mut entries = entries.map_err(|error| Error::answer("read the catalogue", error))?;
     entries.retain(|entry| entry.objects_lie_at() == location);
     let mut backups: Vec<Backup> =
-        backups_of(ctx, id).await?.into_iter().flat_map(|b| b.0).collect();
+        backups_of(ctx, id).await?.into_iter().filter_map(|b| b.0.ok()).collect();
     // The newest one last: by it the next attempt finds what a crash has left undone.
     backups.sort_by_key(|backup| (backup.creation_timestamp(), backup.name_any()));
     let api: Api<Backup> = Api::all(ctx.client.clone());
