@@ -29,6 +29,9 @@ use crate::cluster::{
 };
 use crate::store::Store;
 
+/// A workload that is put back starts, and its controller writes its status again and again meanwhile.
+const DISOWN_ATTEMPTS: usize = 10;
+
 #[derive(Default)]
 pub struct Done {
     /// In words, the writes that stand alone and that the API server refused.
@@ -137,21 +140,35 @@ async fn change(ctx: &Context, edit: &Edit) -> Result<()> {
         let type_ = "application/merge-patch+json";
         request::send(&ctx.client, to, type_, patch.to_string()).await.during(&doing)
     };
-    let live = write(edit.patch.clone(), json!(edit.exact.resource_version)).await?;
-    let managers = live["metadata"]["managedFields"].as_array().filter(|_| edit.last);
-    let Some(managers) = managers else { return Ok(()) };
-    // Who applies the object later must not find a field that a hold still owns.
-    let others: Vec<&Value> =
-        managers.iter().filter(|entry| entry["manager"] != names::HOLD_MANAGER).collect();
-    if others.len() == managers.len() || others.is_empty() {
+    let mut live = write(edit.patch.clone(), json!(edit.exact.resource_version)).await?;
+    if !edit.last {
         return Ok(());
     }
-    let patch = json!({ "metadata": { "managedFields": others } });
-    match write(patch, live["metadata"]["resourceVersion"].clone()).await {
-        // It has changed since: then that is how it stays.
-        Err(error) if error.status().is_some_and(|s| matches!(s.code, 404 | 409)) => Ok(()),
-        result => result.map(drop),
+    // Who applies the object later must not find a field that a hold still owns.
+    for _ in 0..DISOWN_ATTEMPTS {
+        let Some(patch) = disown(&live) else { return Ok(()) };
+        match write(patch, live["metadata"]["resourceVersion"].clone()).await {
+            Err(error) if error.status().is_some_and(|s| matches!(s.code, 404 | 409)) => {}
+            result => return result.map(drop),
+        }
+        let now: Option<Value> = request::get(&ctx.client, &path).await.during(&doing)?;
+        live = now.filter(|now| now["metadata"]["uid"] == *edit.exact.uid).unwrap_or_default();
     }
+    tracing::warn!(
+        path,
+        "it is put back, but {} stays an owner of its fields",
+        names::HOLD_MANAGER
+    );
+    Ok(())
+}
+
+/// The patch that takes the hold out of the owners of an object's fields, if it is among others there.
+fn disown(live: &Value) -> Option<Value> {
+    let managers = live["metadata"]["managedFields"].as_array()?;
+    let others: Vec<&Value> =
+        managers.iter().filter(|entry| entry["manager"] != names::HOLD_MANAGER).collect();
+    let is_among_others = !others.is_empty() && others.len() < managers.len();
+    is_among_others.then(|| json!({ "metadata": { "managedFields": others } }))
 }
 
 async fn create_backup(

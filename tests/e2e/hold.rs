@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use crate::people::People;
 use crate::user::{SITE, condition, expect, expect_condition, sample};
 use reprieve::api::names;
+use reprieve::sandbox::proxy::{Call, Fault, Rule};
 use serde_json::{Value, json};
 
 /// Kinds of which every field that is anybody's is compared.
@@ -221,11 +222,19 @@ fn disks_are_kept(stage: &People, when: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_disk_goes_and_a_release_puts_everything_back() {
-    let Some(stage) = People::start().await else { return };
+    let Some(mut stage) = People::start().await else { return };
+    // As if a controller wrote a status between the release of a workload and that of its fields.
+    let proxy = stage.sandbox.start_proxy().expect("a proxy");
+    let disowns = |call: &Call| call.body["metadata"]["managedFields"].is_array();
+    proxy.add(Rule::new(Fault::Answer(409)).resource("deployments").when(disowns).times(2));
+    let kubeconfig = proxy.kubeconfig(&stage.sandbox.operator_kubeconfig()).expect("a kubeconfig");
+    stage.operator.process_mut().stop(crate::user::PATIENCE).expect("it stops");
+    stage.operator = stage.sandbox.start_operator_as(&kubeconfig, &[]).await.expect("it starts");
     let step = crate::user::steps();
     build(&stage);
     step("built");
     held_and_cancelled(&stage).await;
+    assert_eq!(proxy.log().iter().filter(|call| call.fault.is_some()).count(), 2);
     step("held and cancelled");
     users_and_gitops_in_between(&stage);
     step("users and GitOps in between");
