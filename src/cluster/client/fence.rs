@@ -255,9 +255,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_without_an_answer_is_given_up_when_the_term_ends() {
+        let begun = Instant::now();
         let term = Term::begin(Moment::now(), SHORT);
         let (client, _) = client(&term, 200, LONG);
-        let begun = Instant::now();
         send(&client, Method::DELETE).await.unwrap_err();
         assert!(begun.elapsed() >= SHORT && begun.elapsed() < Duration::from_secs(30));
     }
