@@ -10,6 +10,7 @@ use super::claims::{self, Claim};
 use super::decide::replaced_namespace;
 use super::decision::Job;
 use super::facts::{Facts, MadeBackup, Outcome};
+use super::schedule;
 use super::unchanged::{self, ReadBack, Unchanged};
 use crate::api::{ChangedObjects, LastBackup, ReadVersions, Reason, Time, names};
 use crate::cluster::objects::discovery::Kinds;
@@ -182,9 +183,15 @@ impl Inventory {
 
 async fn begin(job: &Job, view: &View) -> Result<Walk> {
     let site = &job.header.site.name;
-    Walk::begin(&view.lists, &view.kinds, site, &job.namespaces, Freshness::Live)
-        .await
-        .map_err(|error| Error::answer(format!("collect the site {site}"), error))
+    Walk::from_site(
+        &view.lists,
+        &view.kinds,
+        Value::clone(&job.site_object),
+        &job.namespaces,
+        Freshness::Live,
+    )
+    .await
+    .map_err(|error| Error::answer(format!("collect the site {site}"), error))
 }
 
 struct Read {
@@ -221,11 +228,17 @@ async fn write(writer: &mut ArchiveWriter, mut walk: Walk, view: &View) -> Resul
     Ok(Read { claims, versions, changed, contents: Some(contents) })
 }
 
-/// Tells the Site of its newest backup: that field alone, and only if it is still that Site.
+/// Tells the Site of its newest backup, and of its slot where the schedule has left that to it: these fields alone,
+/// and only if it is still that Site.
 pub async fn record_last_backup(ctx: &Context, facts: &Facts, last: &LastBackup) -> Result<()> {
     let Some(site) = &facts.site else { return Ok(()) };
     let (Some(name), Some(uid)) = (&site.metadata.name, &site.metadata.uid) else {
         return Ok(());
     };
-    tell_site(&ctx.client, name, uid, json!({ "lastBackup": last })).await
+    let mut status = json!({ "lastBackup": last });
+    if let Some((slot, next)) = schedule::decide::unnoted_slot(site, last) {
+        status["lastScheduleTime"] = json!(slot);
+        status["nextBackupTime"] = json!(next);
+    }
+    tell_site(&ctx.client, name, uid, status).await
 }

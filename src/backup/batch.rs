@@ -6,20 +6,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::ListParams;
+use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::Store;
-use kube::{Api, ResourceExt};
 use tokio::sync::Mutex;
 
 use crate::api::{Backup, BackupPurpose};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Lists;
 use crate::cluster::objects::site_objects::Survey;
-use crate::cluster::{Context, During, Error, Result};
+use crate::cluster::{Context, Error, Result, count};
 
 /// Fewer Backups than this read their own sites,
-const MANY: usize = 8;
+pub const MANY: usize = 8;
 /// and so do fewer than one for so many namespaces: a survey lists all of them.
 const NAMESPACES: usize = 20;
 /// A batch is complete when no Backup has come for so long,
@@ -99,10 +98,8 @@ impl Batches {
 
 /// None: it would cost more than it saves so many backups.
 async fn survey(ctx: &Context, backups: usize) -> Result<Option<Survey>> {
-    let namespaces: Api<Namespace> = Api::all(ctx.client.clone());
-    let first = namespaces.list_metadata(&ListParams::default().limit(1)).await;
-    let more = first.during("count the namespaces")?.metadata.remaining_item_count;
-    if more.and_then(|more| usize::try_from(more).ok()) > Some(backups * NAMESPACES) {
+    let namespaces = count::<Namespace>(&ctx.client).await?;
+    if usize::try_from(namespaces).ok() > Some(backups * NAMESPACES) {
         return Ok(None);
     }
     let kinds = ctx.kinds(Duration::ZERO).await?;

@@ -97,6 +97,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             time: now,
             resource_version: None,
         },
+        site_object: facts.site_object.clone(),
         namespaces: live.namespace_names(),
         recorded: live.status.iter().flat_map(|status| status.namespaces.clone()).collect(),
         entry: CatalogueEntry {

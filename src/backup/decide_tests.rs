@@ -16,6 +16,7 @@ fn facts(site_ref: Value, site: Option<Value>) -> Facts {
     });
     Facts {
         backup: serde_json::from_value(backup).unwrap(),
+        site_object: json!(site).into(),
         site: site.map(|site| serde_json::from_value(site).unwrap()),
         follows: false,
         held_apps: vec![],

@@ -1,6 +1,9 @@
 //! What may be decided on a Backup.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use serde_json::Value;
 
 use crate::api::{BackupStatus, LastBackup, NamespaceRef};
 use crate::cluster::EventRecord;
@@ -15,6 +18,7 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Job {
     pub header: Header,
+    pub site_object: Arc<Value>,
     pub namespaces: Vec<String>,
     /// Those that the Site has recorded: another one of the same name is not what it had.
     pub recorded: Vec<NamespaceRef>,

@@ -1,5 +1,9 @@
 //! What is known of a Backup before it is decided on, and what became of its making.
 
+use std::sync::Arc;
+
+use serde_json::Value;
+
 use crate::api::{
     Backup, ChangedObjects, Deletion, ReadVersions, Reason, Site, Time, VolumeProtection,
 };
@@ -8,6 +12,8 @@ use crate::api::{
 pub struct Facts {
     pub backup: Backup,
     pub site: Option<Site>,
+    /// The same as the API server gave it, for the archive: also the fields that this release does not know.
+    pub site_object: Arc<Value>,
     /// Whether another Backup of the Site was made for the same DeletionRequest before.
     pub follows: bool,
     /// For what Apps of the Site are held. Asked only where the Site has hooks.

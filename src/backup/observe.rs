@@ -3,11 +3,15 @@
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
-use kube::{Api, ResourceExt};
+use kube::{Api, Resource, ResourceExt};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::facts::Facts;
 use crate::api::{App, Backup, BackupPurpose, Deletion, Site, names};
-use crate::cluster::{Context, During, Error, Result, api_server_time};
+use crate::cluster::client::request;
+use crate::cluster::objects::discovery::object_path;
+use crate::cluster::{Context, During, Error, Result, get_cached};
 
 /// Reads the Backup and its Site. None: the Backup is gone.
 pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
@@ -16,9 +20,7 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
     let Some(backup) = backups.get_opt(name).await.during(doing)? else {
         return Ok(None);
     };
-    let sites: Api<Site> = Api::all(ctx.client.clone());
-    let site = &backup.spec.site_ref.name;
-    let site = sites.get_opt(site).await.during(format!("read the Site {site}"))?;
+    let (site, site_object) = read_site(ctx, &backup.spec.site_ref.name).await?.unzip();
     let hooked = site.as_ref().filter(|site| !site.hooks().before_backup.is_empty());
     let (follows, held_apps) = match hooked {
         Some(site) => (follows(&backups, &backup).await?, apps_held(ctx, site).await?),
@@ -32,18 +34,27 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
     };
     let api_time = match backup.has_ended() {
         true => None,
-        false => Some(api_server_time(&ctx.client).await?),
+        false => Some(ctx.recent_api_time().await?),
     };
-    Ok(Some(Facts { backup, site, follows, held_apps, last, attempt: attempt()?, api_time }))
+    let (site_object, attempt) = (site_object.unwrap_or_default().into(), attempt()?);
+    Ok(Some(Facts { backup, site, site_object, follows, held_apps, last, attempt, api_time }))
+}
+
+async fn read_site(ctx: &Context, name: &str) -> Result<Option<(Site, Value)>> {
+    let doing = format!("read the Site {name}");
+    let path = object_path(&Site::url_path(&(), None), name);
+    let object: Option<Value> = request::get(&ctx.client, &path).await.during(&doing)?;
+    let Some(object) = object else { return Ok(None) };
+    let site = Site::deserialize(&object).map_err(kube::Error::SerdeError).during(doing)?;
+    Ok(Some((site, object)))
 }
 
 async fn last_verified(backups: &Api<Backup>, site: &Site) -> Result<Option<Backup>> {
     let Some(last) = site.status.as_ref().and_then(|status| status.last_backup.as_ref()) else {
         return Ok(None);
     };
-    let backup = backups.get_opt(&last.name).await;
-    let backup = backup.during(format!("read the Backup {}", last.name))?;
-    Ok(backup.filter(Backup::is_verified))
+    // Its archive is read back, whatever it says.
+    Ok(get_cached(backups, &last.name).await?.filter(Backup::is_verified))
 }
 
 async fn apps_held(ctx: &Context, site: &Site) -> Result<Vec<Deletion>> {

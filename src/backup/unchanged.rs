@@ -54,7 +54,8 @@ pub async fn find(ctx: &Context, store: &Store, job: &Job, view: &View) -> Optio
         return None;
     }
     let View { lists, survey, kinds } = view;
-    let holds = objects.still_holds(lists, survey.as_deref(), kinds, &site.name, &job.namespaces);
+    let holds =
+        objects.still_holds(lists, survey.as_deref(), kinds, &job.site_object, &job.namespaces);
     Some(Unchanged { versions: holds.await.ok()??, entry, archive })
 }
 

@@ -12,10 +12,12 @@ use reprieve::api::{
 use reprieve::backup::expiry::{Swept, sweep};
 use reprieve::cluster::{Context, shutdown};
 use reprieve::sandbox::Sandbox;
+use reprieve::sandbox::audit::AuditLog;
 use reprieve::store::Store;
 use serde_json::{Value, json};
 
 use crate::backup::{backup_says, condition, create, install_crds, until};
+use crate::user::all_steps;
 
 async fn site(client: &Client, name: &str, backup: Value) -> Site {
     create(client, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": {"reprieve.dev/site": name}}})).await;
@@ -63,7 +65,7 @@ async fn the_backup_of(client: &Client, site: &str) -> Backup {
     verified
 }
 
-const LONG_AGO: &str = "2026-01-01T00:00:00Z";
+const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 
 async fn by_schedule(client: &Client) {
     // What is no schedule is told, and heals when it is corrected.
@@ -127,6 +129,43 @@ async fn by_schedule(client: &Client) {
     assert_eq!(backups_of(client, "late").await.len(), 1);
 }
 
+/// Sites that are due when the room starts, and say of their schedule what they will go on saying.
+async fn make_many_due(client: &Client) -> Vec<String> {
+    let said = json!({
+        "type": "BackupScheduled", "status": "True", "reason": "Scheduled", "observedGeneration": 1,
+        "message": "backups are made at @yearly Etc/UTC", "lastTransitionTime": LONG_AGO,
+    });
+    let names: Vec<String> = (0..8).map(|n| format!("many-{n}")).collect();
+    for name in &names {
+        site(client, name, json!({"schedule": "@yearly", "timeZone": "Etc/UTC"})).await;
+        let due = json!({"state": "Active", "lastScheduleTime": LONG_AGO, "conditions": [said]});
+        set_status(client, name, due).await;
+    }
+    names
+}
+
+async fn each_of_many_is_written_once(client: &Client, names: &[String], audit: &mut AuditLog) {
+    for name in names {
+        let backup = the_backup_of(client, name).await;
+        let status = says(client, name, "True Scheduled").await.status.unwrap();
+        let (last, slot) = (status.last_backup.unwrap(), status.last_schedule_time.unwrap());
+        assert_eq!(last.name, backup.name_any());
+        assert!(last.name.contains(&slot.utc().format("%Y0101t0000").to_string()), "{slot}");
+        assert!(status.next_backup_time.unwrap() > last.verified_time);
+    }
+    let records = audit.read().unwrap();
+    let writes = records.iter().filter(|r| r.verb == "patch" && r.resource == "sites");
+    assert_eq!(writes.count(), 2 * names.len(), "to make each due, and by its Backup");
+}
+
+/// No change of the Site tells of that.
+async fn make_one_fail(client: &Client) {
+    site(client, "fails", json!({"schedule": "@yearly"})).await;
+    let other = json!([{"name": "fails", "uid": "another"}]);
+    let due = json!({"state": "Active", "lastScheduleTime": LONG_AGO, "namespaces": other});
+    set_status(client, "fails", due).await;
+}
+
 async fn expired(ctx: &Context, store: &Store) -> Vec<String> {
     let Swept { expired, left_over } = sweep(ctx, store).await.unwrap();
     assert_eq!(left_over, [""; 0]);
@@ -136,16 +175,18 @@ async fn expired(ctx: &Context, store: &Store) -> Vec<String> {
 /// B2: as objects the last three stay, in the store what something depends on and the last one.
 async fn b2_what_expires(client: &Client, ctx: &Context, store: &Store, store_dir: &Path) {
     site(client, "old", json!(null)).await;
-    // It expired before it was made; the third only in years.
+    // Each expired before it was made; of the third its Backup alone says later that it is kept.
     for n in 1..=5 {
-        let keep = if n == 3 { "2999-01-01T00:00:00Z" } else { "2020-01-01T00:00:00Z" };
         create(client, json!({
             "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": format!("old-{n}")},
-            "spec": {"siteRef": {"name": "old"}, "keepUntilTime": keep},
+            "spec": {"siteRef": {"name": "old"}, "keepUntilTime": LONG_AGO},
         })).await;
         backup_says(client, &format!("old-{n}"), ConditionType::Verified, "True").await;
         // Creation times have the resolution of a second, and names decide within one.
     }
+    let api: Api<Backup> = Api::all(client.clone());
+    let longer = Patch::Merge(json!({"spec": {"keepUntilTime": "2999-01-01T00:00:00Z"}}));
+    api.patch("old-3", &PatchParams::default(), &longer).await.unwrap();
     until("three Backups are left as objects", || async {
         let names: Vec<String> =
             backups_of(client, "old").await.iter().map(|b| b.name_any()).collect();
@@ -217,7 +258,6 @@ async fn b2_what_expires(client: &Client, ctx: &Context, store: &Store, store_di
     assert_eq!(std::fs::read_dir(late).map_or(0, Iterator::count), 0, "no backup needs it");
 
     // A kept time only grows, also without the guard.
-    let api: Api<Backup> = Api::all(client.clone());
     let shorter = Patch::Merge(json!({"spec": {"keepUntilTime": "2020-01-01T00:00:00Z"}}));
     let error = api.patch("old-3", &PatchParams::default(), &shorter).await.unwrap_err();
     assert!(error.to_string().contains("keepUntilTime may only grow"), "{error}");
@@ -234,9 +274,18 @@ async fn backups_come_by_schedule_and_go_when_they_expire() {
     let store = Store::open(&format!("file://{}", store_dir.display())).await.unwrap();
     let (stop, down) = shutdown();
     let ctx = Context::new(client.clone());
+    let mut audit = sandbox.audit_from_now().unwrap();
+    let many = make_many_due(&client).await;
     let running = tokio::spawn(reprieve::backup::run(ctx.clone(), store.clone(), down));
+    each_of_many_is_written_once(&client, &many, &mut audit).await;
+    make_one_fail(&client).await;
     by_schedule(&client).await;
     b2_what_expires(&client, &ctx, &store, &store_dir).await;
+    let filtered = audit.read().unwrap().into_iter().find(|r| r.uri.contains(".id%3D"));
+    assert!(filtered.is_none(), "the whole fleet is gone through for one site: {filtered:?}");
+    if all_steps() {
+        says(&client, "fails", "False BackupFailed").await;
+    }
     stop.send(true).unwrap();
     running.await.unwrap();
     sandbox.stop().unwrap();

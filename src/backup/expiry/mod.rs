@@ -10,13 +10,13 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
 use self::decide::{Needed, Owner, Verdict, decide};
-use super::lists::{backups_of, requests, running};
+use super::lists::{requests, running};
 use crate::api::{Backup, EntityPhase, Reason, Site, TargetKind, Time};
 use crate::cluster::{
-    Context, During, Error, EventRecord, ObjectVersion, Result, api_server_time,
+    Context, During, Error, EventRecord, ObjectVersion, Result, api_server_time, by_name,
     delete_if_unchanged, selectable,
 };
-use crate::store::{CatalogueEntry, Store};
+use crate::store::{CatalogueEntry, Identity, Store};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Swept {
@@ -49,8 +49,7 @@ pub async fn sweep(ctx: &Context, store: &Store) -> Result<Swept> {
         {
             continue;
         }
-        let id = archives.listing.entries.first().map(|entry| entry.site.id.clone());
-        let asked = read_cluster(ctx, id.as_deref().unwrap_or_default()).await?;
+        let asked = read_cluster(ctx, &archives.listing.entries, now).await?;
         let verdict = decide(&archives, &asked.owner, &asked.needed, now);
         for location in verdict.left_over {
             store.take_away(&location).await.map_err(cannot)?;
@@ -104,12 +103,28 @@ struct ClusterState {
     backups: Vec<Backup>,
 }
 
-async fn read_cluster(ctx: &Context, id: &str) -> Result<ClusterState> {
-    let client = &ctx.client;
-    let sites: Api<Site> = Api::all(client.clone());
+/// The Site with the id of these entries. By name where it has kept that: for an id the API server goes through the
+/// whole fleet.
+async fn read_site(ctx: &Context, entries: &[CatalogueEntry]) -> Result<Option<Site>> {
+    let Some(newest) = entries.iter().max_by_key(|entry| entry.time) else { return Ok(None) };
+    let Identity { name, id, .. } = &newest.site;
+    let doing = format!("look for the Site with the id {id}");
+    let sites: Api<Site> = Api::all(ctx.client.clone());
+    if let Some(site) = sites.get_opt(name).await.during(&doing)?
+        && site.spec.id == *id
+    {
+        return Ok(Some(site));
+    }
     let own = ListParams::default().fields(&format!("spec.id={}", selectable(id)));
-    let found = sites.list(&own).await.during(format!("look for the Site with the id {id}"))?;
-    let site = found.items.into_iter().next();
+    Ok(sites.list(&own).await.during(doing)?.into_iter().next())
+}
+
+async fn read_cluster(
+    ctx: &Context,
+    entries: &[CatalogueEntry],
+    now: Time,
+) -> Result<ClusterState> {
+    let site = read_site(ctx, entries).await?;
     let keep = |site: &Site| site.spec.backup.as_ref().map(|backup| backup.keep_seconds);
     let lives = site.as_ref().map(|site| (site.uid().unwrap_or_default(), keep(site)));
     let mut owner = Owner { lives, purged: BTreeSet::new() };
@@ -137,24 +152,17 @@ async fn read_cluster(ctx: &Context, id: &str) -> Result<ClusterState> {
     if let Some((uid, _)) = &owner.lives {
         owner.purged.remove(uid);
     }
-    let mut backups = vec![];
-    let mut unknown = false;
-    for backup in backups_of(ctx, id).await? {
-        let Ok(backup) = backup.0 else {
-            unknown = true;
-            continue;
-        };
+    // The others stay whatever their Backups say.
+    let due = entries.iter().filter(|entry| entry.keep_until_time.is_none_or(|until| until < now));
+    let names = due.map(|entry| entry.backup.clone()).collect();
+    let backups: Vec<Backup> = by_name(&Api::all(ctx.client.clone()), &names, "Backups").await?;
+    for backup in &backups {
         let status = backup.status.clone().unwrap_or_default();
         let location = status.location.unwrap_or_default();
         if backup.labels().values().any(|value| open.contains(value)) {
             needed.locations.insert(location.clone());
         }
         needed.backups.insert(location, backup.spec.keep_until_time);
-        backups.push(backup);
-    }
-    if unknown {
-        let what = "a Backup of the cluster cannot be read: see the events of Backups";
-        return Err(Error::answer("expire backups", what));
     }
     Ok(ClusterState { owner, needed, site, backups })
 }

@@ -4,7 +4,7 @@ use kube::ResourceExt;
 
 use crate::api::{
     Backup, BackupPurpose, BackupSchedule, BackupSpec, ConditionStatus, ConditionType, Conditions,
-    Reason, Site, SiteRef, SiteState, Time, names,
+    LastBackup, Reason, Site, SiteRef, SiteState, Time, names,
 };
 use crate::cluster::runtime::schedule::{Schedule, hash};
 
@@ -12,6 +12,8 @@ use crate::cluster::runtime::schedule::{Schedule, hash};
 const LONGEST_SITE: usize = 200;
 /// In so many groups begin the Sites of one schedule: each group shares a survey of the cluster.
 const GROUPS: i64 = 5;
+/// For so long it is left to a Backup to note its slot.
+const UNNOTED_SECONDS: i64 = 120;
 
 /// What is to be done about a Site's schedule, and what its status is to say of it.
 #[derive(Clone, Debug, PartialEq)]
@@ -103,6 +105,22 @@ pub fn with_last(decision: Decision, site: &Site, last: Option<&Backup>) -> Deci
     let message = format!("{words}, and none has succeeded {since}: Backup {name}: {why}");
     let condition = Some((ConditionStatus::False, Reason::BackupFailed, message));
     Decision { condition, ..decision }
+}
+
+/// Until when the slot that is due need not be noted on the Site: its Backup does that in the write in which it
+/// says that it is verified. None: there is more to tell, or the next slot is near, which must know of this one.
+pub fn note_later(site: &Site, decision: &Decision, now: Time) -> Option<Time> {
+    let said = site.status.as_ref()?.conditions.get(ConditionType::BackupScheduled)?;
+    let (_, reason, message) = decision.condition.as_ref()?;
+    let is_told = *reason == Reason::Scheduled && said.message == *message;
+    let is_far = decision.next?.seconds_since(now) > 2 * UNNOTED_SECONDS;
+    (is_told && is_far).then(|| now.plus_seconds(UNNOTED_SECONDS))
+}
+
+/// The slot of this backup and when the next one begins, unless the Site has noted them.
+pub fn unnoted_slot(site: &Site, made: &LastBackup) -> Option<(Time, Option<Time>)> {
+    let Decision { due, next, .. } = decide(site, made.verified_time);
+    due.filter(|(_, backup)| backup.name_any() == made.name).map(|(slot, _)| (slot, next))
 }
 
 pub fn has_succeeded_since(site: &Site, slot: Time) -> bool {

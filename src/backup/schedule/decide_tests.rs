@@ -264,3 +264,29 @@ fn a_clock_that_jumps_makes_no_backup_that_is_kept_for_years() {
     let before = decide(&site, time("2026-06-01T03:30:00Z"));
     assert_eq!(with_clocks(before.clone(), Some(86_400)), before);
 }
+
+#[test]
+fn a_slot_is_left_to_its_backup_unless_there_is_news_or_the_next_one_is_near() {
+    let now = time("2026-06-02T04:00:00Z");
+    let later = |schedule: &str, said: &str| {
+        let mut site = site(schedule, None, "2026-06-01T03:00:00Z");
+        let decision = decide(&site, now);
+        let (holds, reason, message) = decision.condition.clone().unwrap();
+        let conditions = &mut site.status.as_mut().unwrap().conditions;
+        conditions.set(ConditionType::BackupScheduled, holds, reason, message + said, None, now);
+        note_later(&site, &decision, now)
+    };
+    assert_eq!(later("0 3 * * *", ""), Some(time("2026-06-02T04:02:00Z")));
+    assert_eq!(later("0 3 * * *", ", and none has succeeded"), None);
+    assert_eq!(later("*/2 * * * *", ""), None);
+}
+
+#[test]
+fn only_the_backup_of_a_slot_notes_it() {
+    let (slot, now) = (time("2026-06-02T03:00:00Z"), time("2026-06-02T04:00:00Z"));
+    let due = site("0 3 * * *", None, "2026-06-01T03:00:00Z");
+    let made = |name| LastBackup { name, verified_time: now, objects: 1 };
+    let next = slot.plus_seconds(86_400 + jitter(&due));
+    assert_eq!(unnoted_slot(&due, &made(name(&due, slot))), Some((slot, Some(next))));
+    assert_eq!(unnoted_slot(&due, &made("by-hand".to_owned())), None);
+}

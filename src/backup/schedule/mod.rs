@@ -1,7 +1,7 @@
 //! The schedules of all Sites: one watch, and of each Site only when to look at it again. A Site
-//! without a schedule costs nothing, one with a schedule two writes for each backup.
+//! without a schedule costs nothing, one with a schedule a Backup and a note of its slot each time.
 
-mod decide;
+pub(super) mod decide;
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -14,11 +14,12 @@ use kube::runtime::{WatchStreamExt, watcher as watch};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use self::decide::{Decision, decide, with_clocks, with_last};
+use self::decide::{Decision, decide, note_later, with_clocks, with_last};
+use super::batch::MANY;
 use crate::api::{Backup, ConditionType, Conditions, Site, SiteStatus, Time};
 use crate::cluster::{
-    Context, During, ObjectVersion, Result, Shutdown, api_server_time, clock_skew,
-    create_if_absent, patch_status_if_unchanged,
+    Context, During, ObjectVersion, Result, Shutdown, clock_skew, create_if_absent, get_cached,
+    patch_status_if_unchanged,
 };
 
 const TICK: Duration = Duration::from_secs(1);
@@ -80,9 +81,10 @@ async fn look(ctx: &Context, looks: &mut NextLooks) {
     let due =
         |(name, at): (&String, &Option<Time>)| at.is_some_and(|at| at <= now).then(|| name.clone());
     let due: Vec<String> = looks.iter().filter_map(due).collect();
+    let among_many = due.len() >= MANY;
     let mut looked = stream::iter(due)
         .map(|name| async move {
-            let again = match look_at(ctx, &name).await {
+            let again = match look_at(ctx, &name, among_many).await {
                 Ok(again) => again,
                 Err(error) => {
                     tracing::warn!(site = name, "{error}");
@@ -98,15 +100,20 @@ async fn look(ctx: &Context, looks: &mut NextLooks) {
 }
 
 /// Makes the Backup that is due, if there is one, and says so. Answers when to look again.
-async fn look_at(ctx: &Context, name: &str) -> Result<Option<Time>> {
+async fn look_at(ctx: &Context, name: &str, among_many: bool) -> Result<Option<Time>> {
     let sites: Api<Site> = Api::all(ctx.client.clone());
-    let Some(site) = sites.get_opt(name).await.during(format!("read the Site {name}"))? else {
-        return Ok(None);
+    // The cache may be behind the watch. That costs nothing where it says that a backup is due: the Backup has one
+    // name, and the status is written on this very version.
+    let cached = if among_many { get_cached(&sites, name).await? } else { None };
+    let site = match cached.filter(|site| decide(site, ctx.now()).due.is_some()) {
+        Some(site) => Some(site),
+        None => sites.get_opt(name).await.during(format!("read the Site {name}"))?,
     };
+    let Some(site) = site else { return Ok(None) };
     let now = ctx.now();
     let decision = decide(&site, now);
     let skew = match &decision.due {
-        Some(_) => clock_skew(now, api_server_time(&ctx.client).await?),
+        Some(_) => clock_skew(now, ctx.recent_api_time().await?),
         None => None,
     };
     let last = last_backup(ctx, &site, decision.due.is_some()).await?;
@@ -118,7 +125,13 @@ async fn look_at(ctx: &Context, name: &str) -> Result<Option<Time>> {
     }
     if let Some((_, backup)) = &decision.due {
         let backups: Api<Backup> = Api::all(ctx.client.clone());
-        create_if_absent(&backups, backup).await?;
+        let is_new = create_if_absent(&backups, backup).await?;
+        if is_new
+            && among_many
+            && let Some(until) = note_later(&site, &decision, now)
+        {
+            return Ok(Some(until));
+        }
     }
     if let Some(status) = new_status(&site, &decision, now) {
         write(&sites, &site, &status).await?;
@@ -142,9 +155,7 @@ async fn last_backup(ctx: &Context, site: &Site, due: bool) -> Result<Option<Bac
     let Some(slot) = slot.filter(|_| due).or(open_slot(site)) else {
         return Ok(None);
     };
-    let backups: Api<Backup> = Api::all(ctx.client.clone());
-    let name = decide::name(site, slot);
-    backups.get_opt(&name).await.during(format!("read the Backup {name}"))
+    get_cached(&Api::all(ctx.client.clone()), &decide::name(site, slot)).await
 }
 
 /// What the Site's status should say and does not. None: it says it.

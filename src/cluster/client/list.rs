@@ -1,15 +1,15 @@
-//! Lists that are read page by page.
+//! Reads that spare the API server: page by page, by name, from its cache.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
-use kube::ResourceExt;
-use kube::api::{Api, ListParams};
+use kube::api::{Api, GetParams, ListParams};
+use kube::{Client, ResourceExt};
 use serde::de::DeserializeOwned;
 
-use crate::cluster::client::error::{During, Result};
+use crate::cluster::client::error::{During, Result, is_not_found};
 
 /// More objects than this are not asked for one by one: all of their kind are listed, page by page.
 /// Measured by `cargo bench --bench dry_run`: 150 of 10,000 Sites are read 1 s sooner one by one.
@@ -68,6 +68,34 @@ where
     });
     let all: Vec<Option<K>> = reads.buffered(CONCURRENCY).try_collect().await?;
     Ok(all.into_iter().flatten().collect())
+}
+
+/// An object as the API server's cache has it, which spares it the way to etcd and the decoding. It may be behind:
+/// not for what cannot be taken back.
+pub async fn get_cached<K>(api: &Api<K>, name: &str) -> Result<Option<K>>
+where
+    K: kube::Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
+{
+    match api.get_with(name, &GetParams::any()).await {
+        Err(error) if is_not_found(&error) => Ok(None),
+        read => read.map(Some).during(format!("read the {} {name}", K::kind(&()))),
+    }
+}
+
+/// How many there are of a kind: of one page, and what the API server says is left.
+pub async fn count<K>(client: &Client) -> Result<i64>
+where
+    K: kube::Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
+{
+    let doing = format!("count every {}", K::kind(&()));
+    let api: Api<K> = Api::all(client.clone());
+    let mut page = api.list_metadata(&ListParams::default().limit(1)).await.during(&doing)?;
+    let has_more = page.metadata.continue_.as_ref().is_some_and(|token| !token.is_empty());
+    if has_more && page.metadata.remaining_item_count.is_none() {
+        page = api.list_metadata(&ListParams::default()).await.during(&doing)?;
+    }
+    let seen = i64::try_from(page.items.len()).unwrap_or(i64::MAX);
+    Ok(seen.saturating_add(page.metadata.remaining_item_count.unwrap_or(0)))
 }
 
 pub async fn list_where<K>(api: &Api<K>, doing: &str, wanted: impl Fn(&K) -> bool) -> Result<Vec<K>>

@@ -10,6 +10,7 @@ use kube::{Client, Resource};
 use tokio::sync::Mutex;
 
 use crate::api::Time;
+use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{Error, Result};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::{Kinds, discover};
@@ -23,6 +24,9 @@ pub const DEFAULT_CONCURRENCY: u16 = 16;
 
 /// For how long it is remembered that the server of an API did not answer.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
+
+/// For how long many share one look at the API server's clock.
+const SHARED_TIME: Duration = Duration::from_secs(1);
 
 /// What every reconciler is handed: the way to the cluster, and the ways to tell what happened.
 #[derive(Clone)]
@@ -40,6 +44,7 @@ pub struct Context {
     pub concurrency: u16,
     recorder: Recorder,
     kinds: Arc<Mutex<Option<Discovered>>>,
+    api_time: Arc<Mutex<Option<(Instant, Time)>>>,
     ahead: TimeDelta,
 }
 
@@ -69,6 +74,7 @@ impl Context {
             guard: Arc::default(),
             recorder,
             kinds: Arc::default(),
+            api_time: Arc::default(),
             ahead: TimeDelta::zero(),
         }
     }
@@ -84,6 +90,17 @@ impl Context {
     /// The time by this machine's clock.
     pub fn now(&self) -> Time {
         (Utc::now() + self.ahead).into()
+    }
+
+    /// The time by the API server's clock, a second ago at most: enough to tell whether the two agree.
+    pub async fn recent_api_time(&self) -> Result<Time> {
+        let last = *self.api_time.lock().await;
+        if let Some((_, time)) = last.filter(|(asked, _)| asked.elapsed() < SHARED_TIME) {
+            return Ok(time);
+        }
+        let (asked, time) = (Instant::now(), api_server_time(&self.client).await?);
+        *self.api_time.lock().await = Some((asked, time));
+        Ok(time)
     }
 
     /// The kinds that the API server serves, discovered at most `max_age` ago. Zero asks anew: what

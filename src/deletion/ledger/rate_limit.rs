@@ -4,17 +4,15 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{Api, ListParams, PartialObjectMeta};
+use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt};
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::api::{App, DeletionRequest, Site, TargetKind, Time, names};
 use crate::cluster::{
-    Context, During, Error, ObjectVersion, Result, create_if_absent, patch_if_unchanged,
+    Context, During, Error, ObjectVersion, Result, count, create_if_absent, patch_if_unchanged,
 };
-use crate::deletion::facts::purge_ledger::{Ledger, RollingFacts};
-use crate::deletion::facts::{self, purge_ledger};
+use crate::deletion::facts::purge_ledger::{self, Ledger, RollingFacts};
 
 const ENTRIES: &str = "entries";
 
@@ -24,8 +22,8 @@ fn api(ctx: &Context) -> Api<ConfigMap> {
 
 pub(crate) async fn observe(ctx: &Context, kind: TargetKind, now: Time) -> Result<RollingFacts> {
     let fleet = match kind {
-        TargetKind::Site => count::<Site>(ctx).await?,
-        TargetKind::App => count::<App>(ctx).await?,
+        TargetKind::Site => count::<Site>(&ctx.client).await?,
+        TargetKind::App => count::<App>(&ctx.client).await?,
     };
     let doing = format!("read ConfigMap {}", names::LEDGER);
     let ledger = match api(ctx).get_opt(names::LEDGER).await.during(doing)? {
@@ -48,25 +46,6 @@ pub(crate) async fn observe(ctx: &Context, kind: TargetKind, now: Time) -> Resul
         }
     };
     Ok(RollingFacts { ledger, fleet })
-}
-
-/// How many there are of a kind: of one page, and what the API server says is left.
-async fn count<K>(ctx: &Context) -> Result<i64>
-where
-    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
-{
-    let doing = format!("count every {}", K::kind(&()));
-    let api: Api<PartialObjectMeta<K>> = Api::all(ctx.client.clone());
-    let page = api.list_metadata(&ListParams::default().limit(1)).await.during(&doing)?;
-    let seen = facts::count(page.items.len());
-    match (page.metadata.remaining_item_count, page.metadata.continue_) {
-        (Some(left), _) => Ok(seen.saturating_add(left)),
-        (None, next) if next.as_deref().unwrap_or_default().is_empty() => Ok(seen),
-        (None, _) => {
-            let all = api.list_metadata(&ListParams::default()).await.during(&doing)?;
-            Ok(facts::count(all.items.len()))
-        }
-    }
 }
 
 /// Writes the ledger, if it is still the one that was read; none: if there is none yet.

@@ -9,7 +9,7 @@ use super::changes::{AT_ONCE, READ_AGAIN, read_again};
 use super::collected::Collected;
 use super::survey::{Checksum, Survey};
 use super::versions::{Glimpse, Look, look, note, version_of};
-use super::walk::{a_key, get_namespace, get_site, in_order};
+use super::walk::{a_key, get_namespace, in_order};
 use crate::api::ReadVersions;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::exclusions::{comes_and_goes, has_idle_status, is_derived};
@@ -67,12 +67,13 @@ impl Archived {
         lists: &Lists,
         survey: Option<&Survey>,
         kinds: &Kinds,
-        site: &str,
+        site: &Value,
         namespaces: &[String],
     ) -> Result<Option<ReadVersions>, CollectError> {
         if self.unversioned || !self.is_same_around(lists, site, namespaces).await? {
             return Ok(None);
         }
+        let site = site["metadata"]["name"].as_str().unwrap_or_default();
         let (mut open, mut versions) = (in_order(kinds, site, namespaces), ReadVersions::default());
         if let Some(survey) = survey {
             versions.clone_from(&survey.versions);
@@ -119,10 +120,10 @@ impl Archived {
     async fn is_same_around(
         &mut self,
         lists: &Lists,
-        site: &str,
+        site: &Value,
         namespaces: &[String],
     ) -> Result<bool, CollectError> {
-        let mut around = vec![get_site(lists.client(), site).await?];
+        let mut around = vec![site.clone()];
         for name in namespaces {
             around.push(get_namespace(lists.client(), name).await?);
         }

@@ -26,13 +26,19 @@ const NAMED: usize = 10;
 impl Walk {
     /// Looks at everything a second time, once all of it was given: what is not told to have
     /// changed was as it was given during all of the time in between, so that the whole is the
-    /// site at one moment but for that. Where it was given as an `earlier` survey saw it, those were the two looks.
+    /// site at one moment but for that. Where it was given as an `earlier` survey saw it, those were the two looks,
+    /// and the Site and its namespaces were read between them.
     pub async fn changes(
         mut self,
         earlier: Option<&Survey>,
     ) -> Result<(ReadVersions, ChangedObjects), CollectError> {
-        let mut changed = self.changed_around().await?;
-        if changed.is_empty() && earlier.is_some_and(|survey| self.is_as_in(survey)) {
+        let sums = earlier.and_then(|survey| self.surveyed_and_read(survey));
+        // With a namespace that goes meanwhile, something would be missing.
+        let mut changed = match sums {
+            Some((surveyed, read)) if surveyed == read => vec![],
+            _ => self.changed_around().await?,
+        };
+        if changed.is_empty() && sums.is_some_and(|(surveyed, read)| surveyed.own == read.own) {
             return Ok((self.versions, ChangedObjects::default()));
         }
         let mut again = vec![];
@@ -68,14 +74,15 @@ impl Walk {
         Ok((self.versions, ChangedObjects { count, first: changed }))
     }
 
-    fn is_as_in(&self, survey: &Survey) -> bool {
+    fn surveyed_and_read(&self, survey: &Survey) -> Option<(Checksum, Checksum)> {
         let read = self
             .seen
             .iter()
+            .filter(|(key, _)| !self.around.contains(key))
             .map(|(key, seen)| Checksum::of(key, &seen.version, seen.digest.is_none()));
         let surveyed: Option<Checksum> =
             self.listed.iter().map(|listed| survey.checksum(listed, &self.site)).sum();
-        surveyed.is_some_and(|surveyed| surveyed.own == read.sum::<Checksum>().own)
+        Some((surveyed?, read.sum()))
     }
 
     async fn changed_around(&mut self) -> Result<Vec<String>, CollectError> {

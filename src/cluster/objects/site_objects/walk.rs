@@ -29,6 +29,8 @@ pub struct Walk {
     pub(super) lists: Lists,
     pub(super) site: String,
     pub(super) namespaces: Vec<NamespaceRef>,
+    /// The keys of the Site and its namespaces, which are in no list.
+    pub(super) around: Vec<String>,
     pub(super) listed: Vec<Listed>,
     pub(super) seen: HashMap<String, Seen>,
     pub(super) versions: ReadVersions,
@@ -55,8 +57,21 @@ impl Walk {
         freshness: Freshness,
     ) -> Result<Self, CollectError> {
         let lists = lists.into();
+        let site = get_site(lists.client(), site).await?;
+        Self::from_site(&lists, kinds, site, namespaces, freshness).await
+    }
+
+    /// The same, of a Site that was just read.
+    pub async fn from_site(
+        lists: &Lists,
+        kinds: &Kinds,
+        live: Value,
+        namespaces: &[String],
+        freshness: Freshness,
+    ) -> Result<Self, CollectError> {
         let client = lists.client();
-        let mut ready = VecDeque::from([get_site(client, site).await?]);
+        let site = live["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+        let mut ready = VecDeque::from([live]);
         let mut sorted = namespaces.to_vec();
         sorted.sort();
         let mut own = vec![];
@@ -69,7 +84,7 @@ impl Walk {
             own.push(NamespaceRef { name: name.clone(), uid });
             ready.push_back(live);
         }
-        let listed = in_order(kinds, site, &sorted);
+        let listed = in_order(kinds, &site, &sorted);
         let pool = lists.clone();
         let ahead = stream::iter(listed.clone()).map(move |listed| {
             let mut pages = Reader::of(listed, &pool, freshness, PAGE);
@@ -79,13 +94,14 @@ impl Walk {
             }
         });
         Ok(Self {
-            site: site.to_owned(),
+            site,
+            around: ready.iter().filter_map(ObjectKey::of).map(|key| key.to_string()).collect(),
             namespaces: own,
             listed,
             seen: HashMap::new(),
             versions: ReadVersions::default(),
             ahead: ahead.buffered(AHEAD).boxed(),
-            lists,
+            lists: lists.clone(),
             current: None,
             ready,
         })
