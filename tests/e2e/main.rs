@@ -1,6 +1,7 @@
 //! What users and operators of clusters see, each file on a cluster of its own. They are one test
-//! binary so that as many of them run side by side as the machine has cores: most of their time
-//! they wait for windows, leases and controllers. One of them: `cargo test --test e2e road`.
+//! binary so that several run side by side: much of their time they wait for windows, leases and
+//! controllers. They begin in the order of their names, so a long one is best not among the last.
+//! One of them: `cargo test --test e2e road`.
 #![cfg(feature = "sandbox")]
 
 // A real Alertmanager.
@@ -17,6 +18,7 @@ mod bad_input;
 mod cancels;
 mod comes_back;
 mod damaged;
+mod deletion_waves;
 mod demo;
 mod disks;
 mod drill;
@@ -54,7 +56,6 @@ mod snapshots;
 mod sources;
 mod store;
 mod told;
-mod waves;
 mod writes;
 // Programs that are built once with Go; shared with other tests.
 #[path = "../tools/mod.rs"]

@@ -8,7 +8,8 @@ use reprieve::sandbox::{Progress, binaries, process};
 use serde_json::json;
 
 use crate::manual::{Block, Shell, commands, pages};
-use crate::user::{REPRIEVE, Stage, request};
+use crate::people::People;
+use crate::user::{REPRIEVE, request};
 
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 
@@ -183,8 +184,8 @@ impl Drop for Cluster<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_other_pages() {
-    let Some(stage) = Stage::start().await else { return };
-    let Stage { sandbox, operator, admin, alice, .. } = &stage;
+    let Some(stage) = People::start().await else { return };
+    let People { sandbox, operator, admin, alice, .. } = &stage;
     // What the pages speak of: a site, and after the first of them a backup and a request for its deletion.
     admin.apply(include_str!("../../deploy/samples/site.yaml")).worked();
     admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").worked();

@@ -3,8 +3,9 @@
 
 use serde_json::{Value, json};
 
+use crate::people::People;
 use crate::restore::{LOST, backup, restore};
-use crate::user::{Stage, User, condition, expect, expect_condition};
+use crate::user::{User, condition, expect, expect_condition};
 
 /// A kind whose definition knows these fields.
 fn lamps(fields: &[&str]) -> Value {
@@ -88,7 +89,7 @@ fn break_it(admin: &User) {
     admin.apply(&lamps(&["color"]).to_string()).worked();
 }
 
-pub async fn a_restore_goes_as_far_as_it_can(stage: &Stage) {
+pub async fn a_restore_goes_as_far_as_it_can(stage: &People) {
     let admin = &stage.admin;
     build(admin);
     stage.lose();

@@ -3,7 +3,7 @@
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 
-use crate::user::{Snapshot, User, request};
+use crate::user::{PEOPLE, Snapshot, User, request};
 
 /// The cluster and everybody in it.
 pub struct People {
@@ -22,14 +22,8 @@ impl People {
         let sandbox = Sandbox::for_test(crate::user::REPRIEVE).await?;
         sandbox.install().await.expect("it can be installed");
         let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
-        Some(Self {
-            admin: User::admin(&sandbox),
-            alice: User::person(&sandbox, "alice", "reprieve-requester"),
-            bob: User::person(&sandbox, "bob", "reprieve-approver"),
-            carol: User::person(&sandbox, "carol", "reprieve-approver"),
-            operator,
-            sandbox,
-        })
+        let [alice, bob, carol] = PEOPLE.map(|(name, role)| User::person(&sandbox, name, role));
+        Some(Self { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox })
     }
 
     /// Alice asks; gives the request once it is planned, or refused.

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::user::{SITE, Stage, sample};
+use crate::people::People;
+use crate::user::{SITE, sample};
 use chrono::{SecondsFormat, Utc};
 use reprieve::sandbox::free_address;
 use serde_json::{Value, json};
@@ -66,7 +67,7 @@ impl Drop for Watch {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn people_ask_approve_and_bring_back_from_the_command_line() {
-    let Some(stage) = Stage::start().await else { return };
+    let Some(stage) = People::start().await else { return };
     let person = |name: &str| Person(stage.sandbox.user(name, &[]).expect("a kubeconfig"));
     let (admin, alice) = (Person(stage.sandbox.admin_kubeconfig()), person("alice"));
     let (bob, carol) = (person("bob"), person("carol"));

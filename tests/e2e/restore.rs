@@ -9,9 +9,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
+use crate::people::People;
 use crate::user::{
-    APP, SITE, Snapshot, Stage, User, all_steps, condition, expect, expect_condition, request,
-    sample,
+    APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, request, sample,
 };
 use reprieve::api::names;
 use serde_json::{Value, json};
@@ -35,8 +35,8 @@ pub fn restore(name: &str, backups: &[&str]) -> Value {
     })
 }
 
-impl Stage {
-    async fn snapshot(&self) -> Snapshot {
+impl People {
+    async fn snapshot_of_both(&self) -> Snapshot {
         Snapshot::of(&self.sandbox, "acme", &[KEPT.to_owned(), LOST.to_owned()]).await
     }
 
@@ -138,7 +138,7 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_lost_past_the_gates_comes_back() {
-    let Some(mut stage) = Stage::start().await else { return };
+    let Some(mut stage) = People::start().await else { return };
     let step = crate::user::steps();
     set_up(&stage);
     step("a site with two namespaces and two Apps, backed up");
@@ -161,7 +161,7 @@ async fn what_was_lost_past_the_gates_comes_back() {
     stage.sandbox.stop().expect("nothing is left");
 }
 
-fn set_up(stage: &Stage) {
+fn set_up(stage: &People) {
     let two = format!("  namespaces: [{KEPT}, {LOST}]\n  priority:");
     stage.admin.apply(&sample(SITE, "acme", 1).replace("  priority:", &two)).worked();
     stage.admin.apply(&sample(SITE, "bolt", 3)).worked();
@@ -190,8 +190,8 @@ fn set_up(stage: &Stage) {
     }
 }
 
-async fn nothing_to_do(stage: &Stage) {
-    let before = stage.snapshot().await;
+async fn nothing_to_do(stage: &People) {
+    let before = stage.snapshot_of_both().await;
     stage.admin.create(&json!({
         "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": {"name": "both"},
         "spec": {"source": {"backupRefs": [{"name": "acme-1"}], "deletionRequestRef": {"name": "x"}}},
@@ -209,12 +209,12 @@ async fn nothing_to_do(stage: &Stage) {
     stage.admin.kubectl("wait --for=condition=Stalled bkp/nobody --timeout=60s").worked();
     let live = stage.refused("unverified", &["nobody"], "BackupNotVerified");
     expect_condition(&live, "Succeeded", &["there is no Site nobody"]);
-    before.expect_untouched(&stage.snapshot().await, "nothing was to be restored");
+    before.expect_untouched(&stage.snapshot_of_both().await, "nothing was to be restored");
     stage.active();
 }
 
-async fn a_lost_namespace(stage: &mut Stage) {
-    let before = stage.snapshot().await;
+async fn a_lost_namespace(stage: &mut People) {
+    let before = stage.snapshot_of_both().await;
     let old = stage.admin.get(&format!("namespace {LOST}"))["metadata"]["uid"].clone();
     stage.lose();
     // What lives goes on, and is newer than the backup: it is not the restore's business.
@@ -268,7 +268,7 @@ async fn a_lost_namespace(stage: &mut Stage) {
     let patch = r#"{"data":{"by":"hand"}}"#;
     let undo = ["patch", "configmap", "notes", "-n", KEPT, "--type=merge", "-p", patch];
     stage.admin.run(&undo, "").worked();
-    let after = stage.snapshot().await;
+    let after = stage.snapshot_of_both().await;
     before.expect_equal(&after, "after the restore");
     let mut back = 0;
     for (old, new) in before.objects.iter().zip(&after.objects) {
@@ -281,7 +281,7 @@ async fn a_lost_namespace(stage: &mut Stage) {
 }
 
 /// The operator sent not one DELETE so far.
-fn deleted_nothing(stage: &Stage) {
+fn deleted_nothing(stage: &People) {
     let text = fs::read_to_string(stage.sandbox.audit_log()).expect("an audit log");
     let (mut all, mut deletes) = (0, vec![]);
     for line in text.lines() {
@@ -300,7 +300,7 @@ fn deleted_nothing(stage: &Stage) {
     assert_eq!(deletes, [""; 0], "expected no DELETE by the operator");
 }
 
-async fn something_in_the_way(stage: &mut Stage) {
+async fn something_in_the_way(stage: &mut People) {
     // What was changed or made after the backup: an App is held, so that nothing of it is lost.
     let app = sample(APP, LOST, 2).replace("EUR", "CHF");
     stage.admin.with_input("apply --server-side --force-conflicts -f -", &app).worked();
@@ -314,7 +314,7 @@ async fn something_in_the_way(stage: &mut Stage) {
         ]},
     })).worked();
     stage.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").worked();
-    let before = stage.snapshot().await;
+    let before = stage.snapshot_of_both().await;
     stage.lose();
     stage.admin.create(&restore("in-the-way", &["acme-2"])).worked();
     let made = |admin: &User| {
@@ -357,12 +357,12 @@ async fn something_in_the_way(stage: &mut Stage) {
     let patch = r#"{"data":{"by":"hand"}}"#;
     let undo = ["patch", "configmap", "notes", "-n", LOST, "--type=merge", "-p", patch];
     stage.admin.run(&undo, "").worked();
-    before.expect_equal(&stage.snapshot().await, "after both restores");
+    before.expect_equal(&stage.snapshot_of_both().await, "after both restores");
     deleted_nothing(stage);
 }
 
-async fn a_purged_site(stage: &mut Stage) {
-    let before = stage.snapshot().await;
+async fn a_purged_site(stage: &mut People) {
+    let before = stage.snapshot_of_both().await;
     stage.back_up("acme-3", "acme");
     let ids = ["site-1".to_owned(), "site-3".to_owned()];
     stage.alice.create(&request("leaving", "Site", &ids)).worked();
@@ -391,13 +391,13 @@ async fn a_purged_site(stage: &mut Stage) {
     expect("site", "bolt", &failure["site"], &live);
     stage.admin.kubectl("get site bolt").failed(&["(NotFound)"]);
     stage.active();
-    let after = stage.snapshot().await;
+    let after = stage.snapshot_of_both().await;
     before.expect_equal(&after, "after the purge and the restore");
     before.expect_new(&after, "after the purge and the restore");
 }
 
 /// The request from which a Restore knows its sites is deleted under way, and the operator starts anew.
-async fn its_source_is_gone(stage: &mut Stage) {
+async fn its_source_is_gone(stage: &mut People) {
     stage
         .admin
         .create(&json!({

@@ -10,9 +10,10 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::people::People;
 use crate::told;
 use crate::user::{
-    APP, SITE, Snapshot, Stage, User, all_steps, condition, expect, expect_condition, grant, http,
+    APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, grant, http,
     request, sample,
 };
 use chrono::{DateTime, Utc};
@@ -33,7 +34,7 @@ fn ids(numbers: &[u32]) -> Vec<String> {
     numbers.iter().map(|n| format!("site-{n}")).collect()
 }
 
-impl Stage {
+impl People {
     async fn snapshots(&self) -> Vec<Snapshot> {
         let mut all = vec![];
         for site in SITES {
@@ -49,20 +50,9 @@ impl Stage {
     }
 
     /// Alice asks for these sites, and the plan is made.
-    fn ask(&self, name: &str, numbers: &[u32]) -> Value {
+    fn ask_for(&self, name: &str, numbers: &[u32]) -> Value {
         self.alice.create(&request(name, "Site", &ids(numbers))).worked();
         self.alice.until_state(name, "AwaitingApproval")
-    }
-
-    fn approve(&self, name: &str) {
-        self.bob.approve(name, "bob").worked();
-        self.carol.approve(name, "carol").worked();
-    }
-
-    fn cancel(&self, name: &str) -> Value {
-        let patch = r#"{"spec":{"cancel":true}}"#;
-        self.alice.run(&["patch", "dreq", name, "--type=merge", "-p", patch], "").worked();
-        self.alice.until_state(name, "Cancelled")
     }
 
     /// Waits until the purge has begun to destroy one of these: its first namespace is being
@@ -90,7 +80,7 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_road_from_a_request_to_a_restore() {
-    let Some(mut stage) = Stage::start().await else { return };
+    let Some(mut stage) = People::start().await else { return };
     grant(&stage.sandbox, "alice", "reprieve-approver");
     grant(&stage.sandbox, ROBOT, "reprieve-approver");
     let step = crate::user::steps();
@@ -123,7 +113,7 @@ async fn the_road_from_a_request_to_a_restore() {
     stage.sandbox.stop().expect("nothing is left");
 }
 
-fn sites_become_ready(stage: &Stage) {
+fn sites_become_ready(stage: &People) {
     let address = stage.operator.listen();
     for (path, words) in [("/livez", "ok"), ("/readyz", "ok"), ("/metrics", "reprieve_")] {
         let answer = http(address, path);
@@ -158,7 +148,7 @@ fn sites_become_ready(stage: &Stage) {
     }
 }
 
-fn people_find_their_way(stage: &Stage) {
+fn people_find_their_way(stage: &People) {
     let header = |args: &str| -> Vec<String> {
         let said = stage.bob.kubectl(args);
         let line = said.worked().lines().next().unwrap_or_default().to_owned();
@@ -204,7 +194,7 @@ fn people_find_their_way(stage: &Stage) {
     stage.alice.kubectl("delete dreq columns --timeout=30s").worked();
 }
 
-fn backup_and_update(stage: &Stage) {
+fn backup_and_update(stage: &People) {
     let backup = json!({
         "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "by-hand"},
         "spec": {"siteRef": {"name": "acme"}, "purpose": "Manual"},
@@ -222,7 +212,7 @@ fn backup_and_update(stage: &Stage) {
 }
 
 /// A changed value in the App's manifest arrives in the object.
-fn change_currency(stage: &Stage, site: &str, number: u32, currency: &str) {
+fn change_currency(stage: &People, site: &str, number: u32, currency: &str) {
     let app = sample(APP, site, number).replace("EUR", currency);
     stage.admin.apply(&app).worked();
     stage.admin.until(&format!("configmap shop -n {site}"), currency, |live| {
@@ -235,7 +225,7 @@ fn change_currency(stage: &Stage, site: &str, number: u32, currency: &str) {
 }
 
 /// The public case: the ids of sites where those of Apps were meant, or the other way round.
-async fn april_2022(stage: &Stage) {
+async fn april_2022(stage: &People) {
     let before = stage.snapshots().await;
     stage.alice.create(&request("april", "App", &ids(&[1, 2, 3]))).worked();
     let live = stage.alice.until_state("april", "Refused");
@@ -264,7 +254,7 @@ async fn april_2022(stage: &Stage) {
     }
 }
 
-async fn plain_deletes_are_denied(stage: &Stage) {
+async fn plain_deletes_are_denied(stage: &People) {
     let before = stage.snapshots().await;
     for (args, words) in [
         ("delete site acme --wait=false", "DeletionRequest"),
@@ -283,9 +273,9 @@ async fn plain_deletes_are_denied(stage: &Stage) {
     }
 }
 
-async fn hold_and_cancel(stage: &Stage) {
+async fn hold_and_cancel(stage: &People) {
     let before = stage.snapshots().await;
-    let live = stage.ask("undone", &[1, 2]);
+    let live = stage.ask_for("undone", &[1, 2]);
     let digest = live["status"]["plan"]["digest"].as_str().expect("a digest").to_owned();
     expect_condition(&live, "Approved", &["False AwaitingApprovals", "0 of 2", "kubectl annotate"]);
 
@@ -343,9 +333,9 @@ async fn hold_and_cancel(stage: &Stage) {
 }
 
 /// Two of the four sites go, by the book. Gives the request and what was there before.
-async fn purge(stage: &Stage) -> (String, Vec<Snapshot>) {
+async fn purge(stage: &People) -> (String, Vec<Snapshot>) {
     let before = stage.snapshots().await;
-    let plan = stage.ask("leaving", &[1, 2]);
+    let plan = stage.ask_for("leaving", &[1, 2]);
     stage.approve("leaving");
     let live = stage.alice.until_state("leaving", "Completed");
     expect_condition(&live, "Succeeded", &["True Purged", "2 Sites deleted", "create a Restore"]);
@@ -364,7 +354,7 @@ async fn purge(stage: &Stage) -> (String, Vec<Snapshot>) {
     ("leaving".to_owned(), before)
 }
 
-impl Stage {
+impl People {
     async fn snapshots_of(&self, sites: &[&str]) -> Vec<Snapshot> {
         let mut all = vec![];
         for site in sites {
@@ -459,7 +449,7 @@ fn the_audit_can_fail(log: &Audit, plan: &Value, request: &Value) {
     assert!(log.nothing_of(&["bolt"]).is_err(), "expected deletes of what was purged");
 }
 
-async fn restore(stage: &Stage, request: &str, before: &[Snapshot]) {
+async fn restore(stage: &People, request: &str, before: &[Snapshot]) {
     let restore = |name: &str| {
         json!({
             "apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": name},
@@ -509,11 +499,11 @@ async fn restore(stage: &Stage, request: &str, before: &[Snapshot]) {
 }
 
 /// T6, then F1 with one crash.
-async fn guard_taken_away_then_crash(stage: &mut Stage) {
+async fn guard_taken_away_then_crash(stage: &mut People) {
     let others = ["acme", "bolt", "dune"];
     let before = stage.snapshots().await;
     let before_others = stage.snapshots_of(&others).await;
-    stage.ask("frozen", &[3]);
+    stage.ask_for("frozen", &[3]);
     stage.approve("frozen");
     stage.alice.until_state("frozen", "Held");
     let live = stage.alice.until("dreq frozen", "a running window", |live| {
@@ -569,10 +559,10 @@ async fn guard_taken_away_then_crash(stage: &mut Stage) {
     }
 }
 
-async fn cancel_in_the_middle(stage: &Stage) {
+async fn cancel_in_the_middle(stage: &People) {
     let all = ["acme", "bolt", "dune"];
     let before = stage.snapshots_of(&all).await;
-    stage.ask("halfway", &[1, 2, 4]);
+    stage.ask_for("halfway", &[1, 2, 4]);
     stage.approve("halfway");
     let begun = stage.until_first_namespace_goes(&all).await;
     let live = stage.cancel("halfway");
@@ -592,7 +582,7 @@ async fn cancel_in_the_middle(stage: &Stage) {
     stage.all_ready();
 }
 
-async fn ends_on_sigterm(stage: &mut Stage) {
+async fn ends_on_sigterm(stage: &mut People) {
     let (_, metrics) = http(stage.operator.listen(), "/metrics").expect("metrics");
     // What the operator has purged since it was started again.
     let purged = metrics.lines().find(|l| l.starts_with("reprieve_purged_total{kind=\"Site\"}"));

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::people::People;
 use crate::user::{
-    APP, SITE, Stage, expect_canary_untold, expect_condition, make_canary, request, sample,
+    APP, SITE, expect_canary_untold, expect_condition, make_canary, request, sample,
 };
 use reprieve::cluster::objects::discovery::discover;
 use reprieve::cluster::objects::pages::Freshness;
@@ -45,7 +46,7 @@ fn races() -> Vec<String> {
     (0..RACES).map(|i| format!("race-{i}")).collect()
 }
 
-impl Stage {
+impl People {
     fn apply(&self, manager: &str, namespace: &str, yaml: &str) -> crate::user::Said {
         let args = format!("apply --server-side --field-manager={manager} -n {namespace} -f -");
         self.admin.with_input(&args, yaml)
@@ -76,7 +77,7 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_site_of_every_kind_comes_back_as_it_was() {
-    let Some(stage) = Stage::start().await else { return };
+    let Some(stage) = People::start().await else { return };
     let step = crate::user::steps();
     sites(&stage);
     trip(&stage);
@@ -130,13 +131,13 @@ fn restore(name: &str, source: &Value) -> Value {
     })
 }
 
-fn ended(stage: &Stage, name: &str) -> Value {
+fn ended(stage: &People, name: &str) -> Value {
     let limit = Duration::from_secs(180);
     let has_ended = |live: &Value| !live["status"]["completionTime"].is_null();
     stage.admin.until_within(limit, &format!("rst {name}"), "its end", has_ended)
 }
 
-fn sites(stage: &Stage) {
+fn sites(stage: &People) {
     stage.admin.apply(CLUSTER).worked();
     stage.admin.kubectl("wait --for=condition=Established crd/databases.example.com").worked();
     let with = |names: &str| format!("  namespaces: [{names}]\n  priority:");
@@ -149,7 +150,7 @@ fn sites(stage: &Stage) {
 }
 
 /// The site of every kind.
-fn trip(stage: &Stage) {
+fn trip(stage: &People) {
     let admin = &stage.admin;
     admin.apply(ONCE).worked();
     for (name, manager) in COMPONENTS {
@@ -195,7 +196,7 @@ fn trip(stage: &Stage) {
 }
 
 /// The site into which others write while it is restored.
-fn busy(stage: &Stage) {
+fn busy(stage: &People) {
     stage.admin.with_input("create -n busy -f -", &component("web")).worked();
     for name in ["plain", "watched"] {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "busy"}, "data": {"a": "b"}});
@@ -205,7 +206,7 @@ fn busy(stage: &Stage) {
 }
 
 /// The site whose accounts race.
-fn race(stage: &Stage) {
+fn race(stage: &People) {
     for namespace in races() {
         let account = json!({
             "apiVersion": "v1", "kind": "ServiceAccount",
@@ -217,7 +218,7 @@ fn race(stage: &Stage) {
     }
 }
 
-fn purge(stage: &Stage, numbers: std::ops::RangeInclusive<u32>) {
+fn purge(stage: &People, numbers: std::ops::RangeInclusive<u32>) {
     let ids: Vec<String> = numbers.map(|i| format!("site-{i}")).collect();
     stage.alice.create(&request("all", "Site", &ids)).worked();
     stage.alice.until_state("all", "AwaitingApproval");
@@ -252,7 +253,7 @@ fn purge(stage: &Stage, numbers: std::ops::RangeInclusive<u32>) {
 }
 
 /// Policies that change what is created in the busy site: a label, and a second container.
-fn policies(stage: &Stage) {
+fn policies(stage: &People) {
     let policy = |name: &str, group: &str, resource: &str, expression: &str| {
         let spec = json!({
             "matchConstraints": {
@@ -287,7 +288,7 @@ fn policies(stage: &Stage) {
 
 /// Whoever writes into restored objects at once: one that scales, as an autoscaler does, and one that
 /// changes a field.
-fn writers(stage: &Stage, stop: &Arc<AtomicBool>) -> std::thread::JoinHandle<()> {
+fn writers(stage: &People, stop: &Arc<AtomicBool>) -> std::thread::JoinHandle<()> {
     let (admin, stop) = (stage.admin.clone(), stop.clone());
     std::thread::spawn(move || {
         let (mut scaled, mut changed) = (false, false);
@@ -326,7 +327,7 @@ fn equal(before: &[Collected], after: &[Collected], notices: &[Value]) {
 }
 
 /// B6: owner references name the new owners, and the garbage collector leaves the children.
-fn owners(stage: &Stage) {
+fn owners(stage: &People) {
     let uid = |what: &str| stage.admin.get(what)["metadata"]["uid"].clone();
     for (child, owner) in [("owned", "database main"), ("grandchild", "configmap owned")] {
         let live = stage.admin.get(&format!("configmap {child} -n trip"));
@@ -336,7 +337,7 @@ fn owners(stage: &Stage) {
 }
 
 /// Who applied an object server-side goes on without a conflict, and nobody else does.
-fn fields(stage: &Stage, before: &BTreeSet<String>) {
+fn fields(stage: &People, before: &BTreeSet<String>) {
     assert_eq!(*before, BTreeSet::from(["kubectl Apply".to_owned()]));
     assert_eq!(stage.managers("configmap front -n trip"), *before, "field owners");
     assert_eq!(
@@ -367,7 +368,7 @@ fn fields(stage: &Stage, before: &BTreeSet<String>) {
 }
 
 /// What others wrote meanwhile is told, and is no failure.
-fn written(stage: &Stage, notices: &[Value]) {
+fn written(stage: &People, notices: &[Value]) {
     let told = |object: &str, words: &str| {
         let found = notices.iter().any(|n| {
             n["reason"] == "ChangedSince"
@@ -390,7 +391,7 @@ fn written(stage: &Stage, notices: &[Value]) {
 async fn memory_does_not_grow_with_the_size_of_a_site() {
     const OBJECTS: usize = 2000;
     const LIMIT_MIB: u64 = 80;
-    let Some(stage) = Stage::start().await else { return };
+    let Some(stage) = People::start().await else { return };
     stage.admin.apply(&sample(SITE, "large", 1)).worked();
     stage.admin.kubectl("wait --for=condition=Ready site/large --timeout=60s").worked();
     let maps: kube::Api<k8s_openapi::api::core::v1::ConfigMap> =

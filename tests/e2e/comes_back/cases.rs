@@ -3,12 +3,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{Stage, back_up, lose, of_sites, restore, site};
+use super::{People, back_up, lose, of_sites, restore, site};
 use crate::user::{PEOPLE, User, condition, expect, expect_condition, request};
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
-pub fn all(stage: &Stage, step: &dyn Fn(&str)) {
+pub fn all(stage: &People, step: &dyn Fn(&str)) {
     measured(stage);
     step("a backup while the metrics server is down");
     another_cluster(stage);
@@ -23,18 +23,18 @@ pub fn all(stage: &Stage, step: &dyn Fn(&str)) {
     step("a site that was purged on purpose");
 }
 
-fn ready(stage: &Stage, name: &str) {
+fn ready(stage: &People, name: &str) {
     site(stage, name);
     stage.admin.kubectl(&format!("wait --for=condition=Ready site/{name} --timeout=60s")).worked();
 }
 
-fn map(stage: &Stage, site: &str, name: &str) {
+fn map(stage: &People, site: &str, name: &str) {
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": site}, "data": {"a": "b"}});
     stage.admin.create(&map).worked();
 }
 
 /// An API that only measures is not missed. There is no Service of that name.
-fn measured(stage: &Stage) {
+fn measured(stage: &People) {
     ready(stage, "night");
     let group = "metrics.k8s.io";
     let service = json!({"name": "no-such-server", "namespace": "kube-system", "port": 443});
@@ -66,7 +66,7 @@ fn topics(versions: &[(&str, bool)]) -> Value {
 }
 
 /// A policy of the cluster by which such objects cannot be created.
-fn refuse(stage: &Stage, name: &str, resource: &str, expression: &str) {
+fn refuse(stage: &People, name: &str, resource: &str, expression: &str) {
     let rules = json!([{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}]);
     let api = "admissionregistration.k8s.io/v1";
     let metadata = json!({ "name": name });
@@ -81,7 +81,7 @@ fn refuse(stage: &Stage, name: &str, resource: &str, expression: &str) {
 
 /// Its namespace has an owner in the cluster and a label that only others may set, a kind is served in another
 /// version, and one object is refused.
-fn another_cluster(stage: &Stage) {
+fn another_cluster(stage: &People) {
     let admin = &stage.admin;
     admin.create(&topics(&[("v1beta1", true)])).worked();
     admin.kubectl("wait --for=condition=Established crd/topics.example.com").worked();
@@ -143,7 +143,7 @@ fn another_cluster(stage: &Stage) {
 
 /// A status of 500 KB, an object that its kind has become too strict for, and a controller that writes its own
 /// status over the one that was restored.
-fn odd_statuses(stage: &Stage) {
+fn odd_statuses(stage: &People) {
     let admin = &stage.admin;
     let definition = |sizes: &str| {
         let any = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
@@ -209,7 +209,7 @@ fn odd_statuses(stage: &Stage) {
 }
 
 /// GitOps has pruned objects, and one was changed since.
-fn what_is_missing(stage: &Stage) {
+fn what_is_missing(stage: &People) {
     let admin = &stage.admin;
     ready(stage, "pruned");
     for name in ["payment", "mail", "hours"] {
@@ -252,7 +252,7 @@ fn what_is_missing(stage: &Stage) {
 }
 
 /// What lies in git of a database with a disk.
-fn database(stage: &Stage, site: &str, disk: &str) {
+fn database(stage: &People, site: &str, disk: &str) {
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": disk},
         "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand",
@@ -287,7 +287,7 @@ fn advised(message: &str, begins: &str) -> String {
 
 /// A namespace was lost, and GitOps has made it anew with an empty disk before anybody restored it. Who does
 /// what is said has the data in the end.
-fn gitops_was_faster(stage: &Stage) {
+fn gitops_was_faster(stage: &People) {
     let admin = &stage.admin;
     let run = |command: &str| {
         let command = command.strip_prefix("kubectl ").expect("a command of kubectl");
@@ -332,7 +332,7 @@ fn gitops_was_faster(stage: &Stage) {
 }
 
 /// A Restore that still lies in git does not undo a purge.
-fn purged(stage: &Stage) {
+fn purged(stage: &People) {
     ready(stage, "ended");
     map(stage, "ended", "customers");
     back_up(stage, &["ended"], 1);
@@ -366,7 +366,7 @@ async fn owners_come_back_where_they_are_checked() {
     let kubeconfig = strict.kubeconfig(&sandbox.operator_kubeconfig()).expect("a kubeconfig");
     let operator = sandbox.start_operator_as(&kubeconfig, &[]).await.expect("it starts");
     let [alice, bob, carol] = PEOPLE.map(|(name, role)| User::person(&sandbox, name, role));
-    let stage = Stage { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox };
+    let stage = People { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox };
     let admin = &stage.admin;
     ready(&stage, "acme");
     admin.kubectl("create deployment web -n acme --image=example.invalid/web:1").worked();

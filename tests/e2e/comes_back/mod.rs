@@ -10,7 +10,8 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::user::{Said, Stage, all_steps, expect_condition};
+use crate::people::People;
+use crate::user::{Said, all_steps, expect_condition};
 use reprieve::api::names;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -87,14 +88,14 @@ fn with_each<T: Send>(rows: &[Row], work: impl Fn(&Row) -> T + Sync) -> Vec<T> {
 }
 
 impl Row {
-    fn run(&self, stage: &Stage, line: &str) -> Said {
+    fn run(&self, stage: &People, line: &str) -> Said {
         let mut args: Vec<&str> = line.split(' ').collect();
         args.extend(["-n", &self.site]);
         stage.admin.run(&args, "")
     }
 
     /// What is to be the same, as kubectl prints it.
-    fn seen(&self, stage: &Stage) -> Vec<String> {
+    fn seen(&self, stage: &People) -> Vec<String> {
         let print = |line: &String| {
             let (what, path) = line.split_once(" {").expect("an object and a path");
             let path = format!("jsonpath={{{path}");
@@ -107,7 +108,7 @@ impl Row {
         self.same.iter().map(print).collect()
     }
 
-    fn set_up(&self, stage: &Stage) -> Vec<String> {
+    fn set_up(&self, stage: &People) -> Vec<String> {
         for object in self.objects.iter().filter(|object| !is_definition(object)) {
             let args = ["create", "-n", &self.site, "-f", "-"];
             stage.admin.run(&args, &object.to_string()).worked();
@@ -132,7 +133,7 @@ impl Row {
     }
 
     /// What is not as it was, in words.
-    fn compare(&self, stage: &Stage, before: &[String], restore: &Value) -> Vec<String> {
+    fn compare(&self, stage: &People, before: &[String], restore: &Value) -> Vec<String> {
         let begun = Instant::now();
         let mut wrong = loop {
             let now = self.seen(stage);
@@ -169,7 +170,7 @@ fn is_definition(object: &Value) -> bool {
     object["kind"] == "CustomResourceDefinition"
 }
 
-fn definitions(stage: &Stage, rows: &[Row]) {
+fn definitions(stage: &People, rows: &[Row]) {
     let all = rows.iter().filter(|row| row.cluster).flat_map(|row| &row.objects);
     let mut names = vec![];
     for definition in all.filter(|object| is_definition(object)) {
@@ -183,14 +184,14 @@ fn definitions(stage: &Stage, rows: &[Row]) {
 }
 
 /// Makes a Site of this name, with its own namespace.
-fn site(stage: &Stage, name: &str) {
+fn site(stage: &People, name: &str) {
     let spec = json!({"id": format!("site-{name}"), "tenant": {"name": format!("{name} Ltd")}});
     let metadata = json!({ "name": name });
     let site = json!({"apiVersion": names::API_VERSION, "kind": "Site", "metadata": metadata, "spec": spec});
     stage.admin.create(&site).worked();
 }
 
-fn back_up(stage: &Stage, sites: &[&str], number: usize) {
+fn back_up(stage: &People, sites: &[&str], number: usize) {
     for site in sites {
         let backup = json!({
             "apiVersion": names::API_VERSION, "kind": "Backup",
@@ -205,7 +206,7 @@ fn back_up(stage: &Stage, sites: &[&str], number: usize) {
 }
 
 /// Deletes these namespaces past the guard, whose rule is away for some seconds.
-fn lose(stage: &Stage, namespaces: &[&str]) {
+fn lose(stage: &People, namespaces: &[&str]) {
     let policy = reprieve::guard::policy::DELETE_NAMESPACES;
     stage.admin.kubectl(&format!("delete validatingadmissionpolicybinding {policy}")).worked();
     let begun = Instant::now();
@@ -220,7 +221,7 @@ fn lose(stage: &Stage, namespaces: &[&str]) {
     stage.admin.apply(&fs::read_to_string(file).expect("the policy's file")).worked();
 }
 
-fn restore(stage: &Stage, name: &str, spec: Value) -> Value {
+fn restore(stage: &People, name: &str, spec: Value) -> Value {
     let metadata = json!({ "name": name });
     let restore = json!({"apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec});
     stage.admin.create(&restore).worked();
@@ -236,7 +237,7 @@ fn of_sites(sites: &[&str]) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_there() {
     let rows = rows();
-    let Some(stage) = Stage::start().await else { return };
+    let Some(stage) = People::start().await else { return };
     let step = crate::user::steps();
     definitions(&stage, &rows);
     let sites: Vec<&str> = rows.iter().map(|row| &*row.site).collect();

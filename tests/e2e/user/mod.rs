@@ -196,29 +196,6 @@ impl User {
     }
 }
 
-/// A cluster with the operator in it, and those that most stories need.
-pub struct Stage {
-    pub sandbox: Sandbox,
-    pub operator: Operator,
-    pub admin: User,
-    /// Requester.
-    pub alice: User,
-    /// Approvers.
-    pub bob: User,
-    pub carol: User,
-}
-
-impl Stage {
-    /// None: this machine cannot have a cluster.
-    pub async fn start() -> Option<Self> {
-        let sandbox = Sandbox::for_test(REPRIEVE).await?;
-        sandbox.install().await.expect("it can be installed");
-        let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
-        let [alice, bob, carol] = PEOPLE.map(|(name, role)| User::person(&sandbox, name, role));
-        Some(Self { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox })
-    }
-}
-
 /// Binds a user, or a service account by its user name, to a ClusterRole.
 pub fn grant(sandbox: &Sandbox, user: &str, role: &str) {
     let name = format!("{role}-{}", user.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
