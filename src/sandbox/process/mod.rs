@@ -50,7 +50,7 @@ impl Spec {
             // The control plane is Go's; it is to use memory rather than the cores, of which the
             // operator needs its part. Only thousands of sites come near the limit.
             .env("GOGC", "400")
-            .env("GOMEMLIMIT", "4GiB")
+            .env("GOMEMLIMIT", std::env::var_os("GOMEMLIMIT").unwrap_or("4GiB".into()))
             .current_dir(sandbox)
             .stdin(Stdio::null())
             .stdout(output.try_clone().context("cannot share the log")?)

@@ -159,15 +159,20 @@ pub async fn until_ready(client: &Client, sites: usize) -> Result<()> {
 /// Backs up every site, and waits until all of it is verified.
 pub async fn back_up(client: &Client, sites: usize) -> Result<()> {
     let verified = Count::of(client, Backup::is_verified);
+    create_backups(client, sites, "").await?;
+    verified.reaches(sites).await
+}
+
+/// Creates a Backup of every site, named as that with this suffix.
+pub async fn create_backups(client: &Client, sites: usize, suffix: &str) -> Result<()> {
     in_parallel((0..sites).map(|site| {
         let backup = json!({
-            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name(site)},
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name(site) + suffix},
             "spec": {"siteRef": {"name": name(site)}},
         });
         post(client, format!("{REPRIEVE}/backups"), backup)
     }))
-    .await?;
-    verified.reaches(sites).await
+    .await
 }
 
 /// Restores all that the store has, which is so many sites.

@@ -12,13 +12,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use chrono::{Timelike as _, Utc};
 use clap::Parser;
+use kube::Client;
 use reprieve::api::Backup;
 use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
 use common::bystander::Bystander;
-use common::fleet::{back_up, make_fleet, name, restore_all, until_ready};
+use common::fleet::{back_up, create_backups, make_fleet, name, restore_all, until_ready};
 use common::{Count, REPRIEVE, STOPS, in_parallel, patch, post, status_when};
 use meter::{Cost, Meter};
 
@@ -26,8 +28,6 @@ use meter::{Cost, Meter};
 const DELETED: usize = 2;
 /// In so many groups the backups of one schedule begin.
 const GROUPS: usize = 5;
-/// One that does not come by itself meanwhile.
-const SCHEDULE: &str = "0 0 29 2 *";
 const IDLE: Duration = Duration::from_secs(20);
 /// As in a real cluster: the sandbox's own lease is for tests that kill the operator.
 const LEASE: [&str; 1] = ["--leader-elect-lease-duration=15s"];
@@ -44,6 +44,9 @@ struct Args {
     /// Measures the backups, and nothing after them.
     #[arg(long)]
     backups_only: bool,
+    /// After the night, changes every site and backs it up once more.
+    #[arg(long)]
+    all_changed: bool,
     /// Where to write the table as JSON, with the requests by verb and kind.
     #[arg(long)]
     json: Option<PathBuf>,
@@ -64,6 +67,14 @@ async fn main() -> Result<()> {
         bench.fleet(sites).await.with_context(|| format!("{sites} sites"))?;
     }
     Ok(())
+}
+
+async fn change(client: &Client, sites: impl Iterator<Item = usize>, text: &str) -> Result<()> {
+    in_parallel(sites.map(|site| {
+        let path = format!("/api/v1/namespaces/{}/configmaps/config-0", name(site));
+        patch(client, path, json!({"data": {"changed": text}}))
+    }))
+    .await
 }
 
 struct Bench {
@@ -95,7 +106,9 @@ impl Bench {
     async fn fleet(&mut self, sites: usize) -> Result<()> {
         let sandbox = self.cluster().await?;
         let client = sandbox.admin();
-        make_fleet(&client, sites, self.args.objects.into(), Some(SCHEDULE)).await?;
+        // Every day, and not by itself meanwhile.
+        let schedule = format!("0 {} * * *", (Utc::now().hour() + 12) % 24);
+        make_fleet(&client, sites, self.args.objects.into(), Some(&schedule)).await?;
         let mut operator = sandbox.start_operator(&LEASE).await?;
         until_ready(&client, sites).await?;
 
@@ -103,6 +116,9 @@ impl Bench {
         back_up(&client, sites).await?;
         self.tell(meter.stop("backup", sites, &operator)?)?;
         self.night(&sandbox, &operator, sites).await?;
+        if self.args.all_changed {
+            self.all_changed(&sandbox, &operator, sites).await?;
+        }
         if self.args.backups_only {
             return Ok(());
         }
@@ -131,11 +147,7 @@ impl Bench {
     async fn night(&mut self, sandbox: &Sandbox, operator: &Operator, sites: usize) -> Result<()> {
         let client = sandbox.client_for(&sandbox.operator_kubeconfig()).await?;
         let admin = sandbox.admin();
-        in_parallel((0..sites).step_by(100).map(|site| {
-            let path = format!("/api/v1/namespaces/{}/configmaps/config-0", name(site));
-            patch(&admin, path, json!({"data": {"changed": "today"}}))
-        }))
-        .await?;
+        change(&admin, (0..sites).step_by(100), "today").await?;
         let verified = Count::of(&admin, Backup::is_verified);
         verified.reaches(sites).await?;
         let bystander = Bystander::start(sandbox).await?;
@@ -150,6 +162,22 @@ impl Bench {
             verified.reaches(sites + end).await?;
         }
         self.tell(meter.stop_beside(bystander, "night", sites, operator).await?)
+    }
+
+    async fn all_changed(
+        &mut self,
+        sandbox: &Sandbox,
+        operator: &Operator,
+        sites: usize,
+    ) -> Result<()> {
+        let client = sandbox.admin();
+        change(&client, 0..sites, "again").await?;
+        let verified = Count::of(&client, Backup::is_verified);
+        verified.reaches(2 * sites).await?;
+        let meter = Meter::start(sandbox, Some(operator))?;
+        create_backups(&client, sites, "-changed").await?;
+        verified.reaches(3 * sites).await?;
+        self.tell(meter.stop("changed", sites, operator)?)
     }
 
     /// From the start of the process until it has seen to a Site that changed while there was none.
