@@ -122,6 +122,9 @@ fn etcd(layout: &Layout, ports: Ports) -> Vec<OsString> {
         path("data-dir", &layout.root, "etcd"),
         flag("name", "sandbox"),
         flag("listen-client-urls", &client),
+        // Nobody asks there. With HTTP on a port of its own gRPC has its own server, at half the cost.
+        flag("listen-client-http-urls", "https://127.0.0.1:0"),
+        flag("enable-grpc-gateway", "false"),
         flag("advertise-client-urls", &client),
         flag("listen-peer-urls", &peer),
         flag("initial-advertise-peer-urls", &peer),
