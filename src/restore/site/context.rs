@@ -24,9 +24,6 @@ use crate::store::{Expected, RawEntry, Store};
 /// How long a discovery may be reused within a Restore.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
 
-/// How old it may be for a kind that is not in it.
-const KINDS_ASK_AGAIN: Duration = Duration::from_secs(2);
-
 #[derive(Clone)]
 pub struct RestoreContext {
     /// The way to the cluster; its client is the one for mass work.
@@ -134,7 +131,7 @@ impl RestoreContext {
         if plan.items().all(|(key, item)| served(&item.api_version, &key.kind)) {
             return Ok(kinds);
         }
-        self.kinds_of_late(KINDS_ASK_AGAIN).await
+        self.kinds_of_late(Duration::ZERO).await
     }
 
     pub async fn places(&self, site: &Site, all: &[String]) -> Result<NamespaceStates, Attempt> {
