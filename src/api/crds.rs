@@ -1,5 +1,7 @@
 //! The CustomResourceDefinitions, generated from the types.
 
+use std::sync::LazyLock;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
@@ -38,16 +40,19 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
 
 /// The same as the types have them, with the defaults of each spec. The guard fills them in: see there.
 pub(crate) fn with_defaults() -> Vec<CustomResourceDefinition> {
-    vec![
-        Site::crd(),
-        App::crd(),
-        DeletionRequest::crd(),
-        DeletionPolicy::crd(),
-        Backup::crd(),
-        Restore::crd(),
-        RestoreDrill::crd(),
-        Notifier::crd(),
-    ]
+    static DERIVED: LazyLock<Vec<CustomResourceDefinition>> = LazyLock::new(|| {
+        vec![
+            Site::crd(),
+            App::crd(),
+            DeletionRequest::crd(),
+            DeletionPolicy::crd(),
+            Backup::crd(),
+            Restore::crd(),
+            RestoreDrill::crd(),
+            Notifier::crd(),
+        ]
+    });
+    DERIVED.clone()
 }
 
 fn change_part(crd: &mut CustomResourceDefinition, part: &str, change: fn(&mut JSONSchemaProps)) {

@@ -8,11 +8,10 @@ use serde_json::{Value, json};
 use super::batch::View;
 use super::claims::{self, Claim};
 use super::decide::replaced_namespace;
-use super::decision::Job;
+use super::decision::{ForSite, Job};
 use super::facts::{Facts, MadeBackup, Outcome};
-use super::schedule;
 use super::unchanged::{self, ReadBack, Unchanged};
-use crate::api::{ChangedObjects, LastBackup, ReadVersions, Reason, Time, names};
+use crate::api::{ChangedObjects, ReadVersions, Reason, Time, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{Collected, Survey, Walk, Whole};
@@ -228,15 +227,14 @@ async fn write(writer: &mut ArchiveWriter, mut walk: Walk, view: &View) -> Resul
     Ok(Read { claims, versions, changed, contents: Some(contents) })
 }
 
-/// Tells the Site of its newest backup, and of its slot where the schedule has left that to it: these fields alone,
-/// and only if it is still that Site.
-pub async fn record_last_backup(ctx: &Context, facts: &Facts, last: &LastBackup) -> Result<()> {
+/// Tells the Site of its newest backup: these fields alone, and only if it is still that Site.
+pub async fn record_last_backup(ctx: &Context, facts: &Facts, told: &ForSite) -> Result<()> {
     let Some(site) = &facts.site else { return Ok(()) };
     let (Some(name), Some(uid)) = (&site.metadata.name, &site.metadata.uid) else {
         return Ok(());
     };
-    let mut status = json!({ "lastBackup": last });
-    if let Some((slot, next)) = schedule::decide::unnoted_slot(site, last) {
+    let mut status = json!({ "lastBackup": told.last_backup });
+    if let Some((slot, next)) = told.slot {
         status["lastScheduleTime"] = json!(slot);
         status["nextBackupTime"] = json!(next);
     }

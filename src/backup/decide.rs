@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 
-use super::decision::{Decision, Job, LastArchive, Next, Step};
+use super::decision::{Decision, ForSite, Job, LastArchive, Next, Step};
 use super::facts::{Facts, MadeBackup, Outcome};
+use super::schedule::decide::unnoted_slot;
 use crate::api::words::counted;
 use crate::api::{
     BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, Deletion,
@@ -35,7 +36,7 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
     if old.has_ended() {
         return Step::Report(Decision {
             status: old,
-            last_backup: None,
+            for_site: None,
             notes: vec![],
             next: Next::Done,
         });
@@ -208,10 +209,12 @@ fn verified(facts: &Facts, result: &MadeBackup, now: Time) -> Decision {
     set(&mut status, ConditionType::Succeeded, true, Reason::Written, &message, now);
     set(&mut status, ConditionType::Verified, true, Reason::Verified, &message, now);
     let (name, objects) = (facts.backup.name_any(), result.objects);
+    let last_backup = LastBackup { name, verified_time: now, objects };
+    let slot = facts.site.as_ref().and_then(|site| unnoted_slot(site, &last_backup));
     let verified = EventRecord::normal(Reason::Verified, message);
     Decision {
         status,
-        last_backup: Some(LastBackup { name, verified_time: now, objects }),
+        for_site: Some(ForSite { last_backup, slot }),
         notes: lost_disks(result).into_iter().chain([verified]).collect(),
         next: Next::Done,
     }
@@ -310,7 +313,7 @@ pub fn hook_runs(facts: &Facts, message: &str, now: Time) -> Decision {
     // A long one is looked at less often.
     let since = begun.map_or(0, |begun| now.seconds_since(begun)).unsigned_abs();
     let wait = (Duration::from_secs(since) / 10).clamp(HOOK_LOOKS.0, HOOK_LOOKS.1);
-    Decision { status, last_backup: None, notes: vec![], next: Next::Wait(wait) }
+    Decision { status, for_site: None, notes: vec![], next: Next::Wait(wait) }
 }
 
 /// A hook did not end well, and nothing goes on after it: the Backup can never be made, because no
@@ -343,7 +346,7 @@ fn not_made(facts: &Facts, reason: Reason, message: String, next: Next, now: Tim
     set(&mut status, ConditionType::Reconciling, true, reason, &message, now);
     set(&mut status, ConditionType::Succeeded, false, reason, &message, now);
     let notes = if known { vec![] } else { vec![EventRecord::warning(reason, message)] };
-    Decision { status, last_backup: None, notes, next }
+    Decision { status, for_site: None, notes, next }
 }
 
 fn status_of(facts: &Facts) -> BackupStatus {

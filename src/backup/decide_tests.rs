@@ -144,14 +144,14 @@ fn made_once_and_never_again() {
     let decision = report(&facts, &Outcome::NotVerified(result.clone(), "bad".into()), now());
     assert!(decision.status.conditions.is_true(ConditionType::Succeeded));
     assert!(!decision.status.conditions.is_true(ConditionType::Verified));
-    assert_eq!(decision.last_backup, None);
+    assert_eq!(decision.for_site, None);
     facts.backup.status = Some(decision.status);
     assert!(matches!(decide(&facts, now()), Step::BackUp(_)));
 
     let decision = report(&facts, &Outcome::Verified(result), now());
     assert!(decision.status.conditions.is_true(ConditionType::Verified));
     assert!(decision.status.conditions.get(ConditionType::Reconciling).is_none());
-    assert_eq!(decision.last_backup.as_ref().unwrap().objects, 3);
+    assert_eq!(decision.for_site.as_ref().unwrap().last_backup.objects, 3);
     assert_eq!(decision.status.signed_by.as_deref(), Some("ed25519:00"));
     let site = json!({"name": "acme", "uid": "su", "id": "site-1"});
     assert_eq!(json!(decision.status.site), site);

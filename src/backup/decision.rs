@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::api::{BackupStatus, LastBackup, NamespaceRef};
+use crate::api::{BackupStatus, LastBackup, NamespaceRef, Time};
 use crate::cluster::EventRecord;
 use crate::store::{CatalogueEntry, Header};
 
@@ -39,10 +39,17 @@ pub struct LastArchive {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
     pub status: BackupStatus,
-    /// What the Site's status is to say of its last backup.
-    pub last_backup: Option<LastBackup>,
+    pub for_site: Option<ForSite>,
     pub notes: Vec<EventRecord>,
     pub next: Next,
+}
+
+/// What the Site's status is to say of a backup that was verified.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ForSite {
+    pub last_backup: LastBackup,
+    /// Its slot and when the next one begins, where the schedule has left these to it.
+    pub slot: Option<(Time, Option<Time>)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -26,6 +26,7 @@ mod watch;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
@@ -34,7 +35,7 @@ use self::decision::{Decision, Job, Next, Step};
 use self::facts::{Facts, Outcome};
 use crate::api::Backup;
 use crate::cluster::objects::site_objects::Survey;
-use crate::cluster::{Context, Error, Result, Shutdown, drive, write_status};
+use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_status};
 use crate::store::Store;
 
 /// Backups that are made at the same time: each has pages of its site in memory, and a page of large Secrets
@@ -56,7 +57,7 @@ pub async fn run(mut ctx: Context, store: Store, down: Shutdown) {
     let made = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {
         reconcile(context.clone(), store.clone(), batches.clone(), backup)
     });
-    tokio::join!(made, scheduled, swept, trimmed);
+    spawn_all([made.boxed(), scheduled.boxed(), swept.boxed(), trimmed.boxed()]).await;
 }
 
 async fn reconcile(
@@ -109,8 +110,8 @@ async fn back_up(
 }
 
 async fn finish(ctx: &Context, facts: &Facts, decision: Decision) -> Result<Action> {
-    if let Some(last) = &decision.last_backup {
-        act::record_last_backup(ctx, facts, last).await?;
+    if let Some(told) = &decision.for_site {
+        act::record_last_backup(ctx, facts, told).await?;
     }
     let api: Api<Backup> = Api::all(ctx.client.clone());
     let old = facts.backup.status.as_ref();

@@ -16,7 +16,7 @@ pub use client::error::Error;
 pub(crate) use client::error::{During, Result, chain, describe, is_conflict, is_not_found};
 pub(crate) use client::id_lookup::{FEW_IDS, find_by_id, list_entities, lookup, selectable};
 pub(crate) use client::last_written::Written;
-pub(crate) use client::list::{MANY, Pages, by_name, count, get_cached, list_where};
+pub(crate) use client::list::{Pages, by_name, count, get_cached, list_where};
 pub use client::object_version::ObjectVersion;
 pub use client::write::{create_if_absent, delete_if_unchanged, patch_if_unchanged};
 pub(crate) use client::write::{
@@ -31,3 +31,4 @@ pub use runtime::guard_state::GuardState;
 pub(crate) use runtime::guard_watch::watch_guard;
 pub(crate) use runtime::metrics::Metrics;
 pub use runtime::shutdown::{Shutdown, shutdown};
+pub(crate) use runtime::tasks::spawn_all;

@@ -35,6 +35,7 @@ mod world_checks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use kube::ResourceExt;
 use kube::api::{Api, PartialObjectMeta};
 use kube::core::DeserializeGuard;
@@ -47,7 +48,9 @@ use self::metrics::{RequestMetrics, note_state};
 use self::observe::Memory;
 use crate::api::{Backup, ConditionStatus, Conditions, DeletionRequest, RequestState, names};
 use crate::cluster::runtime::metrics::{Kind, RequestCounts};
-use crate::cluster::{Context, Error, Result, Shutdown, chain, drive, watch_guard, write_status};
+use crate::cluster::{
+    Context, Error, Result, Shutdown, chain, drive, spawn_all, watch_guard, write_status,
+};
 use crate::store::Store;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -55,12 +58,13 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const CHANGED: Duration = Duration::from_millis(200);
 
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {
-    tokio::join!(
-        run_requests(ctx.clone(), store.clone(), down.clone()),
-        policy_controller::run(ctx.clone(), store.clone(), down.clone()),
-        etcd_rollback::run(ctx.clone(), store, down.clone()),
-        watch_guard(ctx, down),
-    );
+    spawn_all([
+        run_requests(ctx.clone(), store.clone(), down.clone()).boxed(),
+        policy_controller::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        etcd_rollback::run(ctx.clone(), store, down.clone()).boxed(),
+        watch_guard(ctx, down).boxed(),
+    ])
+    .await;
 }
 
 async fn run_requests(ctx: Context, store: Store, down: Shutdown) {

@@ -20,6 +20,9 @@ impl fmt::Display for Difference {
 /// or none if they are equal. A field that is live and was not generated is a difference as well:
 /// one `excludeResourceRules` would be enough to open the guard.
 pub fn difference(expected: &Value, live: &Value) -> Option<Difference> {
+    if expected == live {
+        return None;
+    }
     find("spec".to_owned(), expected, live).map(|path| Difference { path })
 }
 

@@ -95,7 +95,7 @@ pub struct AuditRecord {
 impl AuditRecord {
     /// One line of the log.
     pub fn parse(line: &str) -> Result<Self> {
-        let mut event: Value = serde_json::from_str(line).context("not JSON")?;
+        let mut event: Value = line.parse().context("not JSON")?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let request = event["requestObject"].take();
         let uri = text(&event["requestURI"]);

@@ -22,6 +22,7 @@ mod watch;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use kube::ResourceExt;
 use kube::api::Api;
 use kube::runtime::controller::Action;
@@ -33,7 +34,7 @@ use self::hook_validation::HookChecker;
 use self::inventory::Inventories;
 use self::watch::{Fleet, OWN_WRITE};
 use crate::api::Site;
-use crate::cluster::{Context, During, Result, Shutdown, Written, drive, write_status};
+use crate::cluster::{Context, During, Result, Shutdown, Written, drive, spawn_all, write_status};
 use crate::store::Store;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,7 +60,8 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         reconciler.clone().reconcile(site)
     });
     let apps = app::run(ctx.clone(), fleet.clone(), controllers.apps, down.clone());
-    tokio::join!(sites, apps, inventory::run(ctx, fleet, inventories, down));
+    let counted = inventory::run(ctx, fleet, inventories, down);
+    spawn_all([sites.boxed(), apps.boxed(), counted.boxed()]).await;
 }
 
 #[derive(Clone)]

@@ -102,13 +102,7 @@ async fn look(ctx: &Context, looks: &mut NextLooks) {
 /// Makes the Backup that is due, if there is one, and says so. Answers when to look again.
 async fn look_at(ctx: &Context, name: &str, among_many: bool) -> Result<Option<Time>> {
     let sites: Api<Site> = Api::all(ctx.client.clone());
-    // The cache may be behind the watch. That costs nothing where it says that a backup is due: the Backup has one
-    // name, and the status is written on this very version.
-    let cached = if among_many { get_cached(&sites, name).await? } else { None };
-    let site = match cached.filter(|site| decide(site, ctx.now()).due.is_some()) {
-        Some(site) => Some(site),
-        None => sites.get_opt(name).await.during(format!("read the Site {name}"))?,
-    };
+    let site = sites.get_opt(name).await.during(format!("read the Site {name}"))?;
     let Some(site) = site else { return Ok(None) };
     let now = ctx.now();
     let decision = decide(&site, now);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use futures::FutureExt;
 use kube::{Client, Config};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -22,7 +23,7 @@ use crate::cli::kubeconfig;
 use crate::cluster::client::concurrency_limit::Limiter;
 use crate::cluster::client::fence::{Term, client_without_repeats, fenced_client, limited_client};
 use crate::cluster::runtime::leader_election::{self, Attempt, Elector};
-use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown};
+use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown, spawn_all};
 use crate::notify::PageSettings;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
@@ -244,15 +245,16 @@ impl Drop for Rooms {
 }
 
 async fn rooms(ctx: Context, store: Store, pages: Option<PageSettings>, down: Shutdown) {
-    tokio::join!(
-        site::run(ctx.clone(), store.clone(), down.clone()),
-        site::recreate::run(ctx.clone(), store.clone(), down.clone()),
-        deletion::run(ctx.clone(), store.clone(), down.clone()),
-        backup::run(ctx.clone(), store.clone(), down.clone()),
-        restore::run(ctx.clone(), store.clone(), down.clone()),
-        drill::run(ctx.clone(), store.clone(), down.clone()),
-        notify::run(ctx, store, pages, down),
-    );
+    spawn_all([
+        site::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        site::recreate::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        deletion::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        backup::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        restore::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        drill::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        notify::run(ctx, store, pages, down).boxed(),
+    ])
+    .await;
 }
 
 /// A name for this very process: the pod's or the machine's, and something that no other start

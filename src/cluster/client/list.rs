@@ -49,12 +49,17 @@ impl Pages {
     }
 }
 
-/// The cluster-scoped objects of these names that exist, in the order of the names.
+/// The cluster-scoped objects of these names that exist, in the order of the names. Many, or half of all that there
+/// are, are taken from a list.
 pub async fn by_name<K>(api: &Api<K>, names: &BTreeSet<String>, what: &str) -> Result<Vec<K>>
 where
-    K: kube::Resource + Clone + DeserializeOwned + Debug,
+    K: kube::Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
 {
-    if names.len() > MANY {
+    let are_most = async {
+        let all = count::<K>(&api.clone().into_client()).await;
+        all.is_ok_and(|all| usize::try_from(all).is_ok_and(|all| all <= 2 * names.len()))
+    };
+    if names.len() > MANY || (names.len() > CONCURRENCY && are_most.await) {
         let wanted = |object: &K| names.contains(&object.name_any());
         match list_where(api, &format!("list all {what}"), wanted).await {
             // One that cannot be read, and that nobody may have asked for.

@@ -4,6 +4,7 @@ use http::header::CONTENT_TYPE;
 use http::request::{Builder, Request};
 use kube::Client;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::cluster::client::error::is_not_found;
 
@@ -11,6 +12,12 @@ use crate::cluster::client::error::is_not_found;
 pub async fn read<T: DeserializeOwned>(client: &Client, path: &str) -> kube::Result<T> {
     let request = Request::get(path).body(vec![]).map_err(kube::Error::HttpError)?;
     client.request(request).await
+}
+
+/// The same of something large, by serde_json's own parser, which is optimized in every build.
+pub async fn read_value(client: &Client, path: &str) -> kube::Result<Value> {
+    let request = Request::get(path).body(vec![]).map_err(kube::Error::HttpError)?;
+    client.request_text(request).await?.parse().map_err(kube::Error::SerdeError)
 }
 
 /// What is at this path, if anything is.

@@ -18,6 +18,7 @@ use crate::cluster::objects::pages::Lists;
 use crate::cluster::runtime::event_record::EventRecord;
 use crate::cluster::runtime::guard_state::Guard;
 use crate::cluster::runtime::metrics::{Metrics, Warned};
+use crate::cluster::runtime::schedule::hash;
 
 /// Reconciliations of one room that may run at the same time, unless told otherwise.
 pub const DEFAULT_CONCURRENCY: u16 = 16;
@@ -27,6 +28,10 @@ const ASK_AGAIN: Duration = Duration::from_secs(2);
 
 /// For how long many share one look at the API server's clock.
 const SHARED_TIME: Duration = Duration::from_secs(1);
+
+/// A recorder looks through its events of the last minutes for each new one, which would grow with the square of a
+/// fleet: objects are spread over so many.
+const RECORDERS: usize = 64;
 
 /// What every reconciler is handed: the way to the cluster, and the ways to tell what happened.
 #[derive(Clone)]
@@ -42,7 +47,7 @@ pub struct Context {
     pub metrics: Arc<Metrics>,
     pub guard: Arc<Guard>,
     pub concurrency: u16,
-    recorder: Recorder,
+    recorders: Arc<[Recorder]>,
     kinds: Arc<Mutex<Option<Discovered>>>,
     api_time: Arc<Mutex<Option<(Instant, Time)>>>,
     ahead: TimeDelta,
@@ -63,7 +68,8 @@ impl Context {
             controller: "reprieve".to_owned(),
             instance: std::env::var("POD_NAME").ok(),
         };
-        let recorder = Recorder::new(client.clone(), reporter);
+        let recorders =
+            (0..RECORDERS).map(|_| Recorder::new(client.clone(), reporter.clone())).collect();
         Self {
             bulk: client.clone(),
             once: client.clone(),
@@ -72,7 +78,7 @@ impl Context {
             metrics,
             concurrency,
             guard: Arc::default(),
-            recorder,
+            recorders,
             kinds: Arc::default(),
             api_time: Arc::default(),
             ahead: TimeDelta::zero(),
@@ -164,7 +170,8 @@ impl Context {
             ),
             secondary: None,
         };
-        if let Err(error) = self.recorder.publish(&event, reference).await {
+        let which = hash(reference.name.as_deref().unwrap_or_default()) as usize % RECORDERS;
+        if let Err(error) = self.recorders[which].publish(&event, reference).await {
             tracing::warn!(%error, "cannot write an event");
         }
     }

@@ -7,12 +7,13 @@ use std::sync::LazyLock;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::core::{ApiResource, GroupVersionKind};
-use kube::{Client, Resource, ResourceExt};
+use kube::{Client, Resource};
 use serde_json::Value;
 
 use crate::api::{DeletionRequest, Site};
 use crate::cluster::client::error::{During, Error, Result, is_not_found};
 use crate::cluster::client::object_version::ObjectVersion;
+use crate::cluster::client::request;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::runtime::context::Context;
 use crate::cluster::runtime::guard_state::GuardState;
@@ -69,7 +70,7 @@ pub async fn observe_guard(ctx: &Context, targets: &ProbeTargets) -> Result<Guar
 /// What is live, compared with what was generated.
 async fn compare(client: &Client) -> Result<GuardState> {
     let mut state = GuardState::default();
-    let mut lists: BTreeMap<GuardKind, Option<Vec<DynamicObject>>> = BTreeMap::new();
+    let mut lists: BTreeMap<GuardKind, Option<Vec<Value>>> = BTreeMap::new();
     let mut seen = String::new();
     for object in GUARD.iter() {
         let live = match lists.entry(object.kind) {
@@ -83,22 +84,23 @@ async fn compare(client: &Client) -> Result<GuardState> {
             }
             continue;
         };
-        let Some(live) = live.iter().find(|o| o.name_any() == object.name) else {
+        let Some(live) = live.iter().find(|o| o["metadata"]["name"] == *object.name) else {
             // A cluster begins to serve the others when it is upgraded: that must not stop a purge.
             if object.kind.required() {
                 state.problems.push(format!("{} {} is not installed", object.kind, object.name));
             }
             continue;
         };
-        if live.meta().deletion_timestamp.is_some() {
+        let metadata = &live["metadata"];
+        if !metadata["deletionTimestamp"].is_null() {
             state.problems.push(format!("{} {} is being deleted", object.kind, object.name));
         }
-        if let Some(what) = difference(&object.spec, &live.data["spec"]) {
+        if let Some(what) = difference(&object.spec, &live["spec"]) {
             state.problems.push(format!("{} {}: {what}", object.kind, object.name));
         }
         if object.kind.required() {
-            let uid = live.uid().unwrap_or_default();
-            let generation = live.meta().generation.unwrap_or_default();
+            let uid = metadata["uid"].as_str().unwrap_or_default();
+            let generation = metadata["generation"].as_i64().unwrap_or_default();
             seen.push_str(&format!("{} {} {uid} {generation}\n", object.kind, object.name));
         }
     }
@@ -113,13 +115,12 @@ pub(super) fn resource_of(kind: GuardKind) -> ApiResource {
 }
 
 /// What is live of a kind; none where the cluster does not serve it.
-pub(super) async fn list_kind(
-    client: &Client,
-    kind: GuardKind,
-) -> Result<Option<Vec<DynamicObject>>> {
-    let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource_of(kind));
-    match api.list(&Default::default()).await {
-        Ok(list) => Ok(Some(list.items)),
+pub(super) async fn list_kind(client: &Client, kind: GuardKind) -> Result<Option<Vec<Value>>> {
+    match request::read_value(client, &DynamicObject::url_path(&resource_of(kind), None)).await {
+        Ok(mut list) => {
+            let items = list.get_mut("items").and_then(Value::as_array_mut);
+            Ok(Some(items.map(std::mem::take).unwrap_or_default()))
+        }
         Err(error) if is_not_found(&error) => Ok(None),
         Err(error) => Err(error).during(format!("list every {kind}")),
     }

@@ -11,3 +11,4 @@ pub mod metric_set;
 pub mod metrics;
 pub mod schedule;
 pub mod shutdown;
+pub mod tasks;

@@ -2,13 +2,11 @@
 //! for each thing that each of a thousand Sites holds would take a minute.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::fmt::Debug;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim};
-use kube::api::{Api, ListParams};
+use kube::api::{Api, ApiResource, ListParams};
 use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -16,13 +14,13 @@ use serde_json::json;
 use super::remembered::Remembered;
 use super::workloads::{CONCURRENCY, Sites, owners, parse_workload, read_snapshots};
 use crate::api::{App, AppSpec, Backup, DeletionRequest, Inventory, Site, TargetKind, Time, names};
+use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::exclusions::is_derived;
+use crate::cluster::objects::pages::{CollectError, in_namespaces};
 use crate::cluster::objects::site_objects::{self, Count};
 use crate::cluster::objects::unapproved_delete::asks_for;
-use crate::cluster::{
-    Context, During, EntityRow, Error, MANY, ObjectVersion, Result, by_name, list_where,
-};
+use crate::cluster::{Context, During, EntityRow, Error, ObjectVersion, Result, by_name};
 use crate::deletion::facts::SiteFacts;
 use crate::deletion::facts::workload::{Claim, Disk, HeldKind};
 
@@ -92,19 +90,17 @@ async fn list_in<K>(
     what: &str,
 ) -> Result<Vec<K>>
 where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + DeserializeOwned
-        + Debug,
+    K: Resource<DynamicType = ()> + DeserializeOwned,
 {
-    let namespaces: Vec<String> = owners.keys().cloned().collect();
-    let lists = stream::iter(namespaces).map(|namespace| async move {
-        let api: Api<K> = Api::namespaced(ctx.client.clone(), &namespace);
-        let list = api.list(&ListParams::default()).await;
-        Ok(list.during(format!("list the {what} in namespace {namespace}"))?.items)
-    });
-    let lists: Vec<Vec<K>> = lists.buffer_unordered(CONCURRENCY).try_collect().await?;
-    Ok(lists.into_iter().flatten().collect())
+    let kind = Kind { resource: ApiResource::erase::<K>(&()), namespaced: true };
+    let (namespaces, doing) = (owners.keys().cloned().collect(), format!("list the {what}"));
+    let all = match in_namespaces(&ctx.client, &kind, &namespaces, K::deserialize).await {
+        Err(CollectError::List { source, namespace: Some(namespace), .. }) => {
+            return Err(*source).during(format!("{doing} in namespace {namespace}"));
+        }
+        listed => listed.map_err(|error| Error::answer(&doing, error))?,
+    };
+    all.into_iter().map(|read| read.map_err(kube::Error::SerdeError).during(&doing)).collect()
 }
 
 /// Gives each Site the Apps in its namespaces, as a list of all Apps shows them.
@@ -153,15 +149,7 @@ pub(super) async fn read_backups(
 
 pub(super) async fn read_claims(ctx: &Context, sites: &mut Sites) -> Result<()> {
     let owners = owners(sites);
-    let mut claims: Vec<PersistentVolumeClaim> = if owners.len() > MANY {
-        let api = Api::all(ctx.client.clone());
-        let inside = |claim: &PersistentVolumeClaim| {
-            claim.metadata.namespace.as_ref().is_some_and(|n| owners.contains_key(n))
-        };
-        list_where(&api, "list every PersistentVolumeClaim", inside).await?
-    } else {
-        list_in(ctx, &owners, "claims").await?
-    };
+    let mut claims: Vec<PersistentVolumeClaim> = list_in(ctx, &owners, "claims").await?;
     // A generic ephemeral volume goes with its Pod, held or not.
     claims.retain(|claim| !is_derived(&json!(claim)));
     claims.sort_by_key(|claim| (claim.namespace(), claim.name_any()));

@@ -1,9 +1,9 @@
 //! Reads the objects that a hold changes, and those that go on: workloads, and the contents of
 //! snapshots. Live reads, every one.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use futures::stream::{self, StreamExt, TryStreamExt};
+use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 use kube::api::Api;
@@ -13,8 +13,8 @@ use crate::api::{EntityPhase, NamespaceRef, PlanEntity, TargetKind, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::volumes::claim_templates;
 use crate::cluster::objects::disks::{snapshot_lists, snapshots};
-use crate::cluster::objects::pages::{CollectError, Freshness, for_each, list};
-use crate::cluster::{Context, Error, MANY, ObjectVersion, Result, by_name, is_not_found};
+use crate::cluster::objects::pages::{CollectError, in_namespaces};
+use crate::cluster::{Context, Error, ObjectVersion, Result, by_name, is_not_found};
 use crate::deletion::facts::SiteFacts;
 use crate::deletion::facts::workload::{Claim, Disk, HeldKind, HeldObject};
 
@@ -83,71 +83,12 @@ async fn workloads(
     ctx: &Context,
     owners: &HashMap<String, Vec<String>>,
 ) -> Result<Vec<HeldObject>> {
-    let kinds = WORKLOADS.map(|(api_version, word, plural, _)| of(api_version, word, plural, true));
-    let read = |place, live: &Value| {
-        let (_, word, _, kind): (_, _, _, HeldKind) = WORKLOADS[place];
-        workload(kind, word, live)
-    };
-    in_namespaces(ctx, &kinds, owners, read).await
-}
-
-/// What is read of the objects of these kinds in these namespaces, kind by kind. `read` is given the
-/// place of the kind.
-async fn in_namespaces<T>(
-    ctx: &Context,
-    kinds: &[Kind],
-    owners: &HashMap<String, Vec<String>>,
-    read: impl Fn(usize, &Value) -> Option<T>,
-) -> Result<Vec<T>> {
-    let mut namespaces: Vec<Option<String>> = owners.keys().cloned().map(Some).collect();
-    namespaces.sort_unstable();
-    if owners.len() > MANY {
-        namespaces = vec![None];
-    }
-    let read = &read;
-    let mut lists = vec![];
-    for (place, kind) in kinds.iter().enumerate() {
-        for namespace in namespaces.clone() {
-            lists.push(async move {
-                let all = list_of(ctx, kind, namespace.as_deref(), owners).await?;
-                Ok(all.iter().filter_map(|live| read(place, live)).collect())
-            });
-        }
-    }
-    let lists: Vec<Vec<T>> = stream::iter(lists).buffered(CONCURRENCY).try_collect().await?;
-    Ok(lists.into_iter().flatten().collect())
-}
-
-/// The objects of this kind in this namespace; none: in all of these.
-async fn list_of(
-    ctx: &Context,
-    kind: &Kind,
-    namespace: Option<&str>,
-    owners: &HashMap<String, Vec<String>>,
-) -> Result<Vec<Value>> {
-    let listed = match namespace {
-        Some(namespace) => list(&ctx.client, kind, Some(namespace), Freshness::Live).await,
-        None => {
-            let mut all = vec![];
-            let mut take = |live: Value| {
-                let namespace = live["metadata"]["namespace"].as_str().unwrap_or_default();
-                if owners.contains_key(namespace) {
-                    all.push(live);
-                }
-            };
-            let result = for_each(&ctx.client, kind, None, Freshness::Live, &mut take).await;
-            result.map(|()| all)
-        }
-    };
-    match listed {
-        // Its API is gone, and with it all of them: a cancel must be heard all the same.
-        Err(CollectError::List { source, .. })
-            if kind.resource.group == snapshots::GROUP && is_not_found(&source) =>
-        {
-            Ok(vec![])
-        }
-        listed => listed.map_err(failed),
-    }
+    let namespaces = &owners.keys().cloned().collect();
+    let lists = WORKLOADS.map(|(api_version, word, plural, held)| async move {
+        let kind = of(api_version, word, plural, true);
+        in_namespaces(&ctx.client, &kind, namespaces, |live| workload(held, word, &live)).await
+    });
+    Ok(try_join_all(lists).await.map_err(failed)?.into_iter().flatten().flatten().collect())
 }
 
 pub(super) fn failed(error: CollectError) -> Error {
@@ -197,21 +138,24 @@ async fn snapshot_contents(ctx: &Context, sites: &mut Sites) -> Result<()> {
     let namespace = |live: &Value| {
         live["spec"]["volumeSnapshotRef"]["namespace"].as_str().unwrap_or_default().to_owned()
     };
-    let mut owners = owners(sites);
+    let owners = owners(sites);
     contents.retain(|live| owners.contains_key(&namespace(live)));
-    let asked: HashSet<String> = contents.iter().map(namespace).collect();
-    owners.retain(|namespace, _| asked.contains(namespace));
-    let read = |_, live: &Value| {
+    let asked: BTreeSet<String> = contents.iter().map(namespace).collect();
+    let read = |live: Value| {
         let metadata = &live["metadata"];
         let snapshot = Snapshot {
-            claim: snapshots::claim_of(live).map(str::to_owned),
-            owners: owner_uids(live),
+            claim: snapshots::claim_of(&live).map(str::to_owned),
+            owners: owner_uids(&live),
             going: !metadata["deletionTimestamp"].is_null(),
         };
         Some((metadata["uid"].as_str()?.to_owned(), snapshot))
     };
-    let snapshots = in_namespaces(ctx, &[snapshot_lists::snapshot_kind()], &owners, read).await?;
-    let snapshots: HashMap<String, Snapshot> = snapshots.into_iter().collect();
+    let snapshots: HashMap<String, Snapshot> =
+        match in_namespaces(&ctx.client, &snapshot_lists::snapshot_kind(), &asked, read).await {
+            // Its API is gone, and with it all of them: a cancel must be heard all the same.
+            Err(CollectError::List { source, .. }) if is_not_found(&source) => HashMap::new(),
+            listed => listed.map_err(failed)?.into_iter().flatten().collect(),
+        };
     for live in contents {
         let namespace = namespace(&live);
         let mut content = parse_workload(HeldKind::SnapshotContent, snapshots::CONTENT, &live);

@@ -1,11 +1,20 @@
 //! The CEL of the policies: texts with `$NAME` for what the rest of the code names.
 
+use std::sync::LazyLock;
+
 use serde_json::json;
 
 use super::literal::literal;
 use super::weaker::weaker;
 use crate::api::{DeletionPolicySpec, names};
 use crate::guard::rights::people;
+
+/// $OPERATOR_NAMESPACE before a shorter name that it begins with.
+static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
+    let mut all = Vec::from(constants());
+    all.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
+    all
+});
 
 fn constants() -> [(&'static str, String); 34] {
     let text = |name, value: &str| (name, value.to_owned());
@@ -51,11 +60,8 @@ fn constants() -> [(&'static str, String); 34] {
 /// The CEL of a text: constants put in, on one line.
 pub(super) fn cel(text: &str) -> String {
     let mut text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let mut constants = constants();
-    // $OPERATOR_NAMESPACE before a shorter name that it begins with.
-    constants.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
-    for (name, value) in constants {
-        text = text.replace(name, &value);
+    for (name, value) in CONSTANTS.iter() {
+        text = text.replace(name, value);
     }
     assert!(!text.contains('$'), "unknown constant in the guard's CEL: {text}");
     text

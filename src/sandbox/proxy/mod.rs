@@ -101,7 +101,7 @@ impl Proxy {
 
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
-        debug_assert_eq!(self.address.ip(), Ipv4Addr::LOCALHOST);
+        assert_eq!(self.address.ip(), Ipv4Addr::LOCALHOST);
         self.address
     }
 

@@ -50,12 +50,6 @@ impl From<&Client> for Lists {
     }
 }
 
-impl From<&Lists> for Lists {
-    fn from(lists: &Lists) -> Self {
-        lists.clone()
-    }
-}
-
 impl Lists {
     /// For many sites at a time.
     pub fn of_many(client: &Client) -> Self {

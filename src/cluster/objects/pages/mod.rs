@@ -1,5 +1,6 @@
 //! Lists, page by page.
 
+mod in_namespaces;
 mod lists;
 mod page;
 mod reader;
@@ -7,15 +8,15 @@ mod reader;
 use kube::Client;
 use serde_json::Value;
 
+pub use in_namespaces::in_namespaces;
 pub use lists::Lists;
 pub use page::{CollectError, Freshness};
 pub(crate) use page::{Listed, Page};
 pub(crate) use reader::Reader;
 
+use self::reader::PAGE;
 use crate::cluster::client::request::read;
 use crate::cluster::objects::discovery::Kind;
-
-const PAGE: u32 = 500;
 
 /// Every object of this kind in this namespace, or in the cluster, as the API server has it.
 pub(crate) async fn list(
@@ -26,17 +27,7 @@ pub(crate) async fn list(
 ) -> Result<Vec<Value>, CollectError> {
     let namespace = namespace.map(str::to_owned);
     let listed = Listed { kind: kind.clone(), namespace, labels: None };
-    let mut pages = Reader::of(listed, &client.into(), freshness, PAGE);
-    let mut found = vec![];
-    while let Some(page) = pages.next().await? {
-        if page.is_first {
-            found.clear();
-        }
-        for live in pages.listed.objects(&page) {
-            found.push(live?);
-        }
-    }
-    Ok(found)
+    Reader::of(listed, &client.into(), freshness, PAGE).filter_map(Some).await
 }
 
 /// Hands every object of this kind in the cluster, or those with this label, to `take`, one page in

@@ -66,8 +66,7 @@ impl Page {
 
     pub fn objects<'a>(&'a self, kind: &'a Kind) -> impl Iterator<Item = kube::Result<Value>> + 'a {
         self.items.iter().flatten().map(|item| {
-            let mut live: Value =
-                serde_json::from_str(item.get()).map_err(kube::Error::SerdeError)?;
+            let mut live: Value = item.get().parse().map_err(kube::Error::SerdeError)?;
             // Items of a list of a built-in kind don't say what they are.
             live["apiVersion"] = json!(kind.resource.api_version);
             live["kind"] = json!(kind.resource.kind);
@@ -84,6 +83,7 @@ pub(crate) struct PageMetadata {
     next: String,
     #[serde(default)]
     pub resource_version: String,
+    pub remaining_item_count: Option<usize>,
 }
 
 impl PageMetadata {

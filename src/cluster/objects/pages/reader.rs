@@ -1,10 +1,13 @@
 //! Reads a list, page by page.
 
 use kube::api::ListParams;
+use serde_json::Value;
 
 use super::lists::Lists;
 use super::page::{CollectError, Freshness, Listed, Page};
 
+/// Objects on a page, where nothing speaks for fewer.
+pub(super) const PAGE: u32 = 500;
 /// How often a list is begun anew when the API server has forgotten where it was.
 const RESTARTS: usize = 3;
 
@@ -57,6 +60,23 @@ impl Reader {
             }
         }
         Ok(None)
+    }
+
+    /// Reads to the end, and keeps what `keep` makes of each object.
+    pub async fn filter_map<T>(
+        mut self,
+        keep: impl Fn(Value) -> Option<T>,
+    ) -> Result<Vec<T>, CollectError> {
+        let mut found = vec![];
+        while let Some(page) = self.next().await? {
+            if page.is_first {
+                found.clear();
+            }
+            for live in self.listed.objects(&page) {
+                found.extend(keep(live?));
+            }
+        }
+        Ok(found)
     }
 
     async fn page(&self, params: &ListParams) -> kube::Result<Page> {

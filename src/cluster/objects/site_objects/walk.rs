@@ -50,15 +50,14 @@ impl Walk {
     /// Reads the Site and its namespaces, and begins to list what is in them, and what has the
     /// site's label outside of them.
     pub async fn begin(
-        lists: impl Into<Lists>,
+        client: &Client,
         kinds: &Kinds,
         site: &str,
         namespaces: &[String],
         freshness: Freshness,
     ) -> Result<Self, CollectError> {
-        let lists = lists.into();
-        let site = get_site(lists.client(), site).await?;
-        Self::from_site(&lists, kinds, site, namespaces, freshness).await
+        let site = get_site(client, site).await?;
+        Self::from_site(&client.into(), kinds, site, namespaces, freshness).await
     }
 
     /// The same, of a Site that was just read.
