@@ -44,6 +44,10 @@ struct Args {
     /// `spec.parallelism` of the Restore; of several, for all together. Default: the kind's own.
     #[arg(long)]
     parallelism: Option<i32>,
+    /// Seconds from the operator's start to the Restore. For 30 s after the deletion of a namespace the API server
+    /// reads it from etcd for each object that is created in it, which the plain loop never meets.
+    #[arg(long, default_value_t = 30)]
+    pause: u64,
     /// Where to write each request during the restore, a line each.
     #[arg(long)]
     trace: Option<PathBuf>,
@@ -174,8 +178,7 @@ async fn measure(sites: usize, args: &Args) -> Result<Measured> {
         profiled = Some((server, file));
     }
     let operator = sandbox.start_operator_as(&kubeconfig, &[]).await?;
-    // What a start does is not the restore's.
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    tokio::time::sleep(Duration::from_secs(args.pause)).await;
     let started = operator.process().peak_memory() >> 20;
     let mut audit = sandbox.audit_from_now()?;
     let bystander = Bystander::start(&sandbox).await?;

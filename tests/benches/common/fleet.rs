@@ -10,7 +10,7 @@ use kube::{Client, ResourceExt as _};
 use reprieve::api::{Backup, ConditionType, Conditions as _, Site};
 use serde_json::{Value, json};
 
-use super::{Count, PATIENCE, REPRIEVE, in_parallel, patch, post, status_when};
+use super::{Count, PATIENCE, REPRIEVE, get, in_parallel, patch, post, status_when};
 
 /// Objects of a site, its namespace not counted.
 pub const OBJECTS: usize = 20;
@@ -145,6 +145,22 @@ pub async fn make_fleet(
     make_sites(client, sites, schedule).await?;
     let all = (0..sites).flat_map(|site| objects(site).into_iter().take(each));
     in_parallel(all.map(|(path, object)| post(client, path, object))).await
+}
+
+/// Waits until the cluster has put its own account and certificate into the namespaces of so many sites. It sees to
+/// one namespace at a time: a large fleet would go on changing for minutes.
+pub async fn until_settled(client: &Client, sites: usize) -> Result<()> {
+    let begun = Instant::now();
+    for site in 0..sites {
+        for object in ["serviceaccounts/default", "configmaps/kube-root-ca.crt"] {
+            let path = format!("/api/v1/namespaces/{}/{object}?resourceVersion=0", name(site));
+            while let Err(error) = get(client, &path).await {
+                ensure!(begun.elapsed() < PATIENCE, error);
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Waits until so many Sites are ready, and counted.

@@ -20,7 +20,9 @@ use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
 use common::bystander::Bystander;
-use common::fleet::{back_up, create_backups, make_fleet, name, restore_all, until_ready};
+use common::fleet::{
+    back_up, create_backups, make_fleet, name, restore_all, until_ready, until_settled,
+};
 use common::{Count, REPRIEVE, STOPS, in_parallel, patch, post, status_when};
 use meter::{Cost, Meter};
 
@@ -109,6 +111,7 @@ impl Bench {
         // Every day, and not by itself meanwhile.
         let schedule = format!("0 {} * * *", (Utc::now().hour() + 12) % 24);
         make_fleet(&client, sites, self.args.objects.into(), Some(&schedule)).await?;
+        until_settled(&client, sites).await?;
         let mut operator = sandbox.start_operator(&LEASE).await?;
         until_ready(&client, sites).await?;
 
