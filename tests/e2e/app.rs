@@ -64,7 +64,7 @@ impl Stage {
     }
 
     fn apply(&self, app: &Value) {
-        self.admin.apply(&app.to_string()).worked();
+        self.admin.set_up(&app.to_string());
     }
 
     #[track_caller]

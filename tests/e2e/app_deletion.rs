@@ -51,7 +51,7 @@ fn wiki() -> Value {
 }
 
 fn build(stage: &People) {
-    stage.admin.apply(&sample(SITE, "acme", 1)).worked();
+    stage.admin.set_up(&sample(SITE, "acme", 1));
     stage.admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").worked();
     let volume = |name: &str, claim: &str| {
         json!({
@@ -67,7 +67,7 @@ fn build(stage: &People) {
     stage.admin.create(&volume("disk-wiki", "data-wiki-db-0")).worked();
     stage.admin.create(&volume("disk-wiki-1", "data-wiki-db-1")).worked();
     stage.admin.create(&volume("disk-run", "data-run-0")).worked();
-    stage.admin.apply(&sample(APP, "acme", 1)).worked();
+    stage.admin.set_up(&sample(APP, "acme", 1));
     stage.admin.with_input("apply --server-side -f -", &wiki().to_string()).worked();
     stage.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").worked();
     // T19: labelled as the App's, and made by somebody else.
@@ -166,10 +166,10 @@ fn late(maps: &[&str]) -> String {
 /// T12: a manifest is added while a plan awaits its approvals, another one while it is held; a
 /// namespace is added to a Site that is held. Gives what was added last, as it was.
 async fn drift_begins(stage: &People) -> Value {
-    stage.admin.apply(&sample(SITE, "grows", 8)).worked();
-    stage.admin.apply(&sample(SITE, "wide", 9)).worked();
+    stage.admin.set_up(&sample(SITE, "grows", 8));
+    stage.admin.set_up(&sample(SITE, "wide", 9));
     stage.admin.kubectl("wait --for=condition=Ready site grows wide --timeout=60s").worked();
-    stage.admin.apply(&late(&["one"])).worked();
+    stage.admin.set_up(&late(&["one"]));
     // It is not the App's: somebody has made it.
     stage.admin.kubectl("create configmap three -n grows --from-literal=by=hand").worked();
     stage.admin.kubectl("wait --for=condition=Ready app late -n grows --timeout=60s").worked();
@@ -180,7 +180,7 @@ async fn drift_begins(stage: &People) -> Value {
     stage.alice.until("dreq late", "one of two", |live| {
         condition(live, "Approved").contains("1 of 2 approvals")
     });
-    stage.admin.apply(&late(&["one", "two"])).worked();
+    stage.admin.set_up(&late(&["one", "two"]));
     let live = stage.alice.until("dreq late", "another plan", |live| {
         live["status"]["plan"]["entities"][0]["applied"]["count"] == 2
     });
@@ -192,7 +192,7 @@ async fn drift_begins(stage: &People) -> Value {
     stage
         .admin
         .until("app late -n grows", "held", |live| live["status"]["state"] == "PendingDeletion");
-    stage.admin.apply(&late(&["one", "two", "three"])).worked();
+    stage.admin.set_up(&late(&["one", "two", "three"]));
 
     // A namespace with something in it, which consents.
     stage.admin.kubectl("create namespace wide-more").worked();

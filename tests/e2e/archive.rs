@@ -302,12 +302,13 @@ async fn an_archive_holds_all_of_a_site_in_order() {
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let operator = sandbox.start_operator(&flags).await.expect("the operator starts");
     let stage = Stage { admin: User::admin(&sandbox), sandbox, operator };
-    stage.admin.apply(&sample(SITE, "acme", 4711)).worked();
+    stage.admin.set_up(&sample(SITE, "acme", 4711));
     stage.admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").worked();
     build(&stage);
     what_is_in_and_in_which_order(&stage).await;
     b3_no_secret_is_told_to_anybody(&stage);
     what_changes_meanwhile(&stage).await;
+    crate::lists::each_way_gives_the_same(&stage.sandbox).await;
     what_cannot_be_listed(&stage).await;
     drop(stage.operator);
     stage.sandbox.stop().unwrap();

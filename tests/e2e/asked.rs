@@ -20,15 +20,15 @@ async fn what_is_asked_for_wrongly_ends_in_words_and_an_app_comes_back() {
     let step = crate::user::steps();
     let mut operator = start(&sandbox).await;
     let admin = User::admin(&sandbox);
-    admin.apply(&sample(SITE, "acme", 1)).worked();
+    admin.set_up(&sample(SITE, "acme", 1));
     ready(&admin, "site --all");
-    admin.apply(&sample(APP, "acme", 1)).worked();
+    admin.set_up(&sample(APP, "acme", 1));
     let wiki =
         sample(APP, "acme", 2).replace("shop", "wiki").replace("name: web", "name: wiki-web");
     let wiki = wiki
         .replace("name: api}", "name: wiki-api}")
         .replace("name: worker}", "name: wiki-worker}");
-    admin.apply(&wiki).worked();
+    admin.set_up(&wiki);
     ready(&admin, "app --all -A");
     // Something of the site has adopted an object of the App.
     admin.kubectl("create configmap registry -n acme").worked();
@@ -41,7 +41,7 @@ async fn what_is_asked_for_wrongly_ends_in_words_and_an_app_comes_back() {
     let in_between = admin.get("bkp acme-1")["status"]["completionTime"].clone();
     // Times are in seconds: the next backup must be of a later one.
     std::thread::sleep(Duration::from_millis(1100));
-    admin.apply(&sample(APP, "acme", 1).replace("EUR", "CHF")).worked();
+    admin.set_up(&sample(APP, "acme", 1).replace("EUR", "CHF"));
     admin.until("configmap shop -n acme", "CHF", |live| live["data"]["currency"] == "CHF");
     ready(&admin, "app --all -A");
     back_up(&admin, "acme-2", "acme");
@@ -125,7 +125,7 @@ async fn asked_wrongly(sandbox: &Sandbox, admin: &User) {
 fn the_store_is_away(sandbox: &Sandbox, admin: &User) {
     let (store, away) = (sandbox.store_dir(), sandbox.store_dir().with_extension("away"));
     fs::rename(&store, &away).expect("it can be moved");
-    admin.apply(&sample(SITE, "new", 5)).worked();
+    admin.set_up(&sample(SITE, "new", 5));
     let live = admin.until("site new", "a reason", |live| {
         condition(live, "Ready").contains("StoreUnavailable")
     });
@@ -173,7 +173,7 @@ async fn lose_app(admin: &User, operator: &mut Operator) {
     for name in [policy::DELETE_ENTITIES, policy::FINALIZERS] {
         let file =
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("deploy/admission/{name}.yaml"));
-        admin.apply(&fs::read_to_string(file).expect("the policy's file")).worked();
+        admin.set_up(&fs::read_to_string(file).expect("the policy's file"));
     }
     operator.process_mut().restart().expect("it starts");
     operator.wait_until_ready().await.expect("it is ready");

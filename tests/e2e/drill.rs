@@ -129,19 +129,19 @@ pub fn nothing_outside(log: &[AuditRecord]) -> BTreeSet<&str> {
 impl Stage {
     fn sites(&self) {
         let admin = &self.admin;
-        admin.apply(CLUSTER).worked();
-        admin.apply(INERT).worked();
+        admin.set_up(CLUSTER);
+        admin.set_up(INERT);
         admin.kubectl("wait --for=condition=Established crd/databases.example.com").worked();
         let spaces = "  namespaces: [trip, trip-data]\n  priority:";
         let trip = sample(SITE, "trip", 3).replace("  priority:", spaces);
         for site in [sample(SITE, "acme", 1), sample(SITE, "bolt", 2), trip] {
-            admin.apply(&site).worked();
+            admin.set_up(&site);
         }
         ready(admin, "site --all");
-        admin.apply(ONCE).worked();
+        admin.set_up(ONCE);
         for site in ["acme", "bolt"] {
             let number = if site == "acme" { 1 } else { 2 };
-            admin.apply(&sample(APP, site, number)).worked();
+            admin.set_up(&sample(APP, site, number));
         }
         for name in ["front", "mail", "tax"] {
             let component = COMPONENT.replace("NAME", name);
@@ -453,7 +453,7 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: no-room}
 spec: {policyName: no-room, validationActions: [Deny]}
 ";
-        self.admin.apply(policy).worked();
+        self.admin.set_up(policy);
         self.until_room(false);
     }
 

@@ -67,9 +67,9 @@ async fn a_dry_run_says_what_would_go() {
         let n = u32::try_from(n).expect("a small number");
         let yaml =
             sample(SITE, site, n + 1).replace("name: Acme Corp", "name: 'Müller \"&\" Söhne'");
-        admin.apply(&yaml).worked();
+        admin.set_up(&yaml);
         admin.kubectl(&format!("wait --for=condition=Ready site {site} --timeout=60s")).worked();
-        admin.apply(&sample(APP, site, n + 1)).worked();
+        admin.set_up(&sample(APP, site, n + 1));
     }
     admin.kubectl("wait --for=condition=Ready app shop -n acme --timeout=60s").worked();
     admin.until("site acme", "its inventory", |site| {

@@ -123,7 +123,7 @@ fn workload(kind: &str, name: &str, mut spec: Value, volumes: Value) -> Value {
 }
 
 fn build(stage: &People) {
-    stage.admin.apply(&sample(SITE, "acme", 1)).worked();
+    stage.admin.set_up(&sample(SITE, "acme", 1));
     stage.admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").worked();
     let mut all = vec![
         workload(

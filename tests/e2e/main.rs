@@ -31,6 +31,7 @@ mod hooks;
 mod install;
 mod kinds;
 mod later;
+mod lists;
 // The commands of the documentation.
 mod manual;
 mod manual_pages;

@@ -76,7 +76,7 @@ impl Fleet {
         })];
         for n in 1..=SITES {
             let site = format!("acme-{n}");
-            admin.apply(&sample(SITE, &site, n)).worked();
+            admin.set_up(&sample(SITE, &site, n));
             objects.extend((0..=n % 3).map(|number| {
                 json!({
                     "apiVersion": "v1", "kind": "ConfigMap", "data": {"of": site},
@@ -96,7 +96,7 @@ impl Fleet {
             };
             all["items"].as_array().into_iter().flatten().all(is_done)
         });
-        admin.apply(&list(objects)).worked();
+        admin.set_up(&list(objects));
         Some(Self { operator, proxy, admin, sandbox })
     }
 

@@ -37,7 +37,7 @@ fn as_controller(admin: &User, object: &Value) -> bool {
 }
 
 fn build(admin: &User) {
-    admin.apply(&lamps(&["color", "watt"]).to_string()).worked();
+    admin.set_up(&lamps(&["color", "watt"]).to_string());
     admin.kubectl("wait --for=condition=Established crd/lamps.example.com --timeout=30s").worked();
     let lamp = json!({
         "apiVersion": "example.com/v1", "kind": "Lamp",
@@ -86,7 +86,7 @@ fn break_it(admin: &User) {
         }],
     });
     admin.create(&webhook).worked();
-    admin.apply(&lamps(&["color"]).to_string()).worked();
+    admin.set_up(&lamps(&["color"]).to_string());
 }
 
 pub async fn a_restore_goes_as_far_as_it_can(stage: &People) {
@@ -121,7 +121,7 @@ pub async fn a_restore_goes_as_far_as_it_can(stage: &People) {
     expect("what a controller made meanwhile", "old", &ca["data"]["text"], &ca);
 
     // As the message says.
-    admin.apply(&lamps(&["color", "watt"]).to_string()).worked();
+    admin.set_up(&lamps(&["color", "watt"]).to_string());
     admin.kubectl(&format!("delete lamp desk -n {LOST}")).worked();
     admin.create(&restore("even", &["acme-odd"])).worked();
     let live = stage.ended("even");

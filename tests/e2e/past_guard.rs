@@ -99,23 +99,23 @@ impl Stage {
             (name, user)
         });
         let stage = Self { sandbox, operator, admin, approvers: approvers.into() };
-        stage.admin.apply(QUICK).worked();
+        stage.admin.set_up(QUICK);
         for (site, number) in SITES.into_iter().zip(1..) {
             let mut yaml = sample(SITE, site, number);
             if site == "cato" || site == "dune" {
                 yaml =
                     yaml.replace("  priority: 100", "  priority: 100\n  policyRef: {name: quick}");
             }
-            stage.admin.apply(&yaml).worked();
+            stage.admin.set_up(&yaml);
         }
         let all: Vec<String> = (0..SMALL).map(small).collect();
-        stage.admin.apply(&all.join("---\n")).worked();
+        stage.admin.set_up(&all.join("---\n"));
         stage.ready("site --all");
         for (site, number) in SITES.into_iter().zip(1..) {
-            stage.admin.apply(&sample(APP, site, number)).worked();
+            stage.admin.set_up(&sample(APP, site, number));
         }
         let all: Vec<String> = (0..SMALL).map(small_app).collect();
-        stage.admin.apply(&all.join("---\n")).worked();
+        stage.admin.set_up(&all.join("---\n"));
         stage.ready("app --all -A");
         Some(stage)
     }
@@ -333,7 +333,7 @@ async fn site_held_and_cancelled(stage: &Stage) {
     expect_back(&before, &stage.snapshot("acme").await, &["Site.reprieve.dev/acme"], "cancelled");
     stage.admin.until_state(&request, "Cancelled");
     // Who applied it goes on without a conflict.
-    stage.admin.apply(&sample(SITE, "acme", 1)).worked();
+    stage.admin.set_up(&sample(SITE, "acme", 1));
     stage.admin.until("events.events.k8s.io -A", "the event Recreated", |all| {
         let mut all = all["items"].as_array().into_iter().flatten();
         all.any(|e| e["reason"] == "Recreated" && e["regarding"]["name"] == "acme")
@@ -361,7 +361,7 @@ async fn app_comes_back(stage: &Stage) {
     expect_back(&before, &stage.snapshot("bolt").await, &renewed, "an App");
     assert_eq!(stage.warnings("App", &uid).len(), 1, "expected one Warning");
     stage.admin.until_state(&request, "Cancelled");
-    stage.admin.apply(&sample(APP, "bolt", 2)).worked();
+    stage.admin.set_up(&sample(APP, "bolt", 2));
 }
 
 async fn site_and_app_rejected(stage: &Stage) {
@@ -440,7 +440,7 @@ async fn approved(stage: &mut Stage) {
     let before = stage.snapshot("cato").await;
     let others = stage.snapshot("bolt").await;
     let extra = small_app(1).replace("wiki", "extra");
-    stage.admin.apply(&extra).worked();
+    stage.admin.set_up(&extra);
     stage.ready("app extra -n small-1");
     stage.delete("app extra -n small-1");
     let extra = stage.request_of("app extra -n small-1");
@@ -533,7 +533,7 @@ async fn crds(stage: &mut Stage) {
     let begun = Instant::now();
     for file in ["sites.yaml", "apps.yaml"] {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("crds").join(file);
-        stage.admin.apply(&fs::read_to_string(file).expect("a CRD")).worked();
+        stage.admin.set_up(&fs::read_to_string(file).expect("a CRD"));
     }
     let established = "wait --for=condition=Established crd/sites.reprieve.dev crd/apps.reprieve.dev --timeout=60s";
     stage.admin.kubectl(established).worked();

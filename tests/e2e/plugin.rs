@@ -72,7 +72,7 @@ async fn people_ask_approve_and_bring_back_from_the_command_line() {
     let (admin, alice) = (Person(stage.sandbox.admin_kubeconfig()), person("alice"));
     let (bob, carol) = (person("bob"), person("carol"));
     for n in 1..=3 {
-        stage.admin.apply(&sample(SITE, &format!("acme-{n}"), n)).worked();
+        stage.admin.set_up(&sample(SITE, &format!("acme-{n}"), n));
     }
     stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").worked();
 
@@ -147,7 +147,7 @@ async fn people_ask_approve_and_bring_back_from_the_command_line() {
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "colour", "namespace": "acme-1"},
             "data": {"is": name},
         });
-        stage.admin.apply(&map.to_string()).worked();
+        stage.admin.set_up(&map.to_string());
         admin.types(&["backup", "site-1"], 0, &["read back"]);
     };
     colour("blue");

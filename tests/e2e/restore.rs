@@ -90,7 +90,7 @@ impl People {
         }
         let file = format!("deploy/admission/{policy}.yaml");
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
-        self.admin.apply(&fs::read_to_string(file).expect("the policy's file")).worked();
+        self.admin.set_up(&fs::read_to_string(file).expect("the policy's file"));
         self.admin.until("site acme", "the loss told", |live| {
             let said = condition(live, "Ready");
             said.starts_with("False")
@@ -163,11 +163,11 @@ async fn what_was_lost_past_the_gates_comes_back() {
 
 fn set_up(stage: &People) {
     let two = format!("  namespaces: [{KEPT}, {LOST}]\n  priority:");
-    stage.admin.apply(&sample(SITE, "acme", 1).replace("  priority:", &two)).worked();
-    stage.admin.apply(&sample(SITE, "bolt", 3)).worked();
+    stage.admin.set_up(&sample(SITE, "acme", 1).replace("  priority:", &two));
+    stage.admin.set_up(&sample(SITE, "bolt", 3));
     stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").worked();
-    stage.admin.apply(&sample(APP, KEPT, 1)).worked();
-    stage.admin.apply(&sample(APP, LOST, 2)).worked();
+    stage.admin.set_up(&sample(APP, KEPT, 1));
+    stage.admin.set_up(&sample(APP, LOST, 2));
     for namespace in [KEPT, LOST] {
         let map = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "notes", "namespace": namespace},
@@ -379,7 +379,7 @@ async fn a_purged_site(stage: &mut People) {
         stage.admin.kubectl(&format!("get {what}")).failed(&["(NotFound)"]);
     }
     // B4: somebody else has the id of the other site by now.
-    stage.admin.apply(&sample(SITE, "thief", 3)).worked();
+    stage.admin.set_up(&sample(SITE, "thief", 3));
     its_source_is_gone(stage).await;
     let live = crate::odd_cluster::while_an_api_is_down(&stage.admin, || {
         stage.admin.create(&restore("again", &["bolt-1", "acme-3"])).worked();

@@ -138,13 +138,13 @@ fn ended(stage: &People, name: &str) -> Value {
 }
 
 fn sites(stage: &People) {
-    stage.admin.apply(CLUSTER).worked();
+    stage.admin.set_up(CLUSTER);
     stage.admin.kubectl("wait --for=condition=Established crd/databases.example.com").worked();
     let with = |names: &str| format!("  namespaces: [{names}]\n  priority:");
     let trip = sample(SITE, "trip", 1).replace("  priority:", &with("trip, trip-data"));
     let race = sample(SITE, "race", 3).replace("  priority:", &with(&races().join(", ")));
     for site in [trip, sample(SITE, "busy", 2), race] {
-        stage.admin.apply(&site).worked();
+        stage.admin.set_up(&site);
     }
     stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=120s").worked();
 }
@@ -152,7 +152,7 @@ fn sites(stage: &People) {
 /// The site of every kind.
 fn trip(stage: &People) {
     let admin = &stage.admin;
-    admin.apply(ONCE).worked();
+    admin.set_up(ONCE);
     for (name, manager) in COMPONENTS {
         match manager {
             Some(manager) => stage.apply(manager, "trip", &component(name)).worked(),
@@ -183,7 +183,7 @@ fn trip(stage: &People) {
         r#"{"spec":{"assigned":"shard-7"},"metadata":{"annotations":{"example.com/observed":"7"}}}"#,
     );
     patch(&format!("{of} --subresource=status"), r#"{"status":{"phase":"Ready"}}"#);
-    stage.admin.apply(&sample(APP, "trip", 7)).worked();
+    stage.admin.set_up(&sample(APP, "trip", 7));
     for what in [
         "condition=Available deploy --all",
         "condition=Ready app --all",
@@ -232,10 +232,8 @@ fn purge(stage: &People, numbers: std::ops::RangeInclusive<u32>) {
             "Purging" => {
                 // The controllers that hold objects by finalizers of their own let go.
                 for what in ["configmap held", "database main"] {
-                    let going =
-                        format!("get {what} -n trip -o jsonpath={{.metadata.deletionTimestamp}}");
-                    let said = stage.admin.kubectl(&going);
-                    if said.ok && !said.out.is_empty() {
+                    let live = stage.admin.look(&format!("{what} -n trip"));
+                    if live.is_ok_and(|live| live["metadata"]["deletionTimestamp"].is_string()) {
                         let patch = r#"{"metadata":{"finalizers":null}}"#;
                         let mut args: Vec<&str> = vec!["patch"];
                         args.extend(what.split(' '));
@@ -363,7 +361,7 @@ fn fields(stage: &People, before: &BTreeSet<String>) {
         assert!(live["data"]["application.yaml"].as_str().is_some_and(|t| t.contains("Servus")));
     }
     // An App, and what it applies.
-    stage.admin.apply(&sample(APP, "trip", 7).replace("EUR", "CHF")).worked();
+    stage.admin.set_up(&sample(APP, "trip", 7).replace("EUR", "CHF"));
     stage.admin.until("configmap shop -n trip", "CHF", |live| live["data"]["currency"] == "CHF");
 }
 
@@ -392,7 +390,7 @@ async fn memory_does_not_grow_with_the_size_of_a_site() {
     const OBJECTS: usize = 2000;
     const LIMIT_MIB: u64 = 80;
     let Some(stage) = People::start().await else { return };
-    stage.admin.apply(&sample(SITE, "large", 1)).worked();
+    stage.admin.set_up(&sample(SITE, "large", 1));
     stage.admin.kubectl("wait --for=condition=Ready site/large --timeout=60s").worked();
     let maps: kube::Api<k8s_openapi::api::core::v1::ConfigMap> =
         kube::Api::namespaced(stage.sandbox.admin(), "large");

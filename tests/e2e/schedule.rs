@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use chrono::{Timelike as _, Utc};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use reprieve::api::{
@@ -66,6 +67,11 @@ async fn the_backup_of(client: &Client, site: &str) -> Backup {
 }
 
 const LONG_AGO: &str = "2020-01-01T00:00:00Z";
+
+/// Every day, and not while a test runs.
+fn far_from_now() -> String {
+    format!("0 {} * * *", (Utc::now().hour() + 12) % 24)
+}
 
 async fn by_schedule(client: &Client) {
     // What is no schedule is told, and heals when it is corrected.
@@ -131,13 +137,14 @@ async fn by_schedule(client: &Client) {
 
 /// Sites that are due when the room starts, and say of their schedule what they will go on saying.
 async fn make_many_due(client: &Client) -> Vec<String> {
+    let schedule = far_from_now();
     let said = json!({
         "type": "BackupScheduled", "status": "True", "reason": "Scheduled", "observedGeneration": 1,
-        "message": "backups are made at @yearly Etc/UTC", "lastTransitionTime": LONG_AGO,
+        "message": format!("backups are made at {schedule} Etc/UTC"), "lastTransitionTime": LONG_AGO,
     });
     let names: Vec<String> = (0..8).map(|n| format!("many-{n}")).collect();
     for name in &names {
-        site(client, name, json!({"schedule": "@yearly", "timeZone": "Etc/UTC"})).await;
+        site(client, name, json!({"schedule": schedule, "timeZone": "Etc/UTC"})).await;
         let due = json!({"state": "Active", "lastScheduleTime": LONG_AGO, "conditions": [said]});
         set_status(client, name, due).await;
     }
@@ -150,7 +157,7 @@ async fn each_of_many_is_written_once(client: &Client, names: &[String], audit: 
         let status = says(client, name, "True Scheduled").await.status.unwrap();
         let (last, slot) = (status.last_backup.unwrap(), status.last_schedule_time.unwrap());
         assert_eq!(last.name, backup.name_any());
-        assert!(last.name.contains(&slot.utc().format("%Y0101t0000").to_string()), "{slot}");
+        assert!(last.name.contains(&slot.utc().format("%Y%m%dt%H00").to_string()), "{slot}");
         assert!(status.next_backup_time.unwrap() > last.verified_time);
     }
     let records = audit.read().unwrap();
@@ -160,7 +167,7 @@ async fn each_of_many_is_written_once(client: &Client, names: &[String], audit: 
 
 /// No change of the Site tells of that.
 async fn make_one_fail(client: &Client) {
-    site(client, "fails", json!({"schedule": "@yearly"})).await;
+    site(client, "fails", json!({"schedule": far_from_now()})).await;
     let other = json!([{"name": "fails", "uid": "another"}]);
     let due = json!({"state": "Active", "lastScheduleTime": LONG_AGO, "namespaces": other});
     set_status(client, "fails", due).await;

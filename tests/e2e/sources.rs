@@ -110,7 +110,7 @@ impl GitOps {
                 let found = sync(&user, &objects);
                 c.lock().unwrap().extend(found);
                 *r.lock().unwrap() += 1;
-                std::thread::sleep(Duration::from_millis(300));
+                std::thread::sleep(Duration::from_secs(1));
             }
         });
         Self { stop, conflicts, rounds, thread: Some(thread) }
@@ -137,19 +137,19 @@ struct Before {
 /// A fleet in its cluster: two sites that are backed up, and one that was purged.
 async fn a_fleet(sandbox: &Sandbox) -> Before {
     let admin = User::admin(sandbox);
-    admin.apply(LAB).worked();
-    admin.apply(WIDGETS).worked();
+    admin.set_up(LAB);
+    admin.set_up(WIDGETS);
     admin
         .kubectl("wait --for=condition=Established crd/widgets.example.com --timeout=60s")
         .worked();
     for site in [sample(SITE, "acme", 1), bolt(), sample(SITE, "gone", 3)] {
-        admin.apply(&site).worked();
+        admin.set_up(&site);
     }
     ready(&admin, "site --all");
     for (site, number) in [("acme", 1), ("bolt", 2)] {
-        admin.apply(&sample(APP, site, number)).worked();
+        admin.set_up(&sample(APP, site, number));
     }
-    admin.apply(WIDGET).worked();
+    admin.set_up(WIDGET);
     ready(&admin, "app --all -A");
     back_up(&admin, "acme-1", "acme");
     back_up(&admin, "bolt-1", "bolt");
@@ -265,7 +265,7 @@ fn gitops_is_faster(admin: &User) -> GitOps {
     });
     expect_condition(&live, "Succeeded", &["EntityNotActive", "awaits its restore"]);
     // Who is new is not held up.
-    admin.apply(&sample(SITE, "fresh", 9)).worked();
+    admin.set_up(&sample(SITE, "fresh", 9));
     ready(admin, "site fresh");
     gitops
 }
@@ -317,7 +317,7 @@ async fn from_the_store(new: &Sandbox, admin: &User, operator: &mut Operator) {
     ready(admin, "site bolt");
     let site = admin.get("site bolt");
     assert_eq!(site["status"]["lastRestore"]["leftOut"], 1, "{site}");
-    admin.apply(WIDGETS).worked();
+    admin.set_up(WIDGETS);
     admin
         .kubectl("wait --for=condition=Established crd/widgets.example.com --timeout=60s")
         .worked();
@@ -335,7 +335,7 @@ async fn from_the_store(new: &Sandbox, admin: &User, operator: &mut Operator) {
 
 /// A site that was purged, and that somebody wants anew and empty.
 fn begins_anew(admin: &User) {
-    admin.apply(&sample(SITE, "gone", 3)).worked();
+    admin.set_up(&sample(SITE, "gone", 3));
     let live = admin
         .until("site gone", "AwaitingRestore", |live| live["status"]["state"] == "AwaitingRestore");
     expect_condition(&live, "Ready", &["the DeletionRequest leaving purged it"]);

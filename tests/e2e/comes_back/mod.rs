@@ -218,7 +218,7 @@ fn lose(stage: &People, namespaces: &[&str]) {
     }
     let file =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("deploy/admission/{policy}.yaml"));
-    stage.admin.apply(&fs::read_to_string(file).expect("the policy's file")).worked();
+    stage.admin.set_up(&fs::read_to_string(file).expect("the policy's file"));
 }
 
 fn restore(stage: &People, name: &str, spec: Value) -> Value {

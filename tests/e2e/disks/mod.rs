@@ -73,7 +73,7 @@ impl People {
     /// Makes these sites, by name and number, and waits until they are ready.
     fn make_sites(&self, sites: &[(String, u32)]) {
         let all: Vec<String> = sites.iter().map(|(name, n)| sample(SITE, name, *n)).collect();
-        self.admin.apply(&all.join("\n---\n")).worked();
+        self.admin.set_up(&all.join("\n---\n"));
         self.admin.kubectl("wait --for=condition=Ready site --all --timeout=120s").worked();
     }
 

@@ -159,7 +159,7 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: not-now}
 spec: {policyName: not-now, validationActions: [Deny]}
 ";
-        self.admin.apply(policy).worked();
+        self.admin.set_up(policy);
         let job = json!({
             "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "tried-held", "namespace": "acme"},
             "spec": {"suspend": true, "template": good("x")["template"]["spec"]["template"]},

@@ -101,7 +101,7 @@ impl Stage {
 
     fn site(&self, name: &str, number: u32, hooks: &Value) {
         let hooks = format!("  hooks: {hooks}\n  priority:");
-        self.admin.apply(&sample(SITE, name, number).replace("  priority:", &hooks)).worked();
+        self.admin.set_up(&sample(SITE, name, number).replace("  priority:", &hooks));
         self.admin
             .kubectl(&format!("wait --for=condition=Ready site/{name} --timeout=60s"))
             .worked();

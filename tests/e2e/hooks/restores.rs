@@ -26,8 +26,9 @@ impl Stage {
         self.end_pod(&job, 1);
         let live = ended(&self.admin, "back-1");
         assert_eq!(live["status"]["failures"][0]["reason"], "HookFailed", "{}", live["status"]);
-        let live = self.admin.get("site acme");
-        assert_eq!(live["status"]["state"], "AwaitingRestore");
+        let live = self.admin.until("site acme", "AwaitingRestore", |live| {
+            live["status"]["state"] == "AwaitingRestore"
+        });
         expect_condition(&live, "Ready", &["hook reconnect", "to go on"]);
         assert_eq!(states(&live["status"]["restoreHooks"]["hooks"]), ["reconnect Failed"]);
         let first = self.created("acme").len();

@@ -148,7 +148,7 @@ async fn a_claim_without_its_disk_comes_back_from_its_snapshot() {
 
 async fn where_there_are_no_snapshots(story: &Story) {
     let admin = &story.people.admin;
-    admin.apply(&sample(SITE, "acme", 1)).worked();
+    admin.set_up(&sample(SITE, "acme", 1));
     admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").worked();
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
@@ -170,7 +170,7 @@ async fn where_there_are_no_snapshots(story: &Story) {
 async fn taken(story: &Story) -> [String; 2] {
     let admin = &story.people.admin;
     for crd in CRDS {
-        admin.apply(crd).worked();
+        admin.set_up(crd);
     }
     admin.kubectl("wait --for=condition=Established crd --all --timeout=30s").worked();
     let class = json!({

@@ -164,8 +164,9 @@ impl Session {
         let request = request.body(body.into_bytes()).expect("a request");
         let client = self.client.clone();
         wait(async move {
-            match tokio::time::timeout(TIMEOUT, client.request::<Value>(request)).await {
-                Ok(answer) => answer.map_err(|error| words(&error)),
+            match tokio::time::timeout(TIMEOUT, client.request_text(request)).await {
+                Ok(Ok(text)) => text.parse().map_err(|error| format!("{error}: {text}")),
+                Ok(Err(error)) => Err(words(&error)),
                 Err(_) => Err("the request took longer than 30 s\n".to_owned()),
             }
         })
@@ -181,7 +182,7 @@ impl Session {
         let namespace = text(&object["metadata"]["namespace"]);
         let (path, found) = self.find(kubeconfig, &What { kind, namespace, ..What::default() })?;
         let name = text(&object["metadata"]["name"]);
-        let path = if named { format!("{path}/{}", name?) } else { path };
+        let path = if named { format!("{path}/{}", encoded(&name?)) } else { path };
         (found.api_version == version).then_some(path)
     }
 

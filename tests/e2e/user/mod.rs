@@ -123,7 +123,7 @@ impl User {
     }
 
     /// What `kubectl get … -o json` gives, or what it says of an error.
-    fn look(&self, what: &str) -> Result<Value, String> {
+    pub fn look(&self, what: &str) -> Result<Value, String> {
         if let Some(what) = What::parse(what)
             && let Some(seen) = Session::of(&self.kubeconfig)?.get(&self.kubeconfig, &what)
         {
@@ -146,6 +146,27 @@ impl User {
     /// Applies these objects, as `kubectl apply --server-side -f -` does.
     pub fn apply(&self, yaml: &str) -> Said {
         self.with_input("apply --server-side -f -", yaml)
+    }
+
+    /// The same of what a test merely needs, without starting kubectl; it must work.
+    #[track_caller]
+    pub fn set_up(&self, yaml: &str) {
+        let all: Vec<Value> = serde_saphyr::from_multiple(yaml).unwrap_or_default();
+        let all = all.iter().filter(|document| !document.is_null()).flat_map(|document| {
+            document["items"].as_array().map_or(std::slice::from_ref(document), Vec::as_slice)
+        });
+        let mut session = Session::of(&self.kubeconfig).expect("a kubeconfig");
+        let all: Option<Vec<_>> = all
+            .map(|object| Some((session.path_of(&self.kubeconfig, object, true)?, object)))
+            .collect();
+        let Some(all) = all.filter(|all| !all.is_empty()) else {
+            self.apply(yaml).worked();
+            return;
+        };
+        for (path, object) in all {
+            let path = format!("{path}?fieldManager=kubectl&fieldValidation=Strict");
+            self.send(Method::PATCH, &path, "application/apply-patch+yaml", object).worked();
+        }
     }
 
     /// Creates this object, as `kubectl create -f -` does.
@@ -199,8 +220,11 @@ impl User {
 /// Binds a user, or a service account by its user name, to a ClusterRole.
 pub fn grant(sandbox: &Sandbox, user: &str, role: &str) {
     let name = format!("{role}-{}", user.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
-    let binding = format!("create clusterrolebinding {name} --clusterrole={role} --user={user}");
-    User::admin(sandbox).kubectl(&binding).worked();
+    let binding = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": name},
+        "roleRef": {"kind": "ClusterRole", "name": role}, "subjects": [{"kind": "User", "name": user}],
+    });
+    User::admin(sandbox).create(&binding).worked();
 }
 
 impl Said {
