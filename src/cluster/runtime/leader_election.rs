@@ -262,6 +262,8 @@ impl Elector {
     /// Gives the lease back, so that the next one need not wait for it to expire. To be called
     /// when nothing is under way any more.
     pub async fn release(&mut self) -> Result<()> {
+        // A renewal may have been under way when the signal came.
+        self.read().await?;
         let Some((lease, _)) = self.seen.take().filter(|(lease, _)| self.holds(lease)) else {
             return Ok(());
         };

@@ -6,7 +6,7 @@ use reprieve::sandbox::{Operator, Program};
 use serde_json::json;
 
 use super::{APP, SITE, Stage, audit, metric, readyz, sample, until_ready};
-use crate::user::{PATIENCE, Snapshot, expect, request};
+use crate::user::{PATIENCE, Snapshot, User, expect, request};
 
 /// The lease duration of a sandbox's operators, a retry, and a busy machine.
 const TAKEOVER: Duration = Duration::from_secs(8 + 1 + 5);
@@ -17,6 +17,24 @@ const SOON: Duration = Duration::from_secs(3);
 fn holder(stage: &Stage) -> String {
     let lease = stage.admin.get("lease reprieve -n reprieve-system");
     lease["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned()
+}
+
+/// As after a renewal whose answer the signal has cut off: the lease is not as its holder last saw it.
+pub async fn a_lease_is_given_back_that_was_written_since(stage: &Stage) {
+    let rarely = [
+        "--leader-elect-lease-duration=600s",
+        "--leader-elect-renew-deadline=590s",
+        "--leader-elect-retry-period=290s",
+    ];
+    let mut operator = stage.sandbox.start_operator(&rarely).await.expect("the operator starts");
+    until_ready(operator.listen(), 200, &["ok"], PATIENCE);
+    assert_ne!(holder(stage), "");
+    let mut lease = stage.admin.get("lease reprieve -n reprieve-system");
+    lease["spec"]["renewTime"] = json!("2030-01-01T00:00:00.000000Z");
+    let itself = User::new(&stage.sandbox, stage.sandbox.operator_kubeconfig());
+    itself.with_input("replace -f -", &lease.to_string()).worked();
+    operator.process_mut().stop(PATIENCE).expect("it stops");
+    assert_eq!(holder(stage), "");
 }
 
 pub async fn the_second_stands_by(stage: &Stage) -> (Operator, Operator) {
@@ -30,12 +48,12 @@ pub async fn the_second_stands_by(stage: &Stage) -> (Operator, Operator) {
     assert_eq!(metric(&second, "reprieve_lease_held"), Some(0.0));
 
     for (number, site) in [(1, "acme"), (2, "bolt")] {
-        stage.admin.apply(&sample(SITE, site, number)).worked();
+        stage.admin.set_up(&sample(SITE, site, number));
         stage
             .admin
             .kubectl(&format!("wait --for=condition=Ready site {site} --timeout=60s"))
             .worked();
-        stage.admin.apply(&sample(APP, site, number)).worked();
+        stage.admin.set_up(&sample(APP, site, number));
     }
     stage.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").worked();
     let second_id = identity(&second);

@@ -47,6 +47,7 @@ async fn operators_in_a_cluster() {
         carol: User::person(&sandbox, "carol", "reprieve-approver"),
         sandbox,
     };
+    lease::a_lease_is_given_back_that_was_written_since(&stage).await;
     ready::rights_that_are_missing_are_named(&stage).await;
     ready::crds_of_an_older_version_are_named(&stage);
     let (mut first, mut second) = lease::the_second_stands_by(&stage).await;
