@@ -17,7 +17,8 @@ use crate::cluster::objects::discovery::Kind;
 const FEW: usize = 3;
 /// A request costs about as much as so many objects in a list.
 const OBJECTS_PER_REQUEST: usize = 5;
-const AT_ONCE: usize = 16;
+/// Of one kind; several kinds are read side by side.
+const AT_ONCE: usize = 8;
 
 /// What `read` makes of them, by namespace and name.
 pub async fn in_namespaces<T>(
@@ -58,5 +59,5 @@ async fn count(client: &Client, kind: &Kind) -> Option<usize> {
     let Page { items, metadata, .. } =
         Page::request(client, kind.path(None), &first, true).await.ok()?;
     let left = if metadata.next().is_some() { metadata.remaining_item_count? } else { 0 };
-    Some(items.map_or(0, |items| items.len()) + left)
+    Some(items.map_or(0, |items| items.len()) + usize::try_from(left).ok()?)
 }

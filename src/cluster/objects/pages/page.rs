@@ -83,7 +83,7 @@ pub(crate) struct PageMetadata {
     next: String,
     #[serde(default)]
     pub resource_version: String,
-    pub remaining_item_count: Option<usize>,
+    pub remaining_item_count: Option<i64>,
 }
 
 impl PageMetadata {
