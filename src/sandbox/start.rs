@@ -142,7 +142,7 @@ async fn start_rest(sandbox: &mut Sandbox, nodes: usize) -> Result<()> {
     let admin = sandbox.admin();
     bind_kwok(&admin).await?;
     // The ports are the API server's alone, which the kubeconfigs know by now.
-    let ports = Ports { etcd: 0, etcd_peer: 0, api_server: 0 };
+    let ports = Ports { etcd: 0, etcd_http: 0, etcd_peer: 0, api_server: 0 };
     for program in [Program::ControllerManager, Program::Scheduler, Program::Kwok] {
         let spec = components::spec(program, &sandbox.binaries, &sandbox.layout, ports);
         sandbox.processes.push((program, spec.start(&sandbox.layout.root)?));

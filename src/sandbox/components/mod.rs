@@ -36,6 +36,7 @@ const NODE: &str = "198.19.0.1";
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ports {
     pub etcd: u16,
+    pub etcd_http: u16,
     pub etcd_peer: u16,
     pub api_server: u16,
 }
@@ -44,7 +45,7 @@ impl Ports {
     /// Ports that are free now.
     pub fn free() -> io::Result<Self> {
         let port = || Ok::<u16, io::Error>(free_address()?.port());
-        Ok(Self { etcd: port()?, etcd_peer: port()?, api_server: port()? })
+        Ok(Self { etcd: port()?, etcd_http: port()?, etcd_peer: port()?, api_server: port()? })
     }
 }
 
@@ -122,9 +123,8 @@ fn etcd(layout: &Layout, ports: Ports) -> Vec<OsString> {
         path("data-dir", &layout.root, "etcd"),
         flag("name", "sandbox"),
         flag("listen-client-urls", &client),
-        // Nobody asks there. With HTTP on a port of its own gRPC has its own server, at half the cost.
-        flag("listen-client-http-urls", "https://127.0.0.1:0"),
-        flag("enable-grpc-gateway", "false"),
+        // With HTTP on a port of its own gRPC has its own server, which costs less.
+        flag("listen-client-http-urls", format!("https://127.0.0.1:{}", ports.etcd_http)),
         flag("advertise-client-urls", &client),
         flag("listen-peer-urls", &peer),
         flag("initial-advertise-peer-urls", &peer),

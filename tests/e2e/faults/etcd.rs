@@ -12,9 +12,9 @@ impl Etcd {
     pub async fn of(sandbox: &Sandbox) -> Self {
         let process = sandbox.processes().find(|p| p.name() == Program::Etcd.name());
         let args = &process.expect("it is one").spec().args;
-        let url = args
-            .iter()
-            .find_map(|arg| arg.to_str()?.strip_prefix("--listen-client-urls=").map(str::to_owned));
+        let url = args.iter().find_map(|arg| {
+            arg.to_str()?.strip_prefix("--listen-client-http-urls=").map(str::to_owned)
+        });
         let pki = sandbox.dir().join("pki");
         let file = |name: &str| pki.join(name).display().to_string();
         let config = json!({
