@@ -333,7 +333,7 @@ async fn site_held_and_cancelled(stage: &Stage) {
     expect_back(&before, &stage.snapshot("acme").await, &["Site.reprieve.dev/acme"], "cancelled");
     stage.admin.until_state(&request, "Cancelled");
     // Who applied it goes on without a conflict.
-    stage.admin.set_up(&sample(SITE, "acme", 1));
+    stage.admin.apply(&sample(SITE, "acme", 1)).worked();
     stage.admin.until("events.events.k8s.io -A", "the event Recreated", |all| {
         let mut all = all["items"].as_array().into_iter().flatten();
         all.any(|e| e["reason"] == "Recreated" && e["regarding"]["name"] == "acme")
@@ -361,7 +361,7 @@ async fn app_comes_back(stage: &Stage) {
     expect_back(&before, &stage.snapshot("bolt").await, &renewed, "an App");
     assert_eq!(stage.warnings("App", &uid).len(), 1, "expected one Warning");
     stage.admin.until_state(&request, "Cancelled");
-    stage.admin.set_up(&sample(APP, "bolt", 2));
+    stage.admin.apply(&sample(APP, "bolt", 2)).worked();
 }
 
 async fn site_and_app_rejected(stage: &Stage) {

@@ -361,7 +361,7 @@ fn fields(stage: &People, before: &BTreeSet<String>) {
         assert!(live["data"]["application.yaml"].as_str().is_some_and(|t| t.contains("Servus")));
     }
     // An App, and what it applies.
-    stage.admin.set_up(&sample(APP, "trip", 7).replace("EUR", "CHF"));
+    stage.admin.apply(&sample(APP, "trip", 7).replace("EUR", "CHF")).worked();
     stage.admin.until("configmap shop -n trip", "CHF", |live| live["data"]["currency"] == "CHF");
 }
 

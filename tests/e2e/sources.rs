@@ -110,7 +110,7 @@ impl GitOps {
                 let found = sync(&user, &objects);
                 c.lock().unwrap().extend(found);
                 *r.lock().unwrap() += 1;
-                std::thread::sleep(Duration::from_secs(1));
+                std::thread::sleep(Duration::from_millis(300));
             }
         });
         Self { stop, conflicts, rounds, thread: Some(thread) }
