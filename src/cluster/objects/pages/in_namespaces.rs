@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use kube::Client;
-use kube::api::ListParams;
 use serde_json::Value;
 
 use super::page::{CollectError, Freshness, Listed, Page};
@@ -35,7 +34,11 @@ pub async fn in_namespaces<T>(
         let listed = Listed { kind: kind.clone(), namespace, labels: None };
         Reader::of(listed, &client.into(), Freshness::Live, PAGE).filter_map(&inside)
     };
-    let in_cluster = if namespaces.len() < FEW { None } else { count(client, kind).await };
+    let in_cluster = if namespaces.len() < FEW {
+        None
+    } else {
+        Page::count(client, kind.path(None), None).await.map(|(count, _)| count)
+    };
     let is_small = in_cluster.is_some_and(|all| all <= namespaces.len() * OBJECTS_PER_REQUEST);
     let mut found = if in_cluster == Some(0) {
         vec![]
@@ -51,13 +54,4 @@ pub async fn in_namespaces<T>(
     // The API server has `a-1/` before `a/`, and a plan must not depend on the way that was taken.
     found.sort_by_key(|(namespace, _)| *namespace);
     Ok(found.into_iter().map(|(_, object)| object).collect())
-}
-
-/// How many the cluster has. None: nobody can tell.
-async fn count(client: &Client, kind: &Kind) -> Option<usize> {
-    let first = ListParams::default().limit(1);
-    let Page { items, metadata, .. } =
-        Page::request(client, kind.path(None), &first, true).await.ok()?;
-    let left = if metadata.next().is_some() { metadata.remaining_item_count? } else { 0 };
-    Some(items.map_or(0, |items| items.len()) + usize::try_from(left).ok()?)
 }

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use kube::Client;
-use kube::api::ListParams;
 
 use super::page::{Listed, Page, PageMetadata};
 use crate::api::names;
@@ -90,13 +89,9 @@ impl Asked {
                 last.answer.await;
             }
             begins.get_or_init(Instant::now);
-            let mut params = ListParams::default().limit(1);
-            if question.by_label {
-                params = params.labels(names::LABEL_SITE);
-            }
-            let page = Page::request(&client, question.path, &params, true).await.ok()?;
-            let is_empty = page.items.is_none_or(|items| items.is_empty());
-            Some(page.metadata).filter(|metadata| is_empty && metadata.next().is_none())
+            let label = question.by_label.then_some(names::LABEL_SITE);
+            let (count, metadata) = Page::count(&client, question.path, label).await?;
+            (count == 0).then_some(metadata)
         };
         Self { sent, answer: answer.boxed().shared() }
     }

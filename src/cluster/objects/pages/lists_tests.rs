@@ -89,3 +89,23 @@ async fn who_asked_and_does_not_listen_holds_up_nobody() {
     let other = tokio::time::timeout(Duration::from_secs(30), lists.empty(&second)).await;
     assert!(other.expect("it is answered").is_some());
 }
+
+#[tokio::test]
+async fn a_list_that_goes_on_never_counts_as_empty() {
+    for (items, metadata, expected) in [
+        (json!(null), json!({}), Some(0)),
+        (json!([{}]), json!({}), Some(1)),
+        (json!([{}]), json!({"continue": "x", "remainingItemCount": 6}), Some(7)),
+        (json!([]), json!({"continue": "x", "remainingItemCount": 0}), Some(1)),
+        (json!([]), json!({"continue": "x"}), None),
+    ] {
+        let list = json!({"metadata": metadata, "items": items}).to_string();
+        let body = list.clone().into_bytes();
+        let server = tower::service_fn(move |_: Request<Body>| {
+            let answer = Response::new(Body::from(body.clone()));
+            async { Ok::<_, std::convert::Infallible>(answer) }
+        });
+        let counted = Page::count(&Client::new(server, "default"), "/jobs".into(), None).await;
+        assert_eq!(counted.map(|(count, _)| count), expected, "{list}");
+    }
+}

@@ -64,6 +64,23 @@ impl Page {
         client.request(request.map_err(kube::Error::BuildRequest)?).await
     }
 
+    /// How many objects a list has, by asking for one of them. None: nobody can tell, as of more than one by a label.
+    pub(super) async fn count(
+        client: &Client,
+        path: String,
+        label: Option<&str>,
+    ) -> Option<(usize, PageMetadata)> {
+        let label_selector = label.map(str::to_owned);
+        let first = ListParams { label_selector, limit: Some(1), ..ListParams::default() };
+        let Self { items, metadata, .. } = Self::request(client, path, &first, true).await.ok()?;
+        let left = match metadata.next() {
+            // The number is an estimate: a list that goes on never counts as empty.
+            Some(_) => metadata.remaining_item_count?.max(1),
+            None => 0,
+        };
+        Some((items.map_or(0, |items| items.len()) + usize::try_from(left).ok()?, metadata))
+    }
+
     pub fn objects<'a>(&'a self, kind: &'a Kind) -> impl Iterator<Item = kube::Result<Value>> + 'a {
         self.items.iter().flatten().map(|item| {
             let mut live: Value = item.get().parse().map_err(kube::Error::SerdeError)?;
