@@ -5,9 +5,10 @@ pub mod forecast;
 pub mod order;
 mod prepare;
 pub mod progress;
+mod queue;
 pub mod state;
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -20,15 +21,13 @@ use crate::restore::job::Job;
 use crate::restore::site::attempt::{Attempt, AttemptProgress};
 use prepare::PREPARING;
 use progress::{SiteProgress, limit_wait};
+use queue::Queue;
 use state::{INDICES, Scheduler, TELL, TICK};
 
 /// How long after its begin no new site is begun while some are not prepared that were not slow before.
 const UNPREPARED: Duration = Duration::from_secs(15);
 /// How long a site is under way before it says at which stage: so long, and twice as long as others took.
 const TELL_STAGE_AFTER: Duration = Duration::from_secs(10);
-
-/// A site's place, and of how many.
-type Place = (i64, i64);
 
 impl Scheduler<'_> {
     /// One attempt at every site that has not ended; or the end of all of them, if the Restore is
@@ -54,7 +53,6 @@ impl Scheduler<'_> {
     /// many at a time. One that waits holds up none of the others: it is put aside and looked at
     /// again. While some are not prepared, no site is begun once `enough` has passed.
     pub async fn attempt_all(&mut self, enough: Duration) {
-        let parallelism = self.slots;
         let jobs: HashMap<&str, &Job> = self.jobs.iter().map(|job| (&*job.name, job)).collect();
         // Those that are not prepared yet are looked at again when everything that runs has ended; without
         // any, nobody has to wait for that.
@@ -66,33 +64,15 @@ impl Scheduler<'_> {
         };
         let begun = Instant::now();
         let mut looked = begun;
-        // Those that wait, and those that were not looked at yet; both in the order of their places.
-        let waits = |name: &String| self.sites.get(name).is_some_and(|m| m.again.is_some());
-        let (again, fresh): (Vec<_>, Vec<_>) =
-            self.queue().into_iter().partition(|(_, name)| waits(name));
-        let mut again: BTreeSet<(Place, String)> = again.into_iter().collect();
-        let mut fresh: VecDeque<(Place, String)> = fresh.into();
-        let mut looking = HashSet::new();
+        let mut queue = Queue::new(self.sites, self.slots);
         let mut running = FuturesUnordered::new();
         let mut telling = FuturesUnordered::new();
         loop {
             while !self.cancellation.is_cancelled()
                 && begun.elapsed() < enough
-                && running.len() < parallelism
+                && running.len() < self.slots
             {
-                // Sites that wait take a quarter of the slots while others have not been begun.
-                let may_look = fresh.is_empty() || looking.len() < parallelism.div_ceil(4);
-                let now = Instant::now();
-                let due = again.iter().find(|(_, name)| {
-                    let Some(site) = self.sites.get(name) else { return may_look };
-                    (may_look || site.is_unread()) && site.again.is_none_or(|(at, _)| at <= now)
-                });
-                let due = due.cloned();
-                if let Some(due) = &due {
-                    again.remove(due);
-                    looking.insert(due.1.clone());
-                }
-                let Some((place, name)) = due.or_else(|| fresh.pop_front()) else { break };
+                let Some((place, name)) = queue.pop(self.sites, Instant::now()) else { break };
                 let Some(job) = jobs.get(name.as_str()).copied() else { continue };
                 let Some(site) = self.sites.get_mut(&name) else { continue };
                 let Some(prepared) = site.prepared.clone() else { continue };
@@ -118,30 +98,30 @@ impl Scheduler<'_> {
             if running.is_empty() {
                 let over = self.cancellation.is_cancelled()
                     || begun.elapsed() >= enough
-                    || again.is_empty();
+                    || queue.aside().len() == 0;
                 if over && telling.is_empty() {
                     return;
                 }
             }
             // Towards the end nothing else wakes this up, and all wait for the last sites.
             let now = Instant::now();
-            let waits = again.iter().filter_map(|(_, name)| self.sites.get(name)?.again);
+            let waits = queue.aside().filter_map(|name| self.sites.get(name)?.again);
             let pause = waits
                 .filter_map(|(at, _)| at.checked_duration_since(now))
                 .fold(TICK, Duration::min);
             tokio::select! {
                 Some(ended) = running.next() => {
                     let (place, job, settled, notices, progress, waiting_since) = ended;
-                    looking.remove(&job.name);
                     if matches!(settled, Attempt::Waiting(..)) {
-                        again.insert((place, job.name.clone()));
+                        queue.put_aside(place, &job.name);
                     } else {
+                        queue.done(&job.name);
                         self.context.stages.remove(&job.name);
                     }
                     let site = self.sites.entry(job.name.clone()).or_default();
                     site.attempt = progress;
                     // Of many that wait, the index is read again rather than kept.
-                    if again.len() > INDICES {
+                    if queue.aside().len() > INDICES {
                         site.attempt.index = None;
                     }
                     site.waiting_since = waiting_since;
@@ -180,16 +160,6 @@ impl Scheduler<'_> {
             }
             self.tick();
         }
-    }
-
-    /// The sites that have not ended, in the order of their places.
-    fn queue(&self) -> Vec<(Place, String)> {
-        let open = self.sites.iter().filter(|(_, site)| site.ended.is_none());
-        let mut open: Vec<(Place, String)> = open
-            .filter_map(|(name, m)| Some((m.prepared.as_ref()?.place?, name.clone())))
-            .collect();
-        open.sort();
-        open
     }
 
     /// Stages that have lasted, and are not written down.

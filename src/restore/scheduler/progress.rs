@@ -72,10 +72,10 @@ impl SiteProgress {
 
     /// Whether everything was created a moment ago, and nothing was read back yet. That is soon done, and
     /// until then much is remembered of the site.
-    pub fn is_unread(&self) -> bool {
+    pub fn is_unread(&self, now: Instant) -> bool {
         let starts = matches!(self.waiting, Some((Reason::WaitingForReady, _)));
         let created = self.attempt.created.as_ref().and_then(|created| created.at);
-        let fresh = created.is_some_and(|at| at.elapsed() < MOMENT);
+        let fresh = created.is_some_and(|at| now.saturating_duration_since(at) < MOMENT);
         starts && fresh && self.attempt.read_back.is_none()
     }
 

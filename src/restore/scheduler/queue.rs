@@ -1,0 +1,126 @@
+//! Which site gets the next free slot: one that was put aside and is due, or one that was not begun.
+
+use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::time::Instant;
+
+use super::progress::SitesProgress;
+
+/// A site's place, and of how many.
+type Place = (i64, i64);
+
+/// The sites that are prepared and have not ended, in the order of their places.
+pub struct Queue {
+    fresh: VecDeque<(Place, String)>,
+    aside: BTreeSet<(Place, String)>,
+    /// Those that are asked just now whether their wait is over. A first read-back is not among them: there are
+    /// always some, and they would keep sites that are ready out of service until the last one is begun.
+    polled: HashSet<String>,
+    /// Slots for these, while others have not been begun.
+    most_polled: usize,
+}
+
+impl Queue {
+    pub fn new(sites: &SitesProgress, slots: usize) -> Self {
+        let open = sites.iter().filter(|(_, site)| site.ended.is_none());
+        let (aside, fresh): (BTreeSet<_>, BTreeSet<_>) = open
+            .filter_map(|(name, site)| Some((site.prepared.as_ref()?.place?, name.clone())))
+            .partition(|(_, name)| sites[name].again.is_some());
+        let fresh = fresh.into_iter().collect();
+        Self { fresh, aside, polled: HashSet::new(), most_polled: slots.div_ceil(4) }
+    }
+
+    pub fn pop(&mut self, sites: &SitesProgress, now: Instant) -> Option<(Place, String)> {
+        let may_poll = self.fresh.is_empty() || self.polled.len() < self.most_polled;
+        let due = self.aside.iter().find_map(|entry| {
+            let site = sites.get(&entry.1)?;
+            let (is_due, is_poll) =
+                (site.again.is_none_or(|(at, _)| at <= now), !site.is_unread(now));
+            (is_due && (may_poll || !is_poll)).then(|| (entry.clone(), is_poll))
+        });
+        let Some((entry, is_poll)) = due else { return self.fresh.pop_front() };
+        if is_poll {
+            self.polled.insert(entry.1.clone());
+        }
+        self.aside.take(&entry)
+    }
+
+    /// The attempt at this site is over, and it waits.
+    pub fn put_aside(&mut self, place: Place, name: &str) {
+        self.done(name);
+        self.aside.insert((place, name.to_owned()));
+    }
+
+    pub fn done(&mut self, name: &str) {
+        self.polled.remove(name);
+    }
+
+    pub fn aside(&self) -> impl ExactSizeIterator<Item = &String> {
+        self.aside.iter().map(|(_, name)| name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::api::Reason;
+    use crate::restore::scheduler::progress::SiteProgress;
+    use crate::restore::site::attempt::{Attempt, Created, Prepared};
+
+    /// In the order of their places; each is as its name says.
+    fn sites(names: &[&str]) -> SitesProgress {
+        let site = |(place, name): (i64, &&str)| {
+            let prepared = Prepared {
+                priority: 0,
+                since: serde_json::from_str("\"2026-01-01T00:00:00Z\"").unwrap(),
+                total: 1,
+                fresh: true,
+                hooks: false,
+                index: None,
+                place: Some((place, 9)),
+            };
+            let mut site = SiteProgress { prepared: Some(prepared), ..SiteProgress::default() };
+            if !name.starts_with("fresh") {
+                site.take(Attempt::waiting(Reason::WaitingForReady, ""));
+            }
+            if name.starts_with("unread") {
+                site.attempt.created =
+                    Some(Created { at: Some(Instant::now()), ..Created::default() });
+            }
+            ((*name).to_owned(), site)
+        };
+        (1..).zip(names).map(site).collect()
+    }
+
+    fn pop(queue: &mut Queue, sites: &SitesProgress, count: usize) -> Vec<String> {
+        let all_due = sites.values().filter_map(|site| site.again).max().unwrap().0;
+        (0..count).filter_map(|_| queue.pop(sites, all_due)).map(|(_, name)| name).collect()
+    }
+
+    #[test]
+    fn first_read_backs_leave_the_slots_of_those_that_wait_free() {
+        let sites = sites(&["unread-1", "unread-2", "waits", "unread-3", "fresh"]);
+        let popped = pop(&mut Queue::new(&sites, 4), &sites, 4);
+        assert_eq!(popped, ["unread-1", "unread-2", "waits", "unread-3"]);
+    }
+
+    #[test]
+    fn those_that_wait_take_a_quarter_until_all_are_begun() {
+        let sites = sites(&["waits-1", "waits-2", "waits-3", "fresh-1", "fresh-2"]);
+        let mut queue = Queue::new(&sites, 4);
+        assert_eq!(pop(&mut queue, &sites, 2), ["waits-1", "fresh-1"]);
+        queue.put_aside((1, 9), "waits-1");
+        assert_eq!(pop(&mut queue, &sites, 1), ["waits-1"]);
+        queue.done("waits-1");
+        assert_eq!(pop(&mut queue, &sites, 9), ["waits-2", "fresh-2", "waits-3"]);
+    }
+
+    #[test]
+    fn none_is_looked_at_before_its_time() {
+        let sites = sites(&["waits"]);
+        let (mut queue, (due, _)) = (Queue::new(&sites, 4), sites["waits"].again.unwrap());
+        assert_eq!(queue.pop(&sites, due.checked_sub(Duration::from_millis(1)).unwrap()), None);
+        assert_eq!(queue.pop(&sites, due), Some(((1, 9), "waits".to_owned())));
+    }
+}
