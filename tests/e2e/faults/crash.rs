@@ -417,7 +417,7 @@ async fn crash_once(stage: &mut Stage, n: usize, done: impl AsyncFn(&Stage)) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes 20 minutes; run it by hand when what is written has changed"]
+#[ignore = "of the long tests: cargo test-all"]
 async fn each_write_in_a_run_of_its_own() {
     let Some(mut stage) = Stage::start().await else { return };
     let mut more = [true; 3];

@@ -18,6 +18,8 @@ use crate::user::{Snapshot, condition};
 /// The resources of which one create is swallowed, each for a site of its own.
 const SWALLOWED: [&str; 6] =
     ["sites", "namespaces", "secrets", "configmaps", "deployments", "apps"];
+/// On a busy machine too, the last of their windows begins before the first one ends.
+const WINDOW_SECONDS: i64 = 60;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "of the long tests: cargo test-all"]
@@ -186,8 +188,10 @@ async fn purge_while_nothing_can_be_written(stage: &mut Stage) -> Vec<Snapshot> 
     }
     for resource in SWALLOWED {
         let (request, site) = (format!("gone-{resource}"), swallower(resource));
-        stage.ask(&request, &site).await;
-        stage.approve(&request).await;
+        stage.ask_for(&request, "Site", &format!("site-{site}"), WINDOW_SECONDS).await;
+    }
+    for resource in SWALLOWED {
+        stage.approve(&format!("gone-{resource}")).await;
     }
     for resource in SWALLOWED {
         let request = format!("gone-{resource}");
@@ -197,9 +201,9 @@ async fn purge_while_nothing_can_be_written(stage: &mut Stage) -> Vec<Snapshot> 
             })
             .await;
     }
-    let deleted = stage.deleted().len();
     // C1: the API server seems to live ten years from now, in which every window has passed.
     stage.proxy.shift_date(TimeDelta::days(3650));
+    tokio::time::sleep(Duration::from_secs(WINDOW_SECONDS.unsigned_abs())).await;
     for resource in SWALLOWED {
         let request = format!("gone-{resource}");
         stage
@@ -208,11 +212,11 @@ async fn purge_while_nothing_can_be_written(stage: &mut Stage) -> Vec<Snapshot> 
             })
             .await;
     }
-    assert_eq!(stage.deleted().len(), deleted, "nothing goes while nobody knows the time");
+    assert_eq!(stage.deleted().len(), 0, "nothing goes while nobody knows the time");
     etcd.full(true).await;
     stage.proxy.shift_date(TimeDelta::zero());
     tokio::time::sleep(Duration::from_secs(11)).await;
-    assert_eq!(stage.deleted().len(), deleted, "nothing goes while nothing can be noted");
+    assert_eq!(stage.deleted().len(), 0, "nothing goes while nothing can be noted");
     let manager = stage.sandbox.process(Program::ControllerManager).expect("it is one");
     manager.pause().expect("it runs");
     etcd.full(false).await;
