@@ -96,9 +96,8 @@ async fn main() -> Result<()> {
         let mut errors: Vec<f64> =
             of.iter().map(|said| 100.0 * (said.expected / said.actual - 1.0)).collect();
         errors.sort_by(f64::total_cmp);
-        let median = errors.get(errors.len() / 2).copied().unwrap_or_default();
-        let least = errors.first().copied().unwrap_or_default();
-        let most = errors.last().copied().unwrap_or_default();
+        let (Some(least), Some(most)) = (errors.first(), errors.last()) else { continue };
+        let median = errors[errors.len() / 2];
         println!(
             "at {at:>2} %: {} runs, the end before the p90 in {:.0} %; error of the p50 {median:+.0} % (median), {least:+.0} to {most:+.0} %",
             of.len(),

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use kube::Client;
 use kube::api::{Api, ListParams, PostParams};
 use reprieve::api::names::{OPERATOR_USER, SERVICE_ACCOUNT_PREFIX};
@@ -18,8 +17,9 @@ use reprieve::api::{App, ConditionType, Conditions as _, Site};
 use reprieve::sandbox::{Options, Sandbox};
 use serde_json::{Value, json};
 
-/// Requests in flight at a time, in the loop and of whoever creates the fleet.
-const IN_FLIGHT: usize = 64;
+mod common;
+use common::{IN_FLIGHT, in_parallel, post};
+
 /// How long the fleet may take.
 const PATIENCE: Duration = Duration::from_secs(900);
 
@@ -127,23 +127,12 @@ fn object(app: usize, n: usize) -> Value {
     }
 }
 
-async fn post(client: &Client, path: String, object: Value) -> Result<()> {
-    let request = http::Request::post(&path)
-        .header(http::header::CONTENT_TYPE, "application/json")
-        .body(object.to_string().into_bytes())?;
-    client.request::<Value>(request).await.with_context(|| format!("POST {path}")).map(drop)
-}
-
 fn path_of(object: &Value, namespace: &str) -> String {
     let plural = format!("{}s", object["kind"].as_str().unwrap_or_default().to_lowercase());
     match object["apiVersion"].as_str().unwrap_or_default() {
         "v1" => format!("/api/v1/namespaces/{namespace}/{plural}"),
         version => format!("/apis/{version}/namespaces/{namespace}/{plural}"),
     }
-}
-
-async fn in_parallel(all: impl Iterator<Item = impl Future<Output = Result<()>>>) -> Result<()> {
-    stream::iter(all).buffer_unordered(IN_FLIGHT).try_collect().await
 }
 
 /// What the operator makes for a fleet, made by hand: namespaces, then all that is in them.

@@ -2,7 +2,7 @@
 //! the same cluster under the same admission policies; what a bystander feels meanwhile, and what
 //! the operator takes.
 //!
-//! For each number of sites, in a cluster of its own: a plain loop creates them (measured), the
+//! For each number of sites and each round, in a cluster of its own: a plain loop creates them (measured), the
 //! operator takes them in and backs them up, an administrator takes the guard away, deletes
 //! everything and puts the guard back, and the operator restores all of it (measured).
 //!
@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 mod common;
 use common::bystander::Bystander;
 use common::fleet::{OBJECTS, back_up, lose, make_fleet, name, until_ready};
-use common::{IN_FLIGHT, PATIENCE, STOPS};
+use common::{IN_FLIGHT, PATIENCE, REPRIEVE, STOPS, median, post};
 
 /// Backups that one Restore can name.
 const REFS: usize = 1000;
@@ -41,6 +41,9 @@ struct Args {
     /// Numbers of sites, each in a cluster of its own.
     #[arg(long, value_delimiter = ',', default_value = "50,100,400")]
     sites: Vec<usize>,
+    /// How often each is measured; the median is told.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
     /// `spec.parallelism` of the Restore; of several, for all together. Default: the kind's own.
     #[arg(long)]
     parallelism: Option<i32>,
@@ -54,9 +57,9 @@ struct Args {
     /// Where to write a profile, for `go tool pprof`, of a second API server that serves the operator alone.
     #[arg(long)]
     profile: Option<PathBuf>,
-    /// The operator's program: another build, to compare with.
-    #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
-    operator: PathBuf,
+    /// The operator's program: other builds, to compare. Several take turns in each round.
+    #[arg(long, value_delimiter = ',', default_value = env!("CARGO_BIN_EXE_reprieve"))]
+    operator: Vec<PathBuf>,
     /// Given by `cargo bench`; it means nothing.
     #[arg(long, hide = true)]
     bench: bool,
@@ -64,55 +67,54 @@ struct Args {
 
 /// What was measured of one fleet.
 struct Measured {
-    sites: usize,
     plain: f64,
     written: f64,
     verified: f64,
     p99: Duration,
     peak: u64,
-    stored: u64,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let args = Args::parse();
-    let mut all = vec![];
-    for sites in &args.sites {
-        all.push(measure(*sites, &args).await.with_context(|| format!("{sites} sites"))?);
+    let mut all: BTreeMap<_, Vec<Measured>> = BTreeMap::new();
+    for _ in 0..args.rounds {
+        for &sites in &args.sites {
+            for program in &args.operator {
+                let measured = measure(sites, program, &args).await;
+                let measured = measured.with_context(|| format!("{sites} sites"))?;
+                all.entry((sites, program)).or_default().push(measured);
+            }
+        }
     }
     println!(
-        "\n{:>6} {:>9} {:>12} {:>13} {:>9} {:>10} {:>14} {:>10} {:>11}",
-        "sites",
-        "objects",
-        "plain loop",
-        "until written",
-        "ratio",
-        "verified",
-        "ratio",
-        "p99",
-        "peak memory"
+        "\n sites  plain loop   restore  ratio: written  verified   from    to      p99   memory"
     );
-    for m in &all {
-        let objects = (m.sites * OBJECTS) as f64;
-        println!(
-            "{:>6} {:>9} {:>8.0} o/s {:>9.0} o/s {:>9.2} {:>6.0} o/s {:>14.2} {:>7} ms {:>7} MiB; store {} KiB",
-            m.sites,
-            objects,
-            objects / m.plain,
-            objects / m.written,
-            m.plain / m.written,
-            objects / m.verified,
-            m.plain / m.verified,
-            m.p99.as_millis(),
-            m.peak,
-            m.stored / 1024,
-        );
+    for ((sites, program), rounds) in &all {
+        println!("{sites:6}  {}  {}", row(rounds), program.display());
     }
     println!(
         "aims: ratio until verified 0.95, a bystander's p99 below 1000 ms, memory below 128 MiB"
     );
     Ok(())
+}
+
+/// Medians. A ratio is of one round, in which loop and restore met the same machine.
+fn row(rounds: &[Measured]) -> String {
+    let of = |value: fn(&Measured) -> f64| median(rounds.iter().map(value));
+    let ratios = || rounds.iter().map(|m| m.plain / m.verified);
+    format!(
+        "{:8.1} s {:7.1} s {:15.2} {:9.2} {:6.2} {:5.2} {:5.0} ms {:4.0} MiB",
+        of(|m| m.plain),
+        of(|m| m.verified),
+        of(|m| m.plain / m.written),
+        median(ratios()),
+        ratios().fold(f64::INFINITY, f64::min),
+        ratios().fold(0.0, f64::max),
+        of(|m| m.p99.as_millis() as f64),
+        of(|m| m.peak as f64),
+    )
 }
 
 /// Processor time of the control plane: where the machine is busy with other things as well, it tells
@@ -140,17 +142,20 @@ fn load() -> String {
     load.split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
-async fn measure(sites: usize, args: &Args) -> Result<Measured> {
+async fn measure(sites: usize, program: &Path, args: &Args) -> Result<Measured> {
     println!("\n{sites} sites of {OBJECTS} objects; load of the machine {}", load());
-    let sandbox = Sandbox::start(Options::new(&args.operator)).await?;
+    let sandbox = Sandbox::start(Options::new(program)).await?;
     sandbox.install().await?;
     let client = sandbox.admin();
 
+    warm_up(&client).await?;
+    let bystander = Bystander::start(&sandbox, "beside-the-loop").await?;
     // On the emptier cluster: the comparison is not in the operator's favour.
     let (begun, cpu) = (Instant::now(), Cpu::of(&sandbox));
     make_fleet(&client, sites, OBJECTS, None).await?;
     let plain = begun.elapsed().as_secs_f64();
     println!("plain loop, {IN_FLIGHT} in flight: {plain:.1} s; {}", cpu.until_now(&sandbox));
+    println!("plain loop: a bystander's p99 {:.0?}", bystander.p99().await?);
 
     let mut operator = sandbox.start_operator(&[]).await?;
     let begun = Instant::now();
@@ -174,6 +179,7 @@ async fn measure(sites: usize, args: &Args) -> Result<Measured> {
     let (mut kubeconfig, mut profiled) = (sandbox.operator_kubeconfig(), None);
     if let Some(file) = &args.profile {
         let server = sandbox.start_api_server(&["--profiling=true"]).await?;
+        warm_up(&server.client_for(&sandbox.admin_kubeconfig()).await?).await?;
         kubeconfig = server.kubeconfig(&kubeconfig)?;
         profiled = Some((server, file));
     }
@@ -181,7 +187,7 @@ async fn measure(sites: usize, args: &Args) -> Result<Measured> {
     tokio::time::sleep(Duration::from_secs(args.pause)).await;
     let started = operator.process().peak_memory() >> 20;
     let mut audit = sandbox.audit_from_now()?;
-    let bystander = Bystander::start(&sandbox).await?;
+    let bystander = Bystander::start(&sandbox, "beside-the-restore").await?;
     let begun = Utc::now();
     println!("restore: load of the machine {}", load());
     let (cpu, own) = (Cpu::of(&sandbox), operator.process().cpu());
@@ -208,7 +214,16 @@ async fn measure(sites: usize, args: &Args) -> Result<Measured> {
     print_metrics(&operator);
     drop(operator);
     sandbox.stop()?;
-    Ok(Measured { sites, plain, written, verified, p99, peak, stored })
+    Ok(Measured { plain, written, verified, p99, peak })
+}
+
+/// At the first Site an API server parses the schema of our kinds, once for each request that is in flight then.
+async fn warm_up(client: &Client) -> Result<()> {
+    let site = json!({
+        "apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": "first"},
+        "spec": {"id": "first", "tenant": {"name": "First"}},
+    });
+    post(client, format!("{REPRIEVE}/sites?dryRun=All"), site).await
 }
 
 async fn restore(client: &Client, sites: usize, parallelism: Option<i32>) -> Result<()> {

@@ -12,40 +12,41 @@ use tokio::task::JoinHandle;
 use super::{get, post};
 
 /// A tenant's service account that creates and reads in its own namespace, about 20 times a second, and notes how
-/// long each takes. One in a cluster.
+/// long each takes.
 pub struct Bystander {
     task: JoinHandle<Result<Vec<Duration>>>,
     stop: Arc<AtomicBool>,
 }
 
 impl Bystander {
-    pub async fn start(sandbox: &Sandbox) -> Result<Self> {
+    /// Begins in a namespace of this name, which it creates.
+    pub async fn start(sandbox: &Sandbox, name: &str) -> Result<Self> {
         let admin = sandbox.admin();
         let namespace =
-            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "bystander"}});
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
         post(&admin, "/api/v1/namespaces".to_owned(), namespace).await?;
         let account =
             json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "tenant"}});
-        post(&admin, "/api/v1/namespaces/bystander/serviceaccounts".to_owned(), account).await?;
+        post(&admin, format!("/api/v1/namespaces/{name}/serviceaccounts"), account).await?;
         let binding = json!({
             "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": "tenant"},
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "edit"},
-            "subjects": [{"kind": "ServiceAccount", "name": "tenant", "namespace": "bystander"}],
+            "subjects": [{"kind": "ServiceAccount", "name": "tenant", "namespace": name}],
         });
-        let path = "/apis/rbac.authorization.k8s.io/v1/namespaces/bystander/rolebindings";
-        post(&admin, path.to_owned(), binding).await?;
-        let kubeconfig = sandbox.service_account_kubeconfig("bystander", "tenant").await?;
+        let path = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{name}/rolebindings");
+        post(&admin, path, binding).await?;
+        let kubeconfig = sandbox.service_account_kubeconfig(name, "tenant").await?;
         let client = sandbox.client_for(&kubeconfig).await?;
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
+        let path = format!("/api/v1/namespaces/{name}/configmaps");
         let task = tokio::spawn(async move {
-            let path = "/api/v1/namespaces/bystander/configmaps";
             let mut felt = vec![];
             let mut n = 0;
             while !stopped.load(Ordering::SeqCst) {
                 let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{n}")}, "data": {"a": "b"}});
                 let begun = Instant::now();
-                post(&client, path.to_owned(), map).await?;
+                post(&client, path.clone(), map).await?;
                 felt.push(begun.elapsed());
                 let begun = Instant::now();
                 get(&client, &format!("{path}/map-{n}")).await?;

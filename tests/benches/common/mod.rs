@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use kube::{Api, Client, Resource, ResourceExt as _};
+use reprieve::sandbox::{Process, Program, Sandbox};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -26,6 +27,18 @@ pub const STOPS: Duration = Duration::from_secs(10);
 pub const IN_FLIGHT: usize = 64;
 /// How long any one step may take.
 pub const PATIENCE: Duration = Duration::from_secs(3600);
+
+pub fn api_server_cpu(sandbox: &Sandbox) -> Duration {
+    let server = sandbox.processes().find(|process| process.name() == Program::ApiServer.name());
+    server.map(Process::cpu).unwrap_or_default()
+}
+
+/// Of an even number the upper one; of nothing, NaN.
+pub fn median(all: impl IntoIterator<Item = f64>) -> f64 {
+    let mut all = Vec::from_iter(all);
+    all.sort_by(f64::total_cmp);
+    all.get(all.len() / 2).copied().unwrap_or(f64::NAN)
+}
 
 /// Creates an object at this path.
 pub async fn post(client: &Client, path: String, object: Value) -> Result<()> {

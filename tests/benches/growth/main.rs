@@ -139,7 +139,7 @@ impl Bench {
         fs::rename(sandbox.store_dir(), empty.store_dir())?;
         sandbox.stop()?;
         let operator = empty.start_operator(&LEASE).await?;
-        let bystander = Bystander::start(&empty).await?;
+        let bystander = Bystander::start(&empty, "bystander").await?;
         let meter = Meter::start(&empty, Some(&operator))?;
         restore_all(&empty.admin(), sites - DELETED).await?;
         self.tell(meter.stop_beside(bystander, "restore", sites, &operator).await?)
@@ -153,7 +153,7 @@ impl Bench {
         change(&admin, (0..sites).step_by(100), "today").await?;
         let verified = Count::of(&admin, Backup::is_verified);
         verified.reaches(sites).await?;
-        let bystander = Bystander::start(sandbox).await?;
+        let bystander = Bystander::start(sandbox, "bystander").await?;
         let meter = Meter::start(sandbox, Some(operator))?;
         for group in 0..GROUPS {
             let end = (group + 1) * sites / GROUPS;

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use reprieve::api::names::OPERATOR_USER;
-use reprieve::sandbox::{AuditRecord, Operator, Process, Program, Sandbox};
+use reprieve::sandbox::{AuditRecord, Operator, Process, Sandbox};
 use serde::Serialize;
 
+use crate::common::api_server_cpu;
 use crate::common::bystander::Bystander;
 
 #[derive(Serialize)]
@@ -67,11 +68,6 @@ pub struct Meter<'a> {
     api_server: Duration,
     operator: Duration,
     log: File,
-}
-
-fn api_server_cpu(sandbox: &Sandbox) -> Duration {
-    let server = sandbox.processes().find(|process| process.name() == Program::ApiServer.name());
-    server.map(Process::cpu).unwrap_or_default()
 }
 
 impl<'a> Meter<'a> {

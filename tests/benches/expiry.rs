@@ -1,0 +1,97 @@
+//! What it costs the API server when one backup of each site expires, as every night, and how that grows with the
+//! DeletionRequests that have ended and are kept as records.
+//!
+//! `cargo bench --bench expiry -- --sites 200 --requests 1000`
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use clap::Parser;
+use kube::Client;
+use reprieve::api::{Backup, DeletionRequest};
+use reprieve::backup::expiry::sweep;
+use reprieve::cluster::Context;
+use reprieve::sandbox::{Options, Sandbox};
+use reprieve::store::Store;
+use serde_json::json;
+
+mod common;
+use common::fleet::{make_sites, name, until_ready, until_settled};
+use common::{Count, REPRIEVE, STOPS, api_server_cpu, in_parallel, post};
+
+/// The cost of expiry, without and with DeletionRequests that have ended.
+#[derive(Debug, Parser)]
+struct Args {
+    /// Number of Sites.
+    #[arg(long, default_value_t = 200)]
+    sites: usize,
+    /// Number of DeletionRequests that were refused.
+    #[arg(long, default_value_t = 1000)]
+    requests: usize,
+    /// Given by `cargo bench`; it means nothing.
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let Args { sites, requests, .. } = Args::parse();
+    let sandbox = Sandbox::start(Options::new(env!("CARGO_BIN_EXE_reprieve"))).await?;
+    sandbox.install().await?;
+    let client = sandbox.admin();
+    make_sites(&client, sites, None).await?;
+    until_settled(&client, sites).await?;
+
+    let mut costs = vec![];
+    let verified = Count::of(&client, Backup::is_verified);
+    // The last backup of a site stays, so that the first expiry needs two.
+    for (nights, requests) in [(1..=2, 0), (3..=3, requests)] {
+        let mut operator = sandbox.start_operator(&[]).await?;
+        until_ready(&client, sites).await?;
+        for night in nights {
+            create_expired_backups(&client, sites, night).await?;
+            verified.reaches(night * sites).await?;
+        }
+        make_refused_requests(&client, requests).await?;
+        operator.process_mut().stop(STOPS)?;
+        let (took, cost) = expire(&sandbox, sites).await?;
+        println!("{sites} sites, {requests} requests: {took:.1?}, {cost:.1?} of the API server");
+        costs.push(cost);
+    }
+    println!("with the requests it costs {:.2} times as much", costs[1].div_duration_f64(costs[0]));
+    sandbox.stop()
+}
+
+async fn create_expired_backups(client: &Client, sites: usize, night: usize) -> Result<()> {
+    in_parallel((0..sites).map(name).map(|site| {
+        let backup = json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": format!("{site}-{night}")},
+            "spec": {"siteRef": {"name": site}, "keepUntilTime": "2020-01-01T00:00:00Z"},
+        });
+        post(client, format!("{REPRIEVE}/backups"), backup)
+    }))
+    .await
+}
+
+async fn make_refused_requests(client: &Client, requests: usize) -> Result<()> {
+    let ended = Count::of(client, DeletionRequest::has_ended);
+    in_parallel((0..requests).map(|n| {
+        let request = json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "DeletionRequest", "metadata": {"name": format!("old-{n}")},
+            "spec": {"target": {"kind": "Site", "ids": [format!("nobody-{n}")]}, "reason": "a benchmark"},
+        });
+        post(client, format!("{REPRIEVE}/deletionrequests"), request)
+    }))
+    .await?;
+    ended.reaches(requests).await
+}
+
+/// The time of one sweep, and the API server's processor time. In this process: an operator sweeps every six hours.
+async fn expire(sandbox: &Sandbox, sites: usize) -> Result<(Duration, Duration)> {
+    let ctx = Context::new(sandbox.client_for(&sandbox.operator_kubeconfig()).await?);
+    let store = Store::open(&format!("file://{}", sandbox.store_dir().display())).await?;
+    let (begun, cpu) = (Instant::now(), api_server_cpu(sandbox));
+    let expired = sweep(&ctx, &store).await?.expired.len();
+    ensure!(expired == sites, "{expired} backups of {sites} sites have expired");
+    Ok((begun.elapsed(), api_server_cpu(sandbox) - cpu))
+}
