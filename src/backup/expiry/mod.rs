@@ -10,8 +10,8 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
 use self::decide::{Needed, Owner, Verdict, decide};
-use super::lists::{open_requests, requests, running};
-use crate::api::{Backup, DeletionRequest, EntityPhase, Reason, Site, TargetKind, Time};
+use super::lists::{requests, running};
+use crate::api::{Backup, EntityPhase, Reason, Site, TargetKind, Time};
 use crate::cluster::{
     Context, During, Error, EventRecord, ObjectVersion, Result, api_server_time, by_name,
     delete_if_unchanged, selectable,
@@ -24,74 +24,47 @@ pub struct Swept {
     pub left_over: Vec<String>,
 }
 
-/// Looks through the whole store once. Where clocks disagree, nothing more is taken away; where something of a site
-/// cannot be read or taken away, nothing more of that site.
+/// Looks through the whole store once. Where clocks disagree or something cannot be read, nothing more is
+/// taken away.
 pub async fn sweep(ctx: &Context, store: &Store) -> Result<Swept> {
+    let cannot = |error| Error::answer("look for backups that have expired", error);
     let mut swept = Swept::default();
-    // Once for all: a purge stays one, and a Site that is purged meanwhile keeps its last backup until the next sweep.
-    let purged = purged_sites(ctx).await?;
     for folder in store.site_folders().await.map_err(cannot)? {
+        // Read anew for each site: what something depends on now must not come from a memory.
         let now = time(ctx, "expire backups").await?;
-        if let Err(error) = sweep_site(ctx, store, &folder, &purged, now, &mut swept).await {
-            tracing::warn!(folder, "no more backups of this site expire for now: {error}");
+        let archives = store.site_archives(&folder).await.map_err(cannot)?;
+        if archives.listing.entries.is_empty() && archives.expired.is_empty() {
+            if archives.is_empty() {
+                delete_newer_apps(ctx, store, &folder).await?;
+            }
+            continue;
+        }
+        for refused in &archives.listing.refused {
+            tracing::error!(folder, "no backup of this site expires: {refused}");
+        }
+        // Most have nothing to give away: what costs requests is asked for the others alone.
+        let nobody = Owner { lives: None, purged: all_uids(&archives.listing.entries) };
+        if decide(&archives, &nobody, &unasked(&archives.listing.entries), now)
+            == Verdict::default()
+        {
+            continue;
+        }
+        let asked = read_cluster(ctx, &archives.listing.entries, now).await?;
+        let verdict = decide(&archives, &asked.owner, &asked.needed, now);
+        for location in verdict.left_over {
+            store.take_away(&location).await.map_err(cannot)?;
+            tracing::info!(location, "took away the archive of an attempt that had failed");
+            swept.left_over.push(location);
+        }
+        for entry in verdict.expired {
+            // First: once its entry has gone, nothing leads to it any more.
+            let backup = delete_backup(ctx, &asked, &entry).await?;
+            store.take_away(&entry.location).await.map_err(cannot)?;
+            record_expired(ctx, &asked, backup, &entry).await;
+            swept.expired.push(entry);
         }
     }
     Ok(swept)
-}
-
-fn cannot(error: impl ToString) -> Error {
-    Error::answer("look for backups that have expired", error)
-}
-
-/// The UIDs of the Sites that were purged for requests that have ended.
-async fn purged_sites(ctx: &Context) -> Result<BTreeSet<String>> {
-    let ended = requests(ctx).await?.into_iter().filter(DeletionRequest::has_ended);
-    let entities = ended.filter_map(|request| request.status?.plan).flat_map(|plan| plan.entities);
-    let sites = entities.filter(|e| e.phase == EntityPhase::Purged && e.kind == TargetKind::Site);
-    Ok(sites.map(|site| site.uid).collect())
-}
-
-async fn sweep_site(
-    ctx: &Context,
-    store: &Store,
-    folder: &str,
-    purged: &BTreeSet<String>,
-    now: Time,
-    swept: &mut Swept,
-) -> Result<()> {
-    let archives = store.site_archives(folder).await.map_err(cannot)?;
-    let entries = &archives.listing.entries;
-    if entries.is_empty() && archives.expired.is_empty() {
-        if archives.is_empty() {
-            delete_newer_apps(ctx, store, folder).await?;
-        }
-        return Ok(());
-    }
-    for refused in &archives.listing.refused {
-        tracing::error!(folder, "no backup of this site expires: {refused}");
-    }
-    // Most have nothing to give away: what costs requests is asked for the others alone.
-    let purged = &all_uids(entries) & purged;
-    let nobody = Owner { lives: None, purged: purged.clone() };
-    if decide(&archives, &nobody, &unasked(entries), now) == Verdict::default() {
-        return Ok(());
-    }
-    // Read anew for each site: what something depends on now must not come from a memory.
-    let asked = read_cluster(ctx, entries, purged, now).await?;
-    let verdict = decide(&archives, &asked.owner, &asked.needed, now);
-    for location in verdict.left_over {
-        store.take_away(&location).await.map_err(cannot)?;
-        tracing::info!(location, "took away the archive of an attempt that had failed");
-        swept.left_over.push(location);
-    }
-    for entry in verdict.expired {
-        // First: once its entry has gone, nothing leads to it any more.
-        let backup = delete_backup(ctx, &asked, &entry).await?;
-        store.take_away(&entry.location).await.map_err(cannot)?;
-        record_expired(ctx, &asked, backup, &entry).await;
-        swept.expired.push(entry);
-    }
-    Ok(())
 }
 
 /// Takes away what was recorded of the Apps of a site of which no backup is left: with none, nothing can
@@ -149,21 +122,28 @@ async fn read_site(ctx: &Context, entries: &[CatalogueEntry]) -> Result<Option<S
 async fn read_cluster(
     ctx: &Context,
     entries: &[CatalogueEntry],
-    purged: BTreeSet<String>,
     now: Time,
 ) -> Result<ClusterState> {
     let site = read_site(ctx, entries).await?;
     let keep = |site: &Site| site.spec.backup.as_ref().map(|backup| backup.keep_seconds);
     let lives = site.as_ref().map(|site| (site.uid().unwrap_or_default(), keep(site)));
-    let mut owner = Owner { lives, purged };
-    let (restore, requests) = tokio::try_join!(running(ctx), open_requests(ctx))?;
-    let mut needed = Needed { restore, ..Needed::default() };
+    let mut owner = Owner { lives, purged: BTreeSet::new() };
+    let mut needed = Needed { restore: running(ctx).await?, ..Needed::default() };
     let mut open = BTreeSet::new();
-    for request in requests {
+    for request in requests(ctx).await? {
+        let ended = request.has_ended();
+        let status = request.status.clone().unwrap_or_default();
+        let entities = status.plan.map(|plan| plan.entities).unwrap_or_default();
+        if ended {
+            let gone = entities
+                .into_iter()
+                .filter(|e| e.phase == EntityPhase::Purged && e.kind == TargetKind::Site);
+            owner.purged.extend(gone.map(|entity| entity.uid));
+            continue;
+        }
         open.extend(request.uid());
-        needed.ids.extend(request.spec.target.ids);
-        let plan = request.status.and_then(|status| status.plan);
-        for entity in plan.into_iter().flat_map(|plan| plan.entities) {
+        needed.ids.extend(request.spec.target.ids.iter().cloned());
+        for entity in entities {
             needed.ids.insert(entity.id);
             needed.locations.extend(entity.backup.map(|backup| backup.location));
         }
