@@ -862,6 +862,8 @@ spec:
         x-kubernetes-validations:
         - message: "cancel cannot be taken back: make another Restore"
           rule: "!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))"
+    selectableFields:
+    - jsonPath: .status.completionTime
     served: true
     storage: true
     subresources:

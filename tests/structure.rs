@@ -408,7 +408,7 @@ fn only_one_file_deletes() {
     // Of the cluster's objects `expiry` deletes Backups alone, and `drill` scratch namespaces and the
     // Restores of drills.
     let expected = [
-        "backup/expiry/mod.rs",
+        "backup/expiry/act.rs",
         "cluster/client/write.rs",
         "cluster/runtime/guard.rs",
         "deletion/act.rs",

@@ -370,7 +370,7 @@ async fn lose(client: &Client, name: &str) {
 }
 
 /// A request as the operator would have left it.
-async fn purged(client: &Client, name: &str, site: &Site, backup: &Backup) {
+pub async fn purged(client: &Client, name: &str, site: &Site, backup: &Backup) {
     let id = &site.spec.id;
     create(client, json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "DeletionRequest", "metadata": {"name": name}, "spec": {"target": {"kind": "Site", "ids": [id]}, "reason": "by hand"}})).await;
     let status = backup.status.clone().unwrap();

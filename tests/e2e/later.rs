@@ -10,7 +10,7 @@ use reprieve::store::Store;
 pub struct Later {
     pub ctx: Context,
     pub store: Store,
-    proxy: Proxy,
+    pub proxy: Proxy,
 }
 
 impl Later {

@@ -17,7 +17,7 @@ use reprieve::sandbox::audit::AuditLog;
 use reprieve::store::Store;
 use serde_json::{Value, json};
 
-use crate::backup::{backup_says, condition, create, install_crds, until};
+use crate::backup::{backup_says, condition, create, install_crds, purged, until};
 use crate::user::all_steps;
 
 async fn site(client: &Client, name: &str, backup: Value) -> Site {
@@ -179,16 +179,36 @@ async fn expired(ctx: &Context, store: &Store) -> Vec<String> {
     expired.into_iter().map(|entry| entry.backup).collect()
 }
 
+async fn expired_backup(client: &Client, site: &str, n: u8, purpose: BackupPurpose) -> Backup {
+    let name = format!("{site}-{n}");
+    let backup = json!({
+        "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name},
+        "spec": {"siteRef": {"name": site}, "purpose": purpose, "keepUntilTime": LONG_AGO},
+    });
+    create(client, backup).await;
+    backup_says(client, &name, ConditionType::Verified, "True").await
+}
+
+async fn request(client: &Client, name: &str, id: &str) {
+    let request = json!({
+        "apiVersion": "reprieve.dev/v1alpha1", "kind": "DeletionRequest", "metadata": {"name": name},
+        "spec": {"target": {"kind": "Site", "ids": [id]}, "reason": "a test"},
+    });
+    create(client, request).await;
+}
+
+async fn set_state(client: &Client, request: &str, state: &str) {
+    let requests: Api<DeletionRequest> = Api::all(client.clone());
+    let patch = Patch::Merge(json!({"status": {"state": state}}));
+    requests.patch_status(request, &PatchParams::default(), &patch).await.unwrap();
+}
+
 /// B2: as objects the last three stay, in the store what something depends on and the last one.
 async fn b2_what_expires(client: &Client, ctx: &Context, store: &Store, store_dir: &Path) {
     site(client, "old", json!(null)).await;
     // Each expired before it was made; of the third its Backup alone says later that it is kept.
     for n in 1..=5 {
-        create(client, json!({
-            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": format!("old-{n}")},
-            "spec": {"siteRef": {"name": "old"}, "keepUntilTime": LONG_AGO},
-        })).await;
-        backup_says(client, &format!("old-{n}"), ConditionType::Verified, "True").await;
+        expired_backup(client, "old", n, BackupPurpose::Manual).await;
         // Creation times have the resolution of a second, and names decide within one.
     }
     let api: Api<Backup> = Api::all(client.clone());
@@ -215,13 +235,22 @@ async fn b2_what_expires(client: &Client, ctx: &Context, store: &Store, store_di
     create(client, restore).await;
     assert_eq!(expired(ctx, store).await, [""; 0]);
     let restores: Api<Restore> = Api::all(client.clone());
-    restores.delete("runs", &DeleteParams::default()).await.unwrap();
-    let request = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "DeletionRequest", "metadata": {"name": "open"}, "spec": {"target": {"kind": "Site", "ids": ["id-old="]}, "reason": "a test"}});
-    create(client, request).await;
+    let begun = Patch::Merge(json!({"status": {"startTime": LONG_AGO}}));
+    restores.patch_status("runs", &PatchParams::default(), &begun).await.unwrap();
     assert_eq!(expired(ctx, store).await, [""; 0]);
-    let requests: Api<DeletionRequest> = Api::all(client.clone());
-    let ended = Patch::Merge(json!({"status": {"state": "Cancelled"}}));
-    requests.patch_status("open", &PatchParams::default(), &ended).await.unwrap();
+    let ended = Patch::Merge(json!({"status": {"completionTime": LONG_AGO}}));
+    restores.patch_status("runs", &PatchParams::default(), &ended).await.unwrap();
+    request(client, "open", "id-old=").await;
+    assert_eq!(expired(ctx, store).await, [""; 0]);
+    for state in ["Planning", "AwaitingApproval", "Approved", "Held", "Purging"] {
+        set_state(client, "open", state).await;
+        assert_eq!(expired(ctx, store).await, [""; 0], "{state}");
+    }
+    set_state(client, "open", "Cancelled").await;
+    for state in ["Completed", "Refused", "Expired"] {
+        request(client, &state.to_lowercase(), "id-old=").await;
+        set_state(client, &state.to_lowercase(), state).await;
+    }
 
     // What is in the catalogue and cannot be read might be the newest.
     let damaged = store_dir.join("sites/id-old_3d/x.u.1.json");
@@ -270,6 +299,67 @@ async fn b2_what_expires(client: &Client, ctx: &Context, store: &Store, store_di
     assert!(error.to_string().contains("keepUntilTime may only grow"), "{error}");
 }
 
+async fn each_site_expires_by_itself(
+    sandbox: &Sandbox,
+    ctx: &Context,
+    store: &Store,
+    store_dir: &Path,
+) {
+    let client = &sandbox.admin();
+    for name in ["locked", "lost", "purged"] {
+        let site = site(client, name, json!(null)).await;
+        expired_backup(client, name, 1, BackupPurpose::Manual).await;
+        let last = expired_backup(client, name, 2, BackupPurpose::Manual).await;
+        Api::<Site>::all(client.clone()).delete(name, &DeleteParams::default()).await.unwrap();
+        if name == "purged" {
+            purged(client, name, &site, &last).await;
+        }
+    }
+    // The store refuses to write the mark with which an archive begins to go.
+    let first = &store.backups_of("id-locked=").await.unwrap()[0];
+    let mark = store_dir.join(format!("{}.expired", first.location));
+    std::fs::create_dir(&mark).unwrap();
+    let failures = ctx.metrics.expiry_failures.get();
+    let mut audit = sandbox.audit_from_now().unwrap();
+    assert_eq!(expired(ctx, store).await, ["lost-1", "purged-1", "purged-2"]);
+    assert_eq!(ctx.metrics.expiry_failures.get(), failures + 1);
+    assert_eq!(lists_of_requests(&mut audit), ["all", "open"], "once for the three");
+
+    // With many sites in between, what is open is read anew.
+    std::fs::remove_dir(&mark).unwrap();
+    for n in 0..40 {
+        std::fs::create_dir(store_dir.join(format!("sites/id-other-{n}"))).unwrap();
+    }
+    site(client, "rear", json!(null)).await;
+    for n in 1..=2 {
+        expired_backup(client, "rear", n, BackupPurpose::Manual).await;
+    }
+    assert_eq!(expired(ctx, store).await, ["locked-1", "rear-1"]);
+    assert_eq!(lists_of_requests(&mut audit), ["all", "open", "open"]);
+}
+
+fn lists_of_requests(audit: &mut AuditLog) -> Vec<&'static str> {
+    let lists = audit.read().unwrap().into_iter().filter(|r| r.verb == "list");
+    // The cluster's controllers list every kind.
+    let ours = lists.filter(|r| r.resource == "deletionrequests" && r.user.name == "admin");
+    ours.map(|r| if r.uri.contains("fieldSelector") { "open" } else { "all" }).collect()
+}
+
+async fn a_backup_stays_that_an_ended_request_names(client: &Client) {
+    let site = site(client, "named", json!(null)).await;
+    let first = expired_backup(client, "named", 1, BackupPurpose::BeforeDeletion).await;
+    purged(client, "names", &site, &first).await;
+    for n in 2..=5 {
+        expired_backup(client, "named", n, BackupPurpose::Manual).await;
+    }
+    let left = until("the second Backup is gone", || async {
+        let all: Vec<_> = backups_of(client, "named").await.iter().map(|b| b.name_any()).collect();
+        all.iter().all(|name| name != "named-2").then_some(all)
+    })
+    .await;
+    assert_eq!(left, ["named-1", "named-3", "named-4", "named-5"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_come_by_schedule_and_go_when_they_expire() {
     let Some(sandbox) = Sandbox::for_test(crate::user::REPRIEVE).await else { return };
@@ -290,6 +380,8 @@ async fn backups_come_by_schedule_and_go_when_they_expire() {
     b2_what_expires(&client, &ctx, &store, &store_dir).await;
     let filtered = audit.read().unwrap().into_iter().find(|r| r.uri.contains(".id%3D"));
     assert!(filtered.is_none(), "the whole fleet is gone through for one site: {filtered:?}");
+    each_site_expires_by_itself(&sandbox, &ctx, &store, &store_dir).await;
+    a_backup_stays_that_an_ended_request_names(&client).await;
     if all_steps() {
         says(&client, "fails", "False BackupFailed").await;
     }

@@ -2410,6 +2410,8 @@ spec:
         x-kubernetes-validations:
         - message: "cancel cannot be taken back: make another DeletionRequest"
           rule: "!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))"
+    selectableFields:
+    - jsonPath: .status.state
     served: true
     storage: true
     subresources:
@@ -4079,6 +4081,8 @@ spec:
         x-kubernetes-validations:
         - message: "cancel cannot be taken back: make another Restore"
           rule: "!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))"
+    selectableFields:
+    - jsonPath: .status.completionTime
     served: true
     storage: true
     subresources:

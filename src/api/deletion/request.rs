@@ -21,6 +21,7 @@ use crate::api::time::Time;
     category = "reprieve",
     status = "DeletionRequestStatus",
     derive = "PartialEq",
+    selectable = ".status.state",
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be taken back: make another DeletionRequest"),
     doc = "Asks for the deletion of Sites or Apps. Creating it is the dry run: nothing else happens until people approved the digest of the plan in its status.",
     printcolumn(

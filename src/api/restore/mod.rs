@@ -30,6 +30,7 @@ use crate::api::time::Time;
     category = "reprieve",
     status = "RestoreStatus",
     derive = "PartialEq",
+    selectable = ".status.completionTime",
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be taken back: make another Restore"),
     doc = "Brings deleted sites, and lost namespaces of sites, back from their backups, several at a time, and reads every object back. It overwrites nothing that lives.",
     printcolumn(

@@ -17,6 +17,20 @@ pub struct Owner {
     pub purged: BTreeSet<String>,
 }
 
+impl Owner {
+    /// That of these entries, where these Sites of the fleet were purged. One that lives again is not.
+    pub fn of(
+        entries: &[CatalogueEntry],
+        lives: Option<(String, Option<i64>)>,
+        purged: &BTreeSet<String>,
+    ) -> Self {
+        let gone = |uid: &&String| lives.as_ref().is_none_or(|(living, _)| living != *uid);
+        let uids = entries.iter().map(|entry| &entry.site.uid);
+        let purged = uids.filter(|uid| purged.contains(*uid)).filter(gone).cloned().collect();
+        Self { lives, purged }
+    }
+}
+
 /// What keeps archives, whatever their time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Needed {
@@ -45,6 +59,14 @@ pub fn time(own: Time, api_server: Time) -> Result<Time, String> {
         ));
     }
     Ok(own.min(api_server))
+}
+
+/// Whether anything would go if no Site lived and nothing needed it: only then the cluster is asked.
+pub fn may_have_expired(archives: &SiteArchives, purged: &BTreeSet<String>, now: Time) -> bool {
+    let entries = &archives.listing.entries;
+    let backups = entries.iter().map(|entry| (entry.location.clone(), entry.keep_until_time));
+    let needed = Needed { backups: backups.collect(), ..Needed::default() };
+    decide(archives, &Owner::of(entries, None, purged), &needed, now) != Verdict::default()
 }
 
 pub fn decide(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time) -> Verdict {

@@ -146,6 +146,18 @@ fn the_last_one_goes_only_of_what_was_purged() {
 }
 
 #[test]
+fn the_cluster_is_asked_only_where_something_could_go() {
+    let all = archives(vec![entry("u1", 0, Some(5))]);
+    let (nobody, purged) = (BTreeSet::new(), ["u1".to_owned(), "u9".to_owned()].into());
+    assert!(!may_have_expired(&all, &purged, at(4 * DAY)));
+    assert!(may_have_expired(&all, &purged, at(6 * DAY)));
+    assert!(!may_have_expired(&all, &nobody, at(6 * DAY)), "the last one stays");
+    // etcd was set back to before the purge.
+    let again = Owner::of(&all.listing.entries, living(None).lives, &purged);
+    assert_eq!(again, living(None));
+}
+
+#[test]
 fn nothing_goes_by_a_catalogue_that_cannot_be_read_or_a_clock_that_is_wrong() {
     let mut all = archives(vec![entry("u1", 0, Some(1)), entry("u1", 1, Some(1))]);
     all.listing.refused.push(StoreError::Entry { location: "x".into(), damage: Damage::Unsigned });

@@ -6,11 +6,12 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use kube::{Api, ResourceExt};
 
+use super::act::delete;
 use super::history_limit::too_many;
-use crate::api::{Backup, Restore};
-use crate::backup::lists::{PAGE, every, requests};
+use crate::api::{Backup, BackupPurpose};
+use crate::backup::lists::{open_requests, open_restores, requests};
 use crate::backup::watch::{Ended, History};
-use crate::cluster::{Context, During, Error, Pages, Result, Shutdown};
+use crate::cluster::{Context, During, Error, Result, Shutdown};
 use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -35,21 +36,26 @@ pub async fn run(ctx: Context, store: Store, history: History, down: Shutdown) {
 
 async fn trim(ctx: &Context, store: &Store, sites: &[Vec<Ended>]) -> Result<()> {
     let now = ctx.now();
-    if sites.iter().all(|known| too_many(known, &BTreeSet::new(), now).is_empty()) {
+    let candidates: Vec<&Ended> =
+        sites.iter().flat_map(|known| too_many(known, &BTreeSet::new(), now)).collect();
+    if candidates.is_empty() {
         return Ok(());
     }
+    // A request names only what was made for it: in most nights those that have ended need not be read.
+    let requests = match candidates.iter().any(|it| it.purpose == BackupPurpose::BeforeDeletion) {
+        true => requests(ctx).await?,
+        false => open_requests(ctx).await?,
+    };
     let mut referenced: BTreeSet<String> = BTreeSet::new();
-    for request in requests(ctx).await? {
+    for request in requests {
         let status = request.status.unwrap_or_default();
         let entities = status.plan.map(|plan| plan.entities).unwrap_or_default();
         referenced.extend(entities.into_iter().filter_map(|e| Some(e.backup?.name)));
     }
-    for restore in every::<Restore>(ctx, Pages::of(PAGE), "list every Restore").await? {
+    for restore in open_restores(ctx).await? {
         let Ok(restore) = restore.0 else { return Ok(()) };
-        if !restore.has_ended() {
-            let refs = restore.spec.source.backup_refs.into_iter().flatten();
-            referenced.extend(refs.map(|backup| backup.name));
-        }
+        let refs = restore.spec.source.backup_refs.into_iter().flatten();
+        referenced.extend(refs.map(|backup| backup.name));
     }
     let surplus = sites.iter().flat_map(|known| too_many(known, &referenced, now));
     let all: Vec<_> = surplus.map(|backup| take_out(ctx, store, backup)).collect();
@@ -64,7 +70,7 @@ async fn take_out(ctx: &Context, store: &Store, Ended { name, uid, .. }: &Ended)
     if let Some(backup) = live.filter(|backup| backup.uid() == *uid)
         && is_told_by_the_catalogue(store, &backup).await?
     {
-        super::delete(ctx, &backup).await?;
+        delete(ctx, &backup).await?;
         tracing::info!(name, "newer Backups of the site are there; its archive stays");
     }
     Ok(())

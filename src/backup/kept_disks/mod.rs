@@ -21,11 +21,12 @@ pub async fn look(ctx: &Context, store: &Store) -> Result<()> {
     let mut counts = Counts::default();
     let mut kept = observe::volumes(ctx).await?;
     kept.extend(observe::contents(ctx).await?);
+    let ended = observe::ended(ctx, &kept).await?;
     let groups = observe::groups(kept);
     let ledger = observe::ledger(store, &groups).await?;
     for disks in groups {
         // Read anew for the disks of each site: what is needed now must not come from a memory.
-        let mut facts = observe::in_cluster(ctx, disks).await?;
+        let mut facts = observe::in_cluster(ctx, disks, &ended).await?;
         if facts.disks.iter().any(|disk| blockers::own_blocker(disk).is_none()) {
             observe::in_store(ctx, store, &ledger, &mut facts).await?;
         }

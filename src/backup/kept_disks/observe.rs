@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::blockers::{by_its_marks, own_blocker};
 use super::facts::{Disk, Facts, Used};
-use crate::api::{App, Backup, DeletionRequest, Site, TargetKind, names};
+use crate::api::{App, DeletionRequest, Site, TargetKind, names};
 use crate::backup::expiry;
-use crate::backup::lists::{PAGE, every, requests, running};
+use crate::backup::lists::{PAGE, backups_for, requests, running};
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::hold_record::OriginalState;
@@ -104,8 +104,41 @@ pub async fn ledger(store: &Store, groups: &[Vec<Disk>]) -> Result<Documents<Pur
     store.purges().await.map_err(cannot)
 }
 
+/// The UIDs of the requests that these disks are kept for.
+fn kept_by<'a>(disks: impl IntoIterator<Item = &'a Disk>) -> BTreeSet<String> {
+    let formers = disks.into_iter().filter_map(|disk| OriginalState::of(&disk.value));
+    formers.flat_map(|former| former.requests).collect()
+}
+
+/// The requests of these disks, by UID, of which nothing changes any more. None: it was deleted.
+pub type Ended = BTreeMap<String, Option<DeletionRequest>>;
+
+/// Read after the disks: a request that has marked one and is not there is gone for good.
+pub async fn ended(ctx: &Context, disks: &[Disk]) -> Result<Ended> {
+    let mut all = by_uid(ctx, kept_by(disks)).await?;
+    all.retain(|_, request| request.as_ref().is_none_or(DeletionRequest::has_ended));
+    Ok(all)
+}
+
+/// No request is found by its UID but in a list of all.
+async fn by_uid(
+    ctx: &Context,
+    uids: BTreeSet<String>,
+) -> Result<BTreeMap<String, Option<DeletionRequest>>> {
+    let mut found: BTreeMap<_, _> = uids.into_iter().map(|uid| (uid, None)).collect();
+    if found.is_empty() {
+        return Ok(found);
+    }
+    for request in requests(ctx).await? {
+        if let Some(place) = request.uid().and_then(|uid| found.get_mut(&uid)) {
+            *place = Some(request);
+        }
+    }
+    Ok(found)
+}
+
 /// Reads these disks again, who has them, and what the cluster says of their Site.
-pub async fn in_cluster(ctx: &Context, listed: Vec<Disk>) -> Result<Facts> {
+pub async fn in_cluster(ctx: &Context, listed: Vec<Disk>, ended: &Ended) -> Result<Facts> {
     let mut disks = vec![];
     for mut disk in listed {
         if by_its_marks(&disk).is_none() {
@@ -120,7 +153,12 @@ pub async fn in_cluster(ctx: &Context, listed: Vec<Disk>) -> Result<Facts> {
         disks.push(disk);
     }
     // After the disks as well: a request that marks one later changes it, and one that marked it before is here.
-    let requests = requests(ctx).await?;
+    let uids = kept_by(&disks);
+    let known: Option<Vec<_>> = uids.iter().map(|uid| ended.get(uid).cloned()).collect();
+    let requests = match known {
+        Some(known) => known,
+        None => by_uid(ctx, uids).await?.into_values().collect(),
+    };
     let restore = running(ctx).await?;
     let kept_for = disks.first().map(|disk| disk.kept_for.clone()).unwrap_or_default();
     let sites: Api<Site> = Api::all(ctx.client.clone());
@@ -129,15 +167,12 @@ pub async fn in_cluster(ctx: &Context, listed: Vec<Disk>) -> Result<Facts> {
         Some(site) => half_restored(ctx, site).await?,
         None => None,
     };
-    let formers = disks.iter().filter_map(|disk| OriginalState::of(&disk.value));
-    let uids: BTreeSet<String> = formers.flat_map(|former| former.requests).collect();
-    let ours = |request: &&DeletionRequest| request.uid().is_some_and(|uid| uids.contains(&uid));
     Ok(Facts {
         disks,
         now: ctx.now(),
         purges: vec![],
         ledger_refused: None,
-        requests: requests.iter().filter(ours).cloned().collect(),
+        requests: requests.into_iter().flatten().collect(),
         backups: vec![],
         archives: BTreeMap::new(),
         living: BTreeSet::new(),
@@ -176,8 +211,7 @@ pub async fn in_store(
 ) -> Result<()> {
     facts.now = expiry::time(ctx, "look at kept disks").await?;
     let kept_for = facts.disks.first().map(|disk| disk.kept_for.clone()).unwrap_or_default();
-    let formers = facts.disks.iter().filter_map(|disk| OriginalState::of(&disk.value));
-    let requests: BTreeSet<String> = formers.flat_map(|former| former.requests).collect();
+    let requests = kept_by(&facts.disks);
     // A request may have purged a hundred; the others are other groups' business.
     let ours = |purge: &&Purge| {
         purge.site_of().is_some_and(|(name, _)| name == kept_for)
@@ -185,9 +219,10 @@ pub async fn in_store(
     };
     facts.purges = ledger.good.iter().filter(ours).cloned().collect();
     facts.ledger_refused = ledger.refused.first().map(ToString::to_string);
-    for backup in every::<Backup>(ctx, Pages::of(PAGE), "list every Backup").await? {
-        let DeserializeGuard(backup) = backup;
-        facts.backups.push(backup.map_err(|error| cannot(error.error))?);
+    for request in &requests {
+        for DeserializeGuard(backup) in backups_for(ctx, request).await? {
+            facts.backups.push(backup.map_err(|error| cannot(error.error))?);
+        }
     }
     facts.guard = observe_guard(ctx, &ProbeTargets::default()).await?.problems;
     store.is_there().await.map_err(cannot)?;
@@ -283,7 +318,8 @@ mod tests {
         };
         let ctx = Context::new(Client::new(tower::service_fn(server), "default"));
         let live: DynamicObject = serde_json::from_value(volume).unwrap();
-        let facts = in_cluster(&ctx, vec![disk(&volume_kind(), &live)]).await.unwrap();
+        let facts =
+            in_cluster(&ctx, vec![disk(&volume_kind(), &live)], &Ended::new()).await.unwrap();
         assert_eq!(facts.requests.len(), 1, "{facts:?}");
     }
 }

@@ -49,6 +49,9 @@ metrics! {
         pub kept_disks: Family<KeptDisk, Gauge> = "kept_disks",
         /// Archives that were taken out of the store because they had expired
         pub expired_archives: Counter = "expired_archives",
+        /// Times that the backups of a site could not be read or taken away when the store was looked
+        /// through; the log says why
+        pub expiry_failures: Counter = "expiry_failures",
         /// Backups that refer to the archive of an earlier one, because their site had not changed
         pub unchanged_backups: Counter = "unchanged_backups",
         /// Deletes of Sites, Apps and CustomResourceDefinitions that nobody asked for and that the guard

@@ -7,6 +7,7 @@ use crate::people::People;
 use crate::user::expect;
 use chrono::{TimeDelta, Utc};
 use reprieve::api::{Time, names};
+use reprieve::sandbox::proxy::Verb;
 use serde_json::{Value, json};
 
 /// Formerly Delete, Retain and Delete; the last one is to be kept for good.
@@ -58,6 +59,12 @@ pub async fn announced_then_done(stage: &People) {
         assert_eq!(names_of(&kept), all, "after {days} days");
         assert!(kept.iter().all(|(_, time)| time.is_null()), "its backups are there: {kept:?}");
     }
+    // Once for the store and once for the disks, however many sites have some.
+    let whole = |kind: &str| {
+        let lists = later.proxy.log().into_iter().filter(|call| call.verb == Verb::List);
+        lists.filter(|call| call.resource == kind && !call.uri.contains("Selector")).count()
+    };
+    assert_eq!((whole("deletionrequests"), whole("backups")), (2 * 2, 0), "in two looks");
 
     // Every Backup says how long it is kept: 30 days past the purge, and a day more.
     later.look(40).await;
