@@ -16,8 +16,10 @@ use reprieve::store::Store;
 use serde_json::json;
 
 mod common;
-use common::fleet::{make_sites, name, until_ready, until_settled};
+use common::fleet::{create_backups, make_sites, until_ready, until_settled};
 use common::{Count, REPRIEVE, STOPS, api_server_cpu, in_parallel, post};
+
+const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 
 /// The cost of expiry, without and with DeletionRequests that have ended.
 #[derive(Debug, Parser)]
@@ -49,7 +51,7 @@ async fn main() -> Result<()> {
         let mut operator = sandbox.start_operator(&[]).await?;
         until_ready(&client, sites).await?;
         for night in nights {
-            create_expired_backups(&client, sites, night).await?;
+            create_backups(&client, sites, &format!("-{night}"), Some(LONG_AGO)).await?;
             verified.reaches(night * sites).await?;
         }
         make_refused_requests(&client, requests).await?;
@@ -60,17 +62,6 @@ async fn main() -> Result<()> {
     }
     println!("with the requests it costs {:.2} times as much", costs[1].div_duration_f64(costs[0]));
     sandbox.stop()
-}
-
-async fn create_expired_backups(client: &Client, sites: usize, night: usize) -> Result<()> {
-    in_parallel((0..sites).map(name).map(|site| {
-        let backup = json!({
-            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": format!("{site}-{night}")},
-            "spec": {"siteRef": {"name": site}, "keepUntilTime": "2020-01-01T00:00:00Z"},
-        });
-        post(client, format!("{REPRIEVE}/backups"), backup)
-    }))
-    .await
 }
 
 async fn make_refused_requests(client: &Client, requests: usize) -> Result<()> {

@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 
 mod common;
 use common::bystander::Bystander;
-use common::fleet::{OBJECTS, back_up, lose, make_fleet, name, until_ready};
+use common::fleet::{OBJECTS, back_up, lose, make_fleet, name, until_ready, until_rolled_out};
 use common::{IN_FLIGHT, PATIENCE, REPRIEVE, STOPS, median, post};
 
 /// Backups that one Restore can name.
@@ -51,10 +51,11 @@ struct Args {
     /// reads it from etcd for each object that is created in it, which the plain loop never meets.
     #[arg(long, default_value_t = 30)]
     pause: u64,
-    /// Where to write each request during the restore, a line each.
+    /// Where to write each request of the last restore, a line each.
     #[arg(long)]
     trace: Option<PathBuf>,
-    /// Where to write a profile, for `go tool pprof`, of a second API server that serves the operator alone.
+    /// Where to write a profile of the last restore, for `go tool pprof`: of a second API server that serves the
+    /// operator alone.
     #[arg(long)]
     profile: Option<PathBuf>,
     /// The operator's program: other builds, to compare. Several take turns in each round.
@@ -68,6 +69,8 @@ struct Args {
 /// What was measured of one fleet.
 struct Measured {
     plain: f64,
+    /// Until the loop's Deployments are rolled out: it does not wait for that, a restore does.
+    rolled_out: f64,
     written: f64,
     verified: f64,
     p99: Duration,
@@ -89,7 +92,7 @@ async fn main() -> Result<()> {
         }
     }
     println!(
-        "\n sites  plain loop   restore  ratio: written  verified   from    to      p99   memory"
+        "\n sites  plain loop   restore  ratio: written  verified   from    to to rolled out      p99   memory"
     );
     for ((sites, program), rounds) in &all {
         println!("{sites:6}  {}  {}", row(rounds), program.display());
@@ -105,13 +108,14 @@ fn row(rounds: &[Measured]) -> String {
     let of = |value: fn(&Measured) -> f64| median(rounds.iter().map(value));
     let ratios = || rounds.iter().map(|m| m.plain / m.verified);
     format!(
-        "{:8.1} s {:7.1} s {:15.2} {:9.2} {:6.2} {:5.2} {:5.0} ms {:4.0} MiB",
+        "{:8.1} s {:7.1} s {:15.2} {:9.2} {:6.2} {:5.2} {:13.2} {:5.0} ms {:4.0} MiB",
         of(|m| m.plain),
         of(|m| m.verified),
         of(|m| m.plain / m.written),
         median(ratios()),
         ratios().fold(f64::INFINITY, f64::min),
         ratios().fold(0.0, f64::max),
+        of(|m| m.rolled_out / m.verified),
         of(|m| m.p99.as_millis() as f64),
         of(|m| m.peak as f64),
     )
@@ -155,6 +159,9 @@ async fn measure(sites: usize, program: &Path, args: &Args) -> Result<Measured> 
     make_fleet(&client, sites, OBJECTS, None).await?;
     let plain = begun.elapsed().as_secs_f64();
     println!("plain loop, {IN_FLIGHT} in flight: {plain:.1} s; {}", cpu.until_now(&sandbox));
+    until_rolled_out(&client, sites).await?;
+    let rolled_out = begun.elapsed().as_secs_f64();
+    println!("plain loop: {rolled_out:.1} s until its Deployments are rolled out");
     println!("plain loop: a bystander's p99 {:.0?}", bystander.p99().await?);
 
     let mut operator = sandbox.start_operator(&[]).await?;
@@ -214,7 +221,7 @@ async fn measure(sites: usize, program: &Path, args: &Args) -> Result<Measured> 
     print_metrics(&operator);
     drop(operator);
     sandbox.stop()?;
-    Ok(Measured { plain, written, verified, p99, peak })
+    Ok(Measured { plain, rolled_out, written, verified, p99, peak })
 }
 
 /// At the first Site an API server parses the schema of our kinds, once for each request that is in flight then.

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
+use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, DeleteParams, ListParams};
 use kube::{Client, ResourceExt as _};
@@ -14,6 +15,8 @@ use super::{Count, PATIENCE, REPRIEVE, get, in_parallel, patch, post, status_whe
 
 /// Objects of a site, its namespace not counted.
 pub const OBJECTS: usize = 20;
+/// Of these.
+const DEPLOYMENTS: usize = 3;
 
 pub fn name(site: usize) -> String {
     format!("site{site}")
@@ -98,7 +101,7 @@ fn objects(site: usize) -> Vec<(String, Value)> {
             json!({"type": "Opaque", "data": {"password": "bm90LWEtcmVhbC1vbmU="}}),
         );
     }
-    for n in 0..3 {
+    for n in 0..DEPLOYMENTS {
         let labels = json!({ "app": format!("web-{n}") });
         add(
             "services",
@@ -163,6 +166,13 @@ pub async fn until_settled(client: &Client, sites: usize) -> Result<()> {
     Ok(())
 }
 
+/// Waits until their controller has seen the Deployments of so many sites: without replicas, a restore waits for no more.
+pub async fn until_rolled_out(client: &Client, sites: usize) -> Result<()> {
+    let is_seen =
+        |it: &Deployment| it.status.as_ref().is_some_and(|s| s.observed_generation.is_some());
+    Count::of(client, is_seen).reaches(DEPLOYMENTS * sites).await
+}
+
 /// Waits until so many Sites are ready, and counted.
 pub async fn until_ready(client: &Client, sites: usize) -> Result<()> {
     let is_ready = |site: &Site| {
@@ -175,16 +185,21 @@ pub async fn until_ready(client: &Client, sites: usize) -> Result<()> {
 /// Backs up every site, and waits until all of it is verified.
 pub async fn back_up(client: &Client, sites: usize) -> Result<()> {
     let verified = Count::of(client, Backup::is_verified);
-    create_backups(client, sites, "").await?;
+    create_backups(client, sites, "", None).await?;
     verified.reaches(sites).await
 }
 
 /// Creates a Backup of every site, named as that with this suffix.
-pub async fn create_backups(client: &Client, sites: usize, suffix: &str) -> Result<()> {
+pub async fn create_backups(
+    client: &Client,
+    sites: usize,
+    suffix: &str,
+    keep_until: Option<&str>,
+) -> Result<()> {
     in_parallel((0..sites).map(|site| {
         let backup = json!({
             "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name(site) + suffix},
-            "spec": {"siteRef": {"name": name(site)}},
+            "spec": {"siteRef": {"name": name(site)}, "keepUntilTime": keep_until},
         });
         post(client, format!("{REPRIEVE}/backups"), backup)
     }))

@@ -178,7 +178,7 @@ impl Bench {
         let verified = Count::of(&client, Backup::is_verified);
         verified.reaches(2 * sites).await?;
         let meter = Meter::start(sandbox, Some(operator))?;
-        create_backups(&client, sites, "-changed").await?;
+        create_backups(&client, sites, "-changed", None).await?;
         verified.reaches(3 * sites).await?;
         self.tell(meter.stop("changed", sites, operator)?)
     }
