@@ -323,6 +323,7 @@ async fn each_site_expires_by_itself(
     let mut audit = sandbox.audit_from_now().unwrap();
     assert_eq!(expired(ctx, store).await, ["lost-1", "purged-1", "purged-2"]);
     assert_eq!(ctx.metrics.expiry_failures.get(), failures + 1);
+    assert_eq!(backups_of(client, "locked").await.len(), 2, "without the mark its Backup stays");
     assert_eq!(lists_of_requests(&mut audit), ["all", "open"], "once for the three");
 
     // With many sites in between, what is open is read anew.

@@ -6,7 +6,7 @@ use super::observe::Facts;
 use crate::api::{Backup, Reason};
 use crate::backup::lists::running;
 use crate::cluster::{Context, Error, EventRecord, ObjectVersion, Result, delete_if_unchanged};
-use crate::store::{CatalogueEntry, Store};
+use crate::store::{CatalogueEntry, Store, StoreError};
 
 pub async fn expire(
     ctx: &Context,
@@ -18,11 +18,18 @@ pub async fn expire(
         backup.status.as_ref().is_some_and(|s| s.location.as_ref() == Some(&entry.location))
     };
     let backup = facts.backups.iter().find(of_entry);
-    // First: once its entry has gone, nothing leads to it any more.
-    if let Some(backup) = backup {
-        delete(ctx, backup).await?;
+    let (location, cannot) = (&entry.location, not_taken(&entry.location));
+    // The mark says that the time has passed when the Backup no longer can.
+    store.mark_expired(location).await.map_err(&cannot)?;
+    // Before the entry: once that has gone, nothing leads to it any more.
+    if let Some(backup) = backup
+        && let Err(error) = delete(ctx, backup).await
+    {
+        // Somebody may have just asked to keep it for longer.
+        store.unmark_expired(location).await.map_err(&cannot)?;
+        return Err(error);
     }
-    take_away(store, &entry.location).await?;
+    store.take_marked_away(location).await.map_err(&cannot)?;
     ctx.metrics.expired_archives.inc();
     let text = format!("the backup {} of {} has expired and is gone", entry.backup, entry.time);
     let note = EventRecord::normal(Reason::BackupExpired, text);
@@ -35,7 +42,7 @@ pub async fn expire(
 }
 
 pub async fn take_left_over(store: &Store, location: &str) -> Result<()> {
-    take_away(store, location).await?;
+    store.take_away(location).await.map_err(not_taken(location))?;
     tracing::info!(location, "took away the archive of an attempt that had failed");
     Ok(())
 }
@@ -49,14 +56,13 @@ pub async fn delete_newer_apps(ctx: &Context, store: &Store, folder: &str) -> Re
         return Ok(());
     }
     for location in newer {
-        take_away(store, &location).await?;
+        store.take_away(&location).await.map_err(not_taken(&location))?;
     }
     Ok(())
 }
 
-async fn take_away(store: &Store, location: &str) -> Result<()> {
-    let taken = store.take_away(location).await;
-    taken.map_err(|error| Error::answer(format!("take {location} away"), error))
+fn not_taken(location: &str) -> impl Fn(StoreError) -> Error {
+    move |error| Error::answer(format!("take {location} away"), error)
 }
 
 /// The one place from which Backups are deleted.

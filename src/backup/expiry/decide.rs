@@ -82,7 +82,7 @@ pub fn decide(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time
     let may_go = |entry: &&CatalogueEntry| {
         !needed.locations.contains(&entry.location)
             && !last.contains(entry.location.as_str())
-            && kept_until(entry, owner, needed).is_some_and(|until| until < now)
+            && kept_until(entry, archives, owner, needed).is_some_and(|until| until < now)
     };
     let (expired, stay): (Vec<_>, Vec<_>) = entries.iter().partition(may_go);
     // What a backup that stays refers to has its objects.
@@ -130,10 +130,16 @@ fn last_ones<'a>(archives: &'a SiteArchives, owner: &Owner) -> BTreeSet<&'a str>
 }
 
 /// Until when a backup is kept: the latest that anybody said. None: for ever.
-fn kept_until(entry: &CatalogueEntry, owner: &Owner, needed: &Needed) -> Option<Time> {
+fn kept_until(
+    entry: &CatalogueEntry,
+    archives: &SiteArchives,
+    owner: &Owner,
+    needed: &Needed,
+) -> Option<Time> {
     let backup = needed.backups.get(&entry.location);
-    // How long it is kept past the purge stands in its Backup alone.
-    if entry.purpose == BackupPurpose::BeforeDeletion && backup.is_none() {
+    // How long it is kept past the purge stands in its Backup alone; that this has passed, in the mark too.
+    let is_told = backup.is_some() || archives.expired.contains(&entry.location);
+    if entry.purpose == BackupPurpose::BeforeDeletion && !is_told {
         return None;
     }
     let keep = owner.lives.as_ref().and_then(|(_, keep)| *keep);

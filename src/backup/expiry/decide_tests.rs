@@ -106,7 +106,7 @@ fn what_something_depends_on_stays() {
 fn before_a_deletion_the_backup_object_says_how_long() {
     let mut before = entry("u1", 0, Some(1));
     before.purpose = BackupPurpose::BeforeDeletion;
-    let all = archives(vec![before.clone(), entry("u1", 1, Some(99))]);
+    let mut all = archives(vec![before.clone(), entry("u1", 1, Some(99))]);
     assert_eq!(gone(&all, &living(None), &Needed::default(), 50), [""; 0], "its Backup is gone");
     let with = |until: i64| Needed {
         backups: [(before.location.clone(), Some(at(until * DAY)))].into(),
@@ -114,6 +114,10 @@ fn before_a_deletion_the_backup_object_says_how_long() {
     };
     assert_eq!(gone(&all, &living(None), &with(60), 50), [""; 0]);
     assert_eq!(gone(&all, &living(None), &with(40), 50), ["b0"]);
+    // Its Backup went, and then the store refused, or the operator was killed.
+    all.expired.push(before.location.clone());
+    assert_eq!(gone(&all, &living(None), &Needed::default(), 50), ["b0"]);
+    assert_eq!(gone(&all, &living(None), &with(60), 50), [""; 0], "a mark outweighs no Backup");
 }
 
 #[test]

@@ -79,19 +79,33 @@ impl Store {
         Ok(found.objects.into_iter().map(|file| file.location.to_string()).collect())
     }
 
-    /// Takes an archive away for ever: first out of the catalogue, so that no entry is ever without
-    /// its archive. What a crash leaves is known by a mark, and taken away by the next call.
+    /// Takes an archive away for ever. What a crash leaves is known by a mark, and taken away by the next call.
     pub async fn take_away(&self, archive: &str) -> Result<(), StoreError> {
+        self.mark_expired(archive).await?;
+        self.take_marked_away(archive).await
+    }
+
+    pub async fn mark_expired(&self, archive: &str) -> Result<(), StoreError> {
         let mark = expired_mark(archive);
-        let entry = Path::from(layout::catalogue_entry(archive));
         let write = upload::put(&*self.objects, &mark, "{}\n".into(), PutMode::Overwrite);
-        write.await.map_err(|error| self.unwritable(error))?;
-        for path in [entry, Path::from(archive), mark] {
-            match self.objects.delete(&path).await {
-                Ok(()) | Err(Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.unwritable(error)),
-            }
+        write.await.map(drop).map_err(|error| self.unwritable(error))
+    }
+
+    pub async fn unmark_expired(&self, archive: &str) -> Result<(), StoreError> {
+        self.delete_if_there(&expired_mark(archive)).await
+    }
+
+    /// First out of the catalogue, so that no entry is ever without its archive.
+    pub async fn take_marked_away(&self, archive: &str) -> Result<(), StoreError> {
+        self.delete_if_there(&Path::from(layout::catalogue_entry(archive))).await?;
+        self.delete_if_there(&Path::from(archive)).await?;
+        self.unmark_expired(archive).await
+    }
+
+    async fn delete_if_there(&self, path: &Path) -> Result<(), StoreError> {
+        match self.objects.delete(path).await {
+            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.unwritable(error)),
         }
-        Ok(())
     }
 }

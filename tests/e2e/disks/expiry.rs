@@ -7,7 +7,7 @@ use crate::people::People;
 use crate::user::expect;
 use chrono::{TimeDelta, Utc};
 use reprieve::api::{Time, names};
-use reprieve::sandbox::proxy::Verb;
+use reprieve::sandbox::proxy::{Fault, Rule, Verb};
 use serde_json::{Value, json};
 
 /// Formerly Delete, Retain and Delete; the last one is to be kept for good.
@@ -65,6 +65,16 @@ pub async fn announced_then_done(stage: &People) {
         lists.filter(|call| call.resource == kind && !call.uri.contains("Selector")).count()
     };
     assert_eq!((whole("deletionrequests"), whole("backups")), (2 * 2, 0), "in two looks");
+
+    // As if somebody had just raised the time of each Backup.
+    let archives = async || later.store.site_archives("sites/site-1").await.expect("the store");
+    let before = archives().await.listing.entries;
+    later.proxy.add(Rule::new(Fault::Answer(409)).verb(Verb::Delete).resource("backups"));
+    later.look(40).await;
+    later.proxy.heal();
+    assert!(later.ctx.metrics.expiry_failures.get() > 0);
+    let after = archives().await;
+    assert_eq!((after.listing.entries, after.expired), (before, vec![]));
 
     // Every Backup says how long it is kept: 30 days past the purge, and a day more.
     later.look(40).await;
