@@ -71,7 +71,7 @@ pub async fn announced_then_done(stage: &People) {
     let before = archives().await.listing.entries;
     later.proxy.add(Rule::new(Fault::Answer(409)).verb(Verb::Delete).resource("backups"));
     later.look(40).await;
-    later.proxy.heal();
+    later.proxy.clear();
     assert!(later.ctx.metrics.expiry_failures.get() > 0);
     let after = archives().await;
     assert_eq!((after.listing.entries, after.expired), (before, vec![]));
