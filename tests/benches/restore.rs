@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 
 mod common;
 use common::bystander::Bystander;
-use common::fleet::{OBJECTS, back_up, lose, make_fleet, name, until_ready, until_rolled_out};
+use common::fleet::{OBJECTS, back_up, lose, make_fleet, name, until_ready};
 use common::{IN_FLIGHT, PATIENCE, REPRIEVE, STOPS, median, post};
 
 /// Backups that one Restore can name.
@@ -69,8 +69,6 @@ struct Args {
 /// What was measured of one fleet.
 struct Measured {
     plain: f64,
-    /// Until the loop's Deployments are rolled out: it does not wait for that, a restore does.
-    rolled_out: f64,
     written: f64,
     verified: f64,
     p99: Duration,
@@ -92,7 +90,7 @@ async fn main() -> Result<()> {
         }
     }
     println!(
-        "\n sites  plain loop   restore  ratio: written  verified   from    to to rolled out      p99   memory"
+        "\n sites  plain loop   restore  ratio: written  verified   from    to      p99   memory"
     );
     for ((sites, program), rounds) in &all {
         println!("{sites:6}  {}  {}", row(rounds), program.display());
@@ -108,14 +106,13 @@ fn row(rounds: &[Measured]) -> String {
     let of = |value: fn(&Measured) -> f64| median(rounds.iter().map(value));
     let ratios = || rounds.iter().map(|m| m.plain / m.verified);
     format!(
-        "{:8.1} s {:7.1} s {:15.2} {:9.2} {:6.2} {:5.2} {:13.2} {:5.0} ms {:4.0} MiB",
+        "{:8.1} s {:7.1} s {:15.2} {:9.2} {:6.2} {:5.2} {:5.0} ms {:4.0} MiB",
         of(|m| m.plain),
         of(|m| m.verified),
         of(|m| m.plain / m.written),
         median(ratios()),
         ratios().fold(f64::INFINITY, f64::min),
         ratios().fold(0.0, f64::max),
-        of(|m| m.rolled_out / m.verified),
         of(|m| m.p99.as_millis() as f64),
         of(|m| m.peak as f64),
     )
@@ -159,9 +156,6 @@ async fn measure(sites: usize, program: &Path, args: &Args) -> Result<Measured> 
     make_fleet(&client, sites, OBJECTS, None).await?;
     let plain = begun.elapsed().as_secs_f64();
     println!("plain loop, {IN_FLIGHT} in flight: {plain:.1} s; {}", cpu.until_now(&sandbox));
-    until_rolled_out(&client, sites).await?;
-    let rolled_out = begun.elapsed().as_secs_f64();
-    println!("plain loop: {rolled_out:.1} s until its Deployments are rolled out");
     println!("plain loop: a bystander's p99 {:.0?}", bystander.p99().await?);
 
     let mut operator = sandbox.start_operator(&[]).await?;
@@ -221,7 +215,7 @@ async fn measure(sites: usize, program: &Path, args: &Args) -> Result<Measured> 
     print_metrics(&operator);
     drop(operator);
     sandbox.stop()?;
-    Ok(Measured { plain, rolled_out, written, verified, p99, peak })
+    Ok(Measured { plain, written, verified, p99, peak })
 }
 
 /// At the first Site an API server parses the schema of our kinds, once for each request that is in flight then.

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
-use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, DeleteParams, ListParams};
 use kube::{Client, ResourceExt as _};
@@ -15,8 +14,6 @@ use super::{Count, PATIENCE, REPRIEVE, get, in_parallel, patch, post, status_whe
 
 /// Objects of a site, its namespace not counted.
 pub const OBJECTS: usize = 20;
-/// Of these.
-const DEPLOYMENTS: usize = 3;
 
 pub fn name(site: usize) -> String {
     format!("site{site}")
@@ -101,7 +98,7 @@ fn objects(site: usize) -> Vec<(String, Value)> {
             json!({"type": "Opaque", "data": {"password": "bm90LWEtcmVhbC1vbmU="}}),
         );
     }
-    for n in 0..DEPLOYMENTS {
+    for n in 0..3 {
         let labels = json!({ "app": format!("web-{n}") });
         add(
             "services",
@@ -164,13 +161,6 @@ pub async fn until_settled(client: &Client, sites: usize) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Waits until their controller has seen the Deployments of so many sites: without replicas, a restore waits for no more.
-pub async fn until_rolled_out(client: &Client, sites: usize) -> Result<()> {
-    let is_seen =
-        |it: &Deployment| it.status.as_ref().is_some_and(|s| s.observed_generation.is_some());
-    Count::of(client, is_seen).reaches(DEPLOYMENTS * sites).await
 }
 
 /// Waits until so many Sites are ready, and counted.

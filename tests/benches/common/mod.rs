@@ -98,7 +98,7 @@ impl Count {
             (watch::channel(0), JoinSet::new(), HashSet::new());
         let all = watcher(Api::<K>::all(client.clone()), watcher::Config::default());
         task.spawn(all.default_backoff().applied_objects().for_each(move |object| {
-            good.extend(object.ok().filter(holds).map(|it| (it.namespace(), it.name_any())));
+            good.extend(object.ok().filter(holds).map(|object| object.name_any()));
             tell.send_replace(good.len());
             ready(())
         }));
