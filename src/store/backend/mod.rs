@@ -149,6 +149,13 @@ impl Store {
         }
     }
 
+    pub(in crate::store) async fn delete_if_there(&self, path: &Path) -> Result<(), StoreError> {
+        match self.objects.delete(path).await {
+            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.unwritable(error)),
+        }
+    }
+
     pub(in crate::store) async fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>, StoreError> {
         let all = self.objects.list(Some(&Path::from(folder))).try_collect().await;
         all.map_err(|error| self.unreadable(error))

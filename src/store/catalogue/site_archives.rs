@@ -1,7 +1,7 @@
 //! One site's part of the store as it lies there, and taking away what has expired.
 
+use object_store::PutMode;
 use object_store::path::Path;
-use object_store::{Error, ObjectStoreExt, PutMode};
 
 use super::Listing;
 use crate::api::Time;
@@ -100,12 +100,5 @@ impl Store {
         self.delete_if_there(&Path::from(layout::catalogue_entry(archive))).await?;
         self.delete_if_there(&Path::from(archive)).await?;
         self.unmark_expired(archive).await
-    }
-
-    async fn delete_if_there(&self, path: &Path) -> Result<(), StoreError> {
-        match self.objects.delete(path).await {
-            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.unwritable(error)),
-        }
     }
 }

@@ -2,7 +2,6 @@
 //! whenever the operator ends.
 
 use object_store::path::Path;
-use object_store::{Error, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
@@ -74,9 +73,6 @@ impl Store {
 
     /// Forgets what was told long ago: it holds the addresses of people.
     pub async fn forget_told(&self, told: &Told) -> Result<(), StoreError> {
-        match self.objects.delete(&Path::from(told.place())).await {
-            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.unwritable(error)),
-        }
+        self.delete_if_there(&Path::from(told.place())).await
     }
 }
