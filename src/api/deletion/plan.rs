@@ -138,6 +138,14 @@ pub struct PlanEntity {
     /// the status of the whole plan has room for. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disks: Vec<VolumeProtection>,
+    /// Custom resources that own data outside the cluster, such as a cloud database. Those that cannot
+    /// be retained come first. A plan lists at most 500. After the purge, this is the record of what
+    /// still exists outside. Not in the digest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub external: Vec<ExternalResource>,
+    /// The number of these custom resources, including those that are not listed. Not in the digest.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub external_count: i64,
     /// What goes on while the entity is held, as `Kind/namespace/name`: DaemonSets, and what an
     /// operator runs from custom resources. As many as there is room for. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -172,6 +180,10 @@ pub struct PlanEntity {
     /// The backup from which it can be restored. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<PlanBackup>,
+    /// The backup from the start of the hold, if its content differs from `backup`. It contains the
+    /// objects that were deleted during the hold. Not in the digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub initial_backup: Option<PlanBackup>,
     /// When it was purged. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purged_time: Option<Time>,
@@ -179,6 +191,22 @@ pub struct PlanEntity {
     /// another one. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved_digest: Option<String>,
+}
+
+fn is_zero(count: &i64) -> bool {
+    *count == 0
+}
+
+/// A custom resource that owns data outside the cluster. No backup contains that data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ExternalResource {
+    /// The object, as `Kind.group/namespace/name`. Example:
+    /// `DBInstance.rds.services.k8s.aws/acme/orders`.
+    pub object: String,
+    /// Whether the hold can make its controller keep the data. If false, the purge destroys the data
+    /// and requires `override`.
+    pub retainable: bool,
 }
 
 /// Requests for which the API server asks a server in a planned entity: an admission webhook, an

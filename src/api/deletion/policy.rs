@@ -93,6 +93,45 @@ pub struct DeletionPolicySpec {
     /// purged in Production; Development goes without.
     #[serde(default, deserialize_with = "blank::given", skip_serializing_if = "Option::is_none")]
     pub alerts: Option<Alerts>,
+    /// More kinds that own data outside the cluster, at most 100. Crossplane, ACK, Config Connector and
+    /// Azure Service Operator are built in. Removing or changing an entry weakens the policy.
+    #[serde(
+        default,
+        deserialize_with = "blank::or_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    #[schemars(length(max = 100))]
+    pub external_kinds: Vec<ExternalKind>,
+}
+
+/// A kind of custom resource that owns data outside the cluster, and the setting that makes its
+/// controller keep the data. Without a setting, a purge of such an object requires `override`.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("has(self.value) ? has(self.annotation) != has(self.field) : !has(self.annotation) && !has(self.field)").message("set value together with either annotation or field, or omit all three")
+)]
+pub struct ExternalKind {
+    /// The API group. A leading `*.` matches all of its subgroups. Example: `atlas.mongodb.com`.
+    #[schemars(length(max = 253), regex(pattern = r"^(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)+$"))]
+    pub group: String,
+    /// The kind. If unset, the entry matches every kind of the group. Example: `AtlasDeployment`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63), regex(pattern = r"^[A-Z][A-Za-z0-9]*$"))]
+    pub kind: Option<String>,
+    /// The annotation that the hold sets to `value`. Example: `mongodb.com/atlas-resource-policy`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 317), regex(pattern = r"^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$"))]
+    pub annotation: Option<String>,
+    /// The field that the hold sets to `value`. Example: `spec.deletionPolicy`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), regex(pattern = r"^spec(\.[A-Za-z0-9_-]+)+$"))]
+    pub field: Option<String>,
+    /// The value that keeps the data. In a field, `true` and `false` are written as booleans. Example:
+    /// `keep`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub value: Option<String>,
 }
 
 /// What becomes of the workloads of an entity that is held.
@@ -253,11 +292,22 @@ pub struct BackupRequirement {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 3600, max = 31536000))]
     pub drilled_within_seconds: Option<i64>,
+    /// The maximum age of a Site's newest verified backup, in seconds. A Site that exceeds it has the
+    /// condition `BackupCurrent=False`. If unset, a Site is overdue when it has missed two scheduled
+    /// backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 60, max = 31536000))]
+    pub max_age_seconds: Option<i64>,
 }
 
 impl Default for BackupRequirement {
     fn default() -> Self {
-        Self { keep_seconds: 2_592_000, drill_before_purge: false, drilled_within_seconds: None }
+        Self {
+            keep_seconds: 2_592_000,
+            drill_before_purge: false,
+            drilled_within_seconds: None,
+            max_age_seconds: None,
+        }
     }
 }
 
@@ -378,6 +428,7 @@ impl DeletionPolicySpec {
             quarantine: Quarantine::default(),
             waves: Waves::default(),
             alerts: None,
+            external_kinds: vec![],
         }
     }
 }

@@ -76,14 +76,21 @@ use crate::api::time::Time;
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)").message("a DeletionRequest is immutable but for cancel: cancel it and make another")
+    validation = Rule::new("self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)").message("a DeletionRequest is immutable except for cancel and draft: cancel it and create another"),
+    validation = Rule::new("!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)").message("a confirmed DeletionRequest cannot become a draft: cancel it and create another")
 )]
 pub struct DeletionRequestSpec {
     /// What to delete: explicit ids of one kind. There are no selectors and no wildcards.
     pub target: Target,
-    /// Why, for the people who must approve. Example: `contract ended on 31 March`.
+    /// The reason, for the approvers. It is never sent to a tenant. Example: `contract ended on 31
+    /// March`.
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"\S"))]
     pub reason: String,
+    /// A message for the tenants. It is the only text of a request that tenants receive. Example: `Your
+    /// subscription ended on 31 March.`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub tenant_message: Option<String>,
     /// The ticket in which it was agreed. Example: `OPS-1234`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
@@ -99,7 +106,8 @@ pub struct DeletionRequestSpec {
     #[schemars(range(min = 1, max = 7776000))]
     pub retention_seconds: Option<i64>,
     /// Asks for what is refused without it, and raises the quorum: more entities than the policy's default
-    /// limit, a disk that nothing protects, a server that the whole cluster needs.
+    /// limit, a disk that nothing protects, external data that cannot be retained, a server that the whole
+    /// cluster needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#override: Option<Override>,
     /// Names of the alerts that holding the entities will set off by itself, at most 100.
@@ -114,6 +122,14 @@ pub struct DeletionRequestSpec {
     /// Ends the request; whatever still exists is released. It cannot be taken back.
     #[serde(default, deserialize_with = "blank::or_default")]
     pub cancel: bool,
+    /// A draft is planned, but it cannot be approved and it notifies nobody. The requester confirms it by
+    /// setting this field to false. An unconfirmed draft expires after 15 minutes at most. Default false.
+    #[serde(
+        default,
+        deserialize_with = "blank::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub draft: bool,
 }
 
 /// What to delete.

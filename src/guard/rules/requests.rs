@@ -12,6 +12,10 @@ const WRITTEN: [Match; 1] = [Match {
     operations: &["CREATE", "UPDATE"],
 }];
 
+/// Whether the stored request is a draft. The field can be absent or null.
+const WAS_DRAFT: (&str, &str) =
+    ("wasDraft", "oldObject != null && dyn(oldObject).?spec.?draft.orValue(null) == true");
+
 /// Approvals and rejections: new or changed ones only. Removing one is allowed, because GitOps
 /// tools wipe annotations that they do not own; what the status has recorded counts, and a rejection
 /// is put back.
@@ -36,6 +40,7 @@ pub(super) fn approvals() -> GuardPolicy {
                 "oldObject == null ? '' : oldObject.?status.?plan.?digest.orValue('')",
             ),
             ("state", "oldObject == null ? '' : oldObject.?status.?state.orValue('')"),
+            WAS_DRAFT,
             ("requestedBy", "variables.before[?'$ANNOTATION_REQUESTED_BY'].orValue('')"),
             // The policy as planned; what has become stricter since, the operator asks.
             (
@@ -139,6 +144,15 @@ pub(super) fn approvals() -> GuardPolicy {
                     still wanted, make a new one: kubectl create -f <file>'",
             },
             Check {
+                what: "An approval of a draft",
+                who: "nobody",
+                allow: "variables.approvals.size() == 0 || !variables.wasDraft",
+                message: "a draft cannot be approved",
+                explain: "'DeletionRequest ' + request.name + ' is a draft and cannot be approved. Its \
+                    requester (' + variables.requestedBy + ') must confirm it first: kubectl patch dreq '
+                    + request.name + ''' --type=merge -p '{\"spec\":{\"draft\":false}}' '''",
+            },
+            Check {
                 what: "An approval before there is a plan",
                 who: "nobody",
                 allow: "variables.approvals.size() == 0 || variables.digest != ''",
@@ -173,6 +187,7 @@ pub(super) fn requested_by() -> GuardPolicy {
         variables: &[
             ANNOTATIONS_BEFORE,
             ANNOTATIONS_AFTER,
+            WAS_DRAFT,
         ],
         checks: &[
             Check {
@@ -197,6 +212,18 @@ pub(super) fn requested_by() -> GuardPolicy {
                 explain: "'the annotation $ANNOTATION_REQUESTED_BY of DeletionRequest ' + request.name
                     + ' cannot be changed or removed by anybody. To ask in another name, let that \
                     person create a new DeletionRequest: kubectl create -f <file>'",
+            },
+            Check {
+                what: "The confirmation of a draft (`spec.draft` set to false or removed)",
+                who: "the requester",
+                allow: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true
+                    || variables.before[?'$ANNOTATION_REQUESTED_BY'].orValue('')
+                        == request.userInfo.username",
+                message: "only the requester can confirm a draft",
+                explain: "'DeletionRequest ' + request.name + ' is a draft of '
+                    + variables.before[?'$ANNOTATION_REQUESTED_BY'].orValue('an unknown user')
+                    + ', and only that user can confirm it. To request the deletion yourself, create \
+                    a new DeletionRequest: kubectl create -f <file>'",
             },
         ],
     }

@@ -50,8 +50,9 @@ pub(super) fn weaken() -> GuardPolicy {
             },
             Check {
                 what: "UPDATE of a DeletionPolicy that makes it weaker: a shorter window, larger limits, \
-                       a smaller quorum, a backup kept for less, any change of the alerts or of what else \
-                       it asks for",
+                       a smaller quorum, a backup kept for less, a higher or removed maximum backup age, a \
+                       removed entry of `externalKinds`, any change of the alerts or of what else it asks \
+                       for",
                 who: "who has the RBAC verb `weaken` on it",
                 allow: "request.operation != 'UPDATE' || variables.weaker.size() == 0
                     || variables.mayWeaken",

@@ -30,6 +30,12 @@ pub(super) const WHEN_HIGHER: &[&str] = &[
     "waves.maxPercent",
 ];
 
+/// An optional limit. Raising or removing it weakens the policy.
+const MAX_AGE: &str = "backup.maxAgeSeconds";
+
+/// A list of protections. Removing or changing an entry weakens the policy.
+const EXTERNAL_KINDS: &str = "externalKinds";
+
 /// What else is compared as a whole, with its defaults.
 const ALERTS: &str = "alerts";
 
@@ -50,9 +56,10 @@ pub(super) fn weaker() -> String {
             terms.push(format!("({after} {than} {before} ? ['{f}'] : [])"));
         }
     }
+    terms.extend([raised_or_removed(MAX_AGE), lost_entry(EXTERNAL_KINDS)]);
     // What is named of each part of the spec: fields, and the parts below it.
     let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER) {
+    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[MAX_AGE, EXTERNAL_KINDS]) {
         let mut path = *field;
         while !path.is_empty() {
             let (part, key) = path.rsplit_once('.').unwrap_or(("", path));
@@ -71,7 +78,7 @@ pub(super) fn weaker() -> String {
     // The least that alerts can be: all else of them has a default.
     let least = json!({ "alertmanager": { "url": "" } });
     let alerts: Value = serde_json::from_value::<Alerts>(least).map_or(Value::Null, |a| json!(a));
-    let [before, after] = SIDES.map(|side| format!("{side}.?{ALERTS}.orValue(null) == null"));
+    let [before, after] = unset(ALERTS);
     let own = changed(ALERTS, &["alertmanager"].into(), &alerts);
     let alertmanager = changed("alerts.alertmanager", &[].into(), &alerts["alertmanager"]);
     terms.push(format!(
@@ -81,6 +88,28 @@ pub(super) fn weaker() -> String {
 }
 
 const SIDES: [&str; 2] = ["variables.before", "variables.after"];
+
+/// CEL for whether this field is absent or blank, before and after.
+fn unset(field: &str) -> [String; 2] {
+    SIDES.map(|side| format!("{side}.?{}.orValue(null) == null", field.replace('.', ".?")))
+}
+
+/// CEL for a list that names this optional limit if it was raised or removed.
+fn raised_or_removed(field: &str) -> String {
+    let ([before, after], [was_unset, is_unset]) = (SIDES, unset(field));
+    format!(
+        "(!({was_unset}) && ({is_unset} || {after}.{field} > {before}.{field}) ? ['{field}'] : [])"
+    )
+}
+
+/// CEL for a list that names this list field if one of its entries is no longer in it.
+fn lost_entry(field: &str) -> String {
+    let ([before, after], [was_unset, is_unset]) = (SIDES, unset(field));
+    format!(
+        "(!({was_unset}) && {before}.{field}.exists(e, {is_unset} || !(e in {after}.{field}))
+            ? ['{field}'] : [])"
+    )
+}
 
 /// CEL for the keys of this part of the spec that changed, but for those that are named.
 fn changed(part: &str, named: &BTreeSet<&str>, defaults: &Value) -> String {

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::api::{TargetKind, Time};
+use crate::api::{ExternalResource, TargetKind, Time};
 use crate::store::archive::format::Identity;
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
@@ -32,6 +32,13 @@ pub struct Purge {
     /// The Site that an App was in. Absent of a Site, and where an older operator made the note.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<Identity>,
+    /// The custom resources that owned data outside the cluster, as the plan lists them. The data of
+    /// those that are `retainable` still exists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub external: Vec<ExternalResource>,
+    /// The number of these custom resources, if the list is incomplete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_count: Option<i64>,
 }
 
 /// An entity that was purged, and brought back by a Restore: it was missed after all.

@@ -161,6 +161,27 @@ pub async fn approvals(c: &Cluster) {
     annotate(&c.dave, "ap", "other", json!("y")).await.expect("the rest is free");
 }
 
+/// Nobody approves a draft, and only its requester confirms it.
+pub async fn drafts(c: &Cluster) {
+    let draft: DeletionRequest = object(json!({
+        "apiVersion": names::API_VERSION, "kind": "DeletionRequest", "metadata": {"name": "dr"},
+        "spec": {"target": {"kind": "Site", "ids": ["id-none"]}, "reason": "a test", "draft": true},
+    }));
+    let api = |client: &Client| Api::<DeletionRequest>::all(client.clone());
+    api(&c.alice).create(&PostParams::default(), &draft).await.expect("a draft");
+    plan(c, "dr", DIGEST).await;
+    denied(policy::APPROVALS, approve(&c.bob, "dr", "bob", "sha256:d1 bob").await);
+    for client in [&c.bob, &c.admin, &c.operator] {
+        for value in [json!(false), Value::Null] {
+            let confirm = json!({"spec": {"draft": value}});
+            denied(policy::REQUESTED_BY, merge(&api(client), "dr", confirm).await);
+        }
+    }
+    annotate(&c.dave, "dr", "other", json!("x")).await.expect("other changes are allowed");
+    merge(&api(&c.alice), "dr", json!({"spec": {"draft": false}})).await.expect("alice confirms");
+    approve(&c.bob, "dr", "bob", "sha256:d1 bob").await.expect("bob approves");
+}
+
 /// Where the policy says which names may approve, others are told so at once; everybody may say no.
 pub async fn names_of_approvers(c: &Cluster) {
     request(c, "an").await;

@@ -369,6 +369,26 @@ fn policies(rows: &mut Vec<Row>) {
                 .says("weaker (alerts)"),
         );
     }
+    let max_age = |seconds: Value| json!({"backup": {"maxAgeSeconds": seconds}});
+    let kinds = |kinds: Value| json!({"externalKinds": kinds});
+    let (listed, other) = (json!({"group": "db.example.com"}), json!({"group": "a.example.com"}));
+    let narrowed = json!({"group": "db.example.com", "kind": "Cache"});
+    for (what, spec, weaker) in [
+        ("maxAgeSeconds raised", max_age(json!(3601)), Some("backup.maxAgeSeconds")),
+        ("maxAgeSeconds removed", max_age(Value::Null), Some("backup.maxAgeSeconds")),
+        ("maxAgeSeconds lowered", max_age(json!(3599)), None),
+        ("externalKinds removed", kinds(Value::Null), Some("externalKinds")),
+        ("externalKinds narrowed", kinds(json!([narrowed])), Some("externalKinds")),
+        ("externalKinds extended", kinds(json!([other, listed])), None),
+    ] {
+        let threat = if weaker.is_some() { "T16" } else { "" };
+        let change = row(threat, p, &format!("DeletionPolicy {what}"), Form::Merge, &watched)
+            .body(json!({"spec": spec}));
+        rows.push(match weaker {
+            Some(field) => change.may(&WITH_VERBS).says(&format!("weaker ({field})")),
+            None => change.may(&EVERYBODY),
+        });
+    }
     let no_drill = json!({"spec": {"backup": {"drillBeforePurge": false}}});
     rows.push(
         row("T16", p, "DeletionPolicy without a drill before the purge", Form::Merge, &path)
