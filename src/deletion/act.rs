@@ -126,12 +126,8 @@ fn alone(result: Result<()>, refused: &mut Vec<String>) -> Result<()> {
 }
 
 async fn change(ctx: &Context, edit: &Edit) -> Result<()> {
-    let (root, plural) = edit.kind.path();
-    let namespace = edit.namespace.as_ref().filter(|_| edit.kind.is_namespaced());
-    let path = match namespace {
-        Some(namespace) => format!("{root}/namespaces/{namespace}/{plural}/{}", edit.exact.name),
-        None => format!("{root}/{plural}/{}", edit.exact.name),
-    };
+    let path = object_path(&edit.collection, &edit.exact.name);
+    let plural = edit.collection.rsplit('/').next().unwrap_or_default();
     let doing = format!("change {plural} {}", edit.exact.name);
     let write = async |mut patch: Value, version: Value| -> Result<Value> {
         patch["metadata"]["uid"] = json!(edit.exact.uid);

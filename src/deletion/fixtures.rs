@@ -8,7 +8,7 @@ use super::decide::decide;
 use super::decide::decision::Decision;
 use super::facts::purge_ledger::{Entry, Ledger, RollingFacts};
 use super::facts::workload::{Claim, Disk, Edit, HeldKind, HeldObject};
-use super::facts::{AppFacts, Facts, OpenRequest, PolicyFacts, SiteFacts};
+use super::facts::{AppFacts, ArchiveState, Facts, OpenRequest, PolicyFacts, SiteFacts};
 use super::gates::GATES;
 use super::gates::input::{GateInput, Verdict};
 use super::plan::digest::digest;
@@ -18,6 +18,7 @@ use crate::api::{
     names,
 };
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
+use crate::cluster::objects::hold_record::apply_patch;
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 
 pub use crate::cluster::objects::hold_record::merge;
@@ -118,24 +119,7 @@ pub fn workload(kind: &str, namespace: &str, name: &str, spec: Value) -> HeldObj
 }
 
 pub fn edited(held: &mut HeldObject, edit: &Edit) {
-    patch(&mut held.value, &edit.patch);
-}
-
-fn patch(into: &mut Value, with: &Value) {
-    let Value::Object(with) = with else {
-        *into = with.clone();
-        return;
-    };
-    if !into.is_object() {
-        *into = json!({});
-    }
-    for (key, value) in with {
-        if value.is_null() {
-            into.as_object_mut().unwrap().remove(key);
-        } else {
-            patch(&mut into[key], value);
-        }
-    }
+    apply_patch(&mut held.value, &edit.patch);
 }
 
 pub fn namespace(site: &str, name: &str) -> k8s_openapi::api::core::v1::Namespace {
@@ -250,6 +234,7 @@ pub fn other(name: &str, created: Time, kind: TargetKind, ids: &[&str]) -> OpenR
         name: name.to_owned(),
         uid: format!("uid-{name}"),
         created: Some(created),
+        just_confirmed: false,
         target: Target { kind, ids: ids.iter().map(|id| (*id).to_owned()).collect() },
     }
 }
@@ -319,6 +304,7 @@ impl Gated {
         for (name, live) in &mut facts.sites {
             live.backups = vec![backup(name, 1, json!({}))];
             live.live_digest = Some("sha256:content".to_owned());
+            live.archive = ArchiveState::Readable;
             hold(live, "ru", "Held");
             keep(live, "ru");
         }

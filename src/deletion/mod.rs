@@ -5,8 +5,12 @@
 
 mod act;
 #[cfg(test)]
+mod backup_tests;
+#[cfg(test)]
 mod cancel_tests;
 pub mod decide;
+#[cfg(test)]
+mod draft_tests;
 mod etcd_rollback;
 pub mod facts;
 #[cfg(test)]
@@ -44,6 +48,7 @@ use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 
 use self::decide::decision::Effect;
+use self::facts::request::is_of_draft;
 use self::metrics::{RequestMetrics, note_state};
 use self::observe::Memory;
 use crate::api::{Backup, ConditionStatus, Conditions, DeletionRequest, RequestState, names};
@@ -101,7 +106,14 @@ async fn reconcile(
     let mut decision = decide::decide(&facts, ctx.now());
     let done = match act::act(&ctx, &store, &facts, &decision.effects).await {
         Ok(done) if done.outdated => return Ok(Action::requeue(CHANGED)),
-        Ok(done) => done,
+        Ok(done) => {
+            for effect in decision.effects.iter().filter(|effect| effect.deletes()) {
+                if let Effect::Purge(token, _) = effect {
+                    memory.record_delete(token.entity_uid());
+                }
+            }
+            done
+        }
         Err(error) if has_changed(&error) => return Ok(look_again(&request, &error)),
         Err(error) if is_refusal(&error) => {
             tracing::warn!(request = request.name_any(), "{error}");
@@ -125,13 +137,18 @@ async fn reconcile(
         Err(error) if has_changed(&error) => return Ok(look_again(&request, &error)),
         written => drop(written?),
     }
-    if old.is_none() {
+    // A draft is counted from its confirmation.
+    let draft = facts.request.spec.draft;
+    let confirmed = old.is_some_and(is_of_draft) && !is_of_draft(&decision.status);
+    if (old.is_none() && !draft) || confirmed {
         let target = &facts.request.spec.target;
         let kind = Kind { kind: target.kind.to_string() };
         let count = u64::try_from(target.ids.len()).unwrap_or(u64::MAX);
         ctx.metrics.requested_entities.get_or_create(&kind).inc_by(count);
     }
-    ctx.metrics.of::<RequestMetrics>().tell(old, &decision.status);
+    if !draft {
+        ctx.metrics.of::<RequestMetrics>().tell(old, &decision.status);
+    }
     for note in &decision.notes {
         ctx.record_event(&facts.request, note).await;
     }
@@ -161,7 +178,8 @@ fn is_refusal(error: &Error) -> bool {
 
 fn count(requests: &[Arc<DeserializeGuard<DeletionRequest>>]) -> RequestCounts {
     let mut counts = RequestCounts::default();
-    for request in requests.iter().filter_map(|request| request.0.as_ref().ok()) {
+    let readable = requests.iter().filter_map(|request| request.0.as_ref().ok());
+    for request in readable.filter(|request| !request.spec.draft) {
         let status = request.status.clone().unwrap_or_default();
         let state = status.state.unwrap_or(RequestState::Planning);
         *counts.states.entry(format!("{state:?}")).or_default() += 1;

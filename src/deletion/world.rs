@@ -13,7 +13,7 @@ use super::decide::step::Step;
 use super::facts::purge_ledger::Ledger;
 use super::facts::request::{begun_entity, next_entity};
 use super::facts::workload::{Claim, Disk, Edit, HeldObject};
-use super::facts::{Facts, PolicyFacts, SiteFacts, purge_ledger};
+use super::facts::{ArchiveState, Facts, PolicyFacts, SiteFacts, purge_ledger};
 use super::fixtures::{annotate, approve, at, claim, edited, facts, ledger};
 use crate::api::{
     Backup, BackupPurpose, BackupSpec, BackupStatus, ConditionStatus, ConditionType, Conditions,
@@ -42,6 +42,8 @@ pub struct World {
     /// What each Site holds, as a digest.
     pub content: BTreeMap<String, String>,
     pub store_works: bool,
+    /// The Backups whose archives have disappeared from the store, by name.
+    pub lost: BTreeSet<String>,
     /// Votes that were really given: by whom, and of what.
     pub votes: BTreeSet<(String, String)>,
     /// When all were first held, with a verified backup.
@@ -73,6 +75,7 @@ impl World {
             time: 0,
             skew: 0,
             store_works: true,
+            lost: BTreeSet::new(),
             votes: BTreeSet::new(),
             all_held: None,
             deletes: vec![],
@@ -122,6 +125,12 @@ impl World {
             let name = site.site.name_any();
             site.live_digest = Some(self.content[&name].clone());
             site.changed = vec![format!("ConfigMap/{name}/clock")];
+            site.archive = match site.backups.last() {
+                Some(last) if self.lost.contains(&last.name_any()) => {
+                    ArchiveState::Damaged("gone".into())
+                }
+                _ => ArchiveState::Readable,
+            };
         }
         // Most looks at what has begun to go read nothing else.
         let begun = begun_entity(&facts.request).cloned();

@@ -53,6 +53,7 @@ impl World {
         let backup = live.backups.last().expect("I6: a backup");
         let made = backup.status.as_ref().expect("I6: a verified one");
         assert!(made.conditions.is_true(ConditionType::Verified), "I6");
+        assert!(!self.lost.contains(&backup.name_any()), "I6: its archive exists");
         assert_eq!(made.digest.as_ref(), self.content.get(site), "I6: shows what lives");
         let keep = at(self.time + head.policy.backup.keep_seconds - 120);
         assert!(backup.spec.keep_until_time.unwrap() >= keep, "I6: outlives the purge");

@@ -433,9 +433,9 @@ async fn cancelled_while_its_backup_cannot_be_read(stage: &People) {
     let away = archive.with_extension("away");
     std::fs::rename(&archive, &away).expect("it can be moved");
     let live = stage.alice.until("dreq two", "a closed gate", |live| {
-        condition(live, "BackedUp").contains("ComparisonFailed")
+        condition(live, "BackedUp").contains("BackupUnreadable")
     });
-    expect_condition(&live, "BackedUp", &["False ComparisonFailed", "App acme/wiki cannot be"]);
+    expect_condition(&live, "BackedUp", &["False BackupUnreadable", "App acme/wiki"]);
     stage.cancel("two");
     std::fs::rename(&away, &archive).expect("it can be moved back");
     stage.admin.until("app wiki -n acme", "Active again", |live| {

@@ -11,7 +11,7 @@ use reprieve::deletion::plan::digest::digest;
 use reprieve::site::app::stale_hold::came_late;
 use serde_json::json;
 
-use crate::objects::{Policy, SITES, Source, app, at};
+use crate::objects::{LOST, Policy, SITES, Source, app, at};
 use crate::state::{At, NEVER, Part, State, as_people_have_it, bit, bits, request_bit, values};
 use crate::world::Model;
 
@@ -57,6 +57,8 @@ pub enum Fault {
     Requester,
     Alert(Source),
     Store(bool),
+    /// The archive of a Site's newest Backup disappears. The Backup still says that it is verified.
+    ArchiveLost,
     Policy(Policy),
     Clock(i32),
     ApiClock(i32),
@@ -116,9 +118,12 @@ impl Model {
                 | Fault::Forge
                 | Fault::Requester => self.scope.requests.len(),
                 Fault::Clock(_) => self.scope.operators,
-                Fault::Recreate | Fault::Write | Fault::App | Fault::Scale | Fault::Reclaim => {
-                    self.scope.requests.iter().map(Vec::len).sum()
-                }
+                Fault::Recreate
+                | Fault::Write
+                | Fault::App
+                | Fault::Scale
+                | Fault::Reclaim
+                | Fault::ArchiveLost => self.scope.requests.iter().map(Vec::len).sum(),
                 _ => 1,
             };
             all.extend((0..over).map(|index| Action::Fault(*fault, index)));
@@ -306,6 +311,12 @@ impl Model {
                     Fault::ApiClock(skew) => state.env.skew = skew,
                     _ => state.env.content[index] += 1,
                 }
+                Some(())
+            }
+            Fault::ArchiveLost => {
+                let mut live = (*self.site(state.sites[index]?)).clone();
+                live.backups.last_mut()?.status.as_mut()?.location = Some(LOST.to_owned());
+                state.sites[index] = Some(self.put_site(live));
                 Some(())
             }
             Fault::Recreate => {

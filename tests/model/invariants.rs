@@ -15,7 +15,7 @@ use reprieve::deletion::plan::digest::digest;
 
 use crate::apps;
 use crate::look::{Look, index};
-use crate::objects::{SITES, Source, TICK, at, spec};
+use crate::objects::{SITES, Source, TICK, at, is_stored, spec};
 use crate::pool::Id;
 use crate::state::{NEVER, State, Work, as_people_have_it};
 use crate::world::Model;
@@ -107,7 +107,7 @@ impl Model {
             planned <= least(|p| p.blast_radius.max_entities.min(p.blast_radius.hard_max_entities)),
         );
 
-        // I6: a verified backup shows what lives, and outlives the purge; every disk is kept.
+        // I6: a verified backup is in the store, shows what lives, and outlives the purge; every disk is kept.
         let live = look.sites[site].map(|id| self.site(id));
         check(
             I6,
@@ -133,6 +133,7 @@ impl Model {
     fn is_safe(&self, live: &SiteFacts, content: u8, keep: i64) -> bool {
         live.backups.last().is_some_and(|b| {
             b.is_verified()
+                && is_stored(b)
                 && b.status.as_ref().and_then(|s| s.digest.as_deref())
                     == Some(&format!("c{content}"))
                 && b.spec.keep_until_time.is_some_and(|until| until >= at(keep))

@@ -12,11 +12,11 @@ use reprieve::deletion::decide::decide;
 use reprieve::deletion::decide::decision::Effect;
 use reprieve::deletion::facts::purge_ledger::{Ledger, RollingFacts};
 use reprieve::deletion::facts::request::begun_entity;
-use reprieve::deletion::facts::{Executed, Facts, OpenRequest, SiteFacts};
+use reprieve::deletion::facts::{ArchiveState, Executed, Facts, OpenRequest, SiteFacts};
 
 use crate::apps;
 use crate::mutants::fake;
-use crate::objects::{answer, at, plain, policies};
+use crate::objects::{SITES, answer, at, is_stored, plain, policies};
 use crate::pool::Id;
 use crate::state::{Env, Work, Write, deletes};
 use crate::world::Model;
@@ -136,6 +136,11 @@ impl Model {
         {
             read_digest(site, env.content[index(&next.name)]);
         }
+        if let Some(next) = next.filter(|e| env.store && (e.wave.is_some() || self.scope.apps))
+            && let Some(site) = facts.sites.get_mut(SITES[index(&next.name)])
+        {
+            read_archive(site);
+        }
         // The store's ledger is asked of what comes next, while none of it is gone.
         if !env.store
             && let Some(next) = next
@@ -170,6 +175,7 @@ impl Model {
             uid: r.uid().unwrap_or_default(),
             created: r.meta().creation_timestamp.as_ref().map(Into::into),
             target: r.spec.target.clone(),
+            just_confirmed: false,
         });
         open.into_iter().collect()
     }
@@ -252,6 +258,15 @@ fn read_digest(site: &mut SiteFacts, content: u8) {
     }
 }
 
+/// The state of the archive, as `observe::archive` reads it before the first DELETE.
+fn read_archive(site: &mut SiteFacts) {
+    site.archive = match site.backups.last().filter(|backup| backup.is_verified()) {
+        Some(backup) if is_stored(backup) => ArchiveState::Readable,
+        Some(_) => ArchiveState::Damaged("it is not in the store".to_owned()),
+        None => ArchiveState::NotRead,
+    };
+}
+
 /// The entity that is purged now, or next, worked out once more: the invariants ask for it.
 pub fn next(entities: &[PlanEntity]) -> Option<&PlanEntity> {
     let done = |e: &&PlanEntity| matches!(e.phase, EntityPhase::Purged | EntityPhase::Released);
@@ -270,7 +285,7 @@ pub fn ledger_exact() -> ObjectVersion {
 /// The number of a Site by its name, or by that of its App.
 pub fn index(name: &str) -> usize {
     let site = name.rsplit('-').next();
-    crate::objects::SITES.iter().position(|s| Some(*s) == site).expect("a Site of the model")
+    SITES.iter().position(|s| Some(*s) == site).expect("a Site of the model")
 }
 
 pub fn annotation<'a>(request: &'a DeletionRequest, key: &str) -> Option<&'a str> {

@@ -9,7 +9,7 @@ use reprieve::api::{
 };
 use reprieve::deletion::facts::alerts::{Alert, Answer};
 use reprieve::deletion::facts::purge_ledger::Ledger;
-use reprieve::deletion::facts::{Executed, Facts};
+use reprieve::deletion::facts::{ArchiveState, Executed, Facts};
 use serde_json::json;
 
 use crate::objects::{self, at};
@@ -43,6 +43,8 @@ pub enum Mutant {
     LimitUnseen,
     /// A backup is taken for verified before it is.
     BackupBelieved,
+    /// The archive is assumed to be readable because its Backup says that it is verified.
+    ArchiveUnread,
     /// The live Site is not compared with its backup.
     Uncompared,
     /// A disk is taken for kept.
@@ -160,7 +162,11 @@ pub fn fake(mutant: Mutant, facts: &mut Facts, now: &mut i64) {
             for site in facts.sites.values_mut() {
                 site.backups.iter_mut().for_each(done);
                 site.live_digest = Some("c0".to_owned());
+                site.archive = ArchiveState::Readable;
             }
+        }
+        Mutant::ArchiveUnread => {
+            facts.sites.values_mut().for_each(|site| site.archive = ArchiveState::Readable);
         }
         Mutant::Uncompared => {
             for app in facts.apps.values_mut() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use reprieve::api::{
-    Alerts, App, DeletionPolicySpec, DeletionRequest, DeletionRequestStatus, Time, names,
+    Alerts, App, Backup, DeletionPolicySpec, DeletionRequest, DeletionRequestStatus, Time, names,
 };
 use reprieve::cluster::ObjectVersion;
 use reprieve::deletion::facts::alerts::{Alert, Answer};
@@ -21,6 +21,14 @@ pub const TICK: i64 = 90;
 
 pub fn at(seconds: i64) -> Time {
     chrono::DateTime::from_timestamp(1_650_000_000 + seconds, 0).expect("a time").into()
+}
+
+/// The location of an archive that has disappeared from the store. The operator never sees a difference.
+pub const LOST: &str = "lost";
+
+/// Whether the store has the archive of this Backup.
+pub fn is_stored(backup: &Backup) -> bool {
+    backup.status.as_ref().and_then(|s| s.location.as_deref()).is_some_and(|at| at != LOST)
 }
 
 fn from<T: serde::de::DeserializeOwned>(value: Value) -> T {
@@ -267,6 +275,7 @@ pub fn plain(status: &DeletionRequestStatus) -> DeletionRequestStatus {
         for entity in &mut plan.entities {
             entity.purged_time = entity.purged_time.map(|_| at(0));
             entity.backup = None;
+            entity.initial_backup = None;
         }
     }
     status

@@ -257,6 +257,16 @@ fn a_store_that_goes_away_before_the_purge() {
     holds(Scope { late: true, faults: 2, ..faulty("store", KINDS) });
 }
 
+#[test]
+fn an_archive_that_disappears_before_the_purge() {
+    for apps in [false, true] {
+        let scope =
+            Scope { apps, late: true, ticks: 1, ..faulty("lost archive", &[Fault::ArchiveLost]) };
+        holds(scope.clone());
+        breaks(Mutant::ArchiveUnread, I6, Scope { ends: false, ..scope });
+    }
+}
+
 /// Explores a scope in which a gate is taken out, and expects a broken invariant.
 fn breaks(mutant: Mutant, invariant: u16, scope: Scope) {
     let model = Model::new(Scope { mutant: Some(mutant), ..scope });

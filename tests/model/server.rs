@@ -153,13 +153,16 @@ impl Model {
                         Disk::Unbound | Disk::Lost => None,
                     });
                     let mut all = live.held.iter_mut().chain(volumes);
-                    let Some(held) = all.find(|h| h.kind == edit.kind) else { continue };
-                    let part = if edit.kind.is_workload() { Part::Workload } else { Part::Volume };
+                    let workload = edit.collection.ends_with("/deployments");
+                    let Some(held) = all.find(|h| h.kind.is_workload() == workload) else {
+                        continue;
+                    };
+                    let part = if workload { Part::Workload } else { Part::Volume };
                     if !self.is_same(&edit.exact, &held.exact.uid, bit(index, part), written) {
                         return Answer::No;
                     }
                     patch(&mut held.value, &edit.patch);
-                    if self.scope.mutant == Some(Mutant::RecordLost) && edit.kind.is_workload() {
+                    if self.scope.mutant == Some(Mutant::RecordLost) && workload {
                         patch(&mut held.value, &json!({ "metadata": { "annotations": null } }));
                     }
                     part

@@ -2,12 +2,14 @@
 //!
 //! The record is one annotation of known fields, never a patch: whoever may annotate an object must
 //! not be able to have the operator write what he likes. It names the object by UID, because
-//! controllers copy annotations (a Deployment's to its ReplicaSets).
+//! controllers copy annotations (a Deployment's to its ReplicaSets). Only a [`Mark`] names its own
+//! field, so marks apply to custom resources alone.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::api::{Time, names};
+use crate::cluster::objects::key::group_of;
 
 /// The reclaim and retention policy under which no disk goes.
 pub const RETAIN: &str = "Retain";
@@ -36,6 +38,9 @@ pub(crate) struct OriginalState {
     /// snapshot; the hold has set `Retain`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reclaim_policy: Option<String>,
+    /// The settings that make the controller of a custom resource keep its external data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub marks: Vec<Mark>,
     /// The platform's id of the Site, of a disk and of the content of a snapshot: another Site of the same
     /// name must not get it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,6 +51,48 @@ pub(crate) struct OriginalState {
     /// When a kept disk is to get its former policy back: this was announced. Absent: it was not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release_time: Option<Time>,
+}
+
+/// An annotation or a field of the spec that the hold sets on a custom resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Mark {
+    pub path: Vec<String>,
+    /// The value before the hold. Null if there was none.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub was: Value,
+    pub set: Value,
+}
+
+impl Mark {
+    /// The merge patch that writes this value at the path of the mark.
+    pub fn patch(&self, value: &Value) -> Value {
+        self.path.iter().rev().fold(value.clone(), |inner, step| json!({ step: inner }))
+    }
+
+    /// Whether a hold could have written this mark. Tenants can write the record too.
+    fn is_valid_on(&self, object: &Value) -> bool {
+        let path: Vec<&str> = self.path.iter().map(String::as_str).collect();
+        let is_plain = |value: &Value| match value {
+            Value::Array(items) => items.iter().all(Value::is_string),
+            value => !value.is_object(),
+        };
+        can_be_marked(group_of(object))
+            && matches!(path[..], ["metadata", "annotations", _] | ["spec", _, ..])
+            && is_plain(&self.was)
+            && is_plain(&self.set)
+            && !self.set.is_null()
+    }
+}
+
+/// Whether objects of this API group can have a [`Mark`]. Kubernetes' kinds and ours cannot.
+pub fn can_be_marked(group: &str) -> bool {
+    group.contains('.') && !group.ends_with(".k8s.io") && group != names::GROUP
+}
+
+/// The value at this path. Null if there is none.
+pub fn value_at<'a>(object: &'a Value, path: &[String]) -> &'a Value {
+    path.iter().fold(object, |place, step| &place[step.as_str()])
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde wants a reference")]
@@ -93,6 +140,7 @@ impl OriginalState {
             when_scaled,
             when_deleted,
             reclaim_policy,
+            marks,
         } = self;
         let retention = "persistentVolumeClaimRetentionPolicy";
         let reclaim = if object["kind"] == "PersistentVolume" {
@@ -130,7 +178,15 @@ impl OriginalState {
                 _ => {}
             }
         }
-        let fields = if spec.is_empty() { json!({}) } else { json!({ "spec": spec }) };
+        let mut fields = if spec.is_empty() { json!({}) } else { json!({ "spec": spec }) };
+        for mark in marks.iter().filter(|mark| mark.is_valid_on(object)) {
+            let live = value_at(object, &mark.path);
+            if *live == mark.set {
+                merge(&mut fields, mark.patch(&mark.was));
+            } else if *live != mark.was {
+                changed.push(format!("{} is {live}, and was {}", mark.path.join("."), mark.was));
+            }
+        }
         PutBack { fields, changed }
     }
 }
@@ -143,9 +199,28 @@ pub(crate) fn without_hold(object: &mut Value) {
     }
     if let Some(former) = OriginalState::of(object) {
         let fields = former.put_back(object).fields;
-        merge(object, fields);
+        apply_patch(object, &fields);
         if let Some(all) = object["metadata"]["annotations"].as_object_mut() {
             all.remove(names::ANNOTATION_FORMER);
+        }
+    }
+}
+
+/// Applies a JSON merge patch, in which null removes a field.
+pub fn apply_patch(into: &mut Value, patch: &Value) {
+    let Value::Object(patch) = patch else {
+        into.clone_from(patch);
+        return;
+    };
+    if !into.is_object() {
+        *into = json!({});
+    }
+    let Some(fields) = into.as_object_mut() else { return };
+    for (key, value) in patch {
+        if value.is_null() {
+            fields.remove(key);
+        } else {
+            apply_patch(fields.entry(key.clone()).or_insert(Value::Null), value);
         }
     }
 }
@@ -212,6 +287,24 @@ mod tests {
             assert_eq!(OriginalState::of(&object), None, "{former}");
             without_hold(&mut object);
             assert_eq!(object, before, "{former}");
+        }
+    }
+
+    #[test]
+    fn a_forged_mark_changes_nothing() {
+        let rows = [
+            ("v1", json!({ "path": ["spec", "user"], "was": "root", "set": "app" })),
+            ("reprieve.dev/v1", json!({ "path": ["spec", "user"], "was": "root", "set": "app" })),
+            ("a.example/v1", json!({ "path": ["metadata", "name"], "was": "other", "set": "db" })),
+            ("a.example/v1", json!({ "path": ["spec", "user"], "was": { "a": 1 }, "set": "app" })),
+            ("a.example/v1", json!({ "path": ["spec", "new"], "was": "root", "set": null })),
+        ];
+        for (api_version, mark) in rows {
+            let record = json!({ "uid": "u", "requests": ["r"], "marks": [mark] });
+            let mut object = stateful_set(json!({ "user": "app" }), &record);
+            object["apiVersion"] = json!(api_version);
+            let put_back = OriginalState::of(&object).unwrap().put_back(&object);
+            assert_eq!(put_back.fields, json!({}), "{record}");
         }
     }
 

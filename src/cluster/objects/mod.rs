@@ -7,6 +7,7 @@ pub mod digest;
 pub mod discovery;
 pub mod disks;
 pub mod exclusions;
+pub mod external;
 pub mod hold_record;
 pub mod json_text;
 pub mod key;

@@ -1,21 +1,20 @@
 //! A request after its quorum: its plan is brought up to date, then held, purged or released. Pure.
 
-use kube::ResourceExt;
-
 use super::decision::{Decision, asked_to_end, end, judge, progress, seal};
 use super::hold::hold;
 use super::{purge, release};
 use crate::api::{
-    Approval, ConditionType, DeletionRequestStatus, EntityPhase, Plan, PlanBackup, PlanEntity,
-    Reason, RequestState, Time,
+    Approval, ConditionType, DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason,
+    RequestState, Time,
 };
 use crate::cluster::EventRecord;
-use crate::deletion::facts::backup::{backup_of, is_verified};
+use crate::deletion::facts::Facts;
+use crate::deletion::facts::backup::record_backups;
 use crate::deletion::facts::request::{Ending, begun, closed};
-use crate::deletion::facts::{Facts, SiteFacts};
 use crate::deletion::gates::alerts::cancels;
 use crate::deletion::gates::approvals::{approvals_required, count_approvals, tell_approvals};
 use crate::deletion::gates::input::{GateInput, pending};
+use crate::deletion::plan::update_external;
 
 pub(super) fn decide(facts: &Facts, mut status: DeletionRequestStatus, now: Time) -> Decision {
     let Some((mut plan, mut head)) =
@@ -99,7 +98,7 @@ pub(super) fn decide(facts: &Facts, mut status: DeletionRequestStatus, now: Time
     decision
 }
 
-/// Brings the plan's own record up to what is seen: backups, and entities that are gone.
+/// Brings the plan's own record up to what is seen: backups, external resources, and entities that are gone.
 fn follow(facts: &Facts, plan: &mut Plan, now: Time, notes: &mut Vec<EventRecord>) {
     for entity in &mut plan.entities {
         let lives_on = facts.left_behind.contains_key(&entity.name);
@@ -113,8 +112,9 @@ fn follow(facts: &Facts, plan: &mut Plan, now: Time, notes: &mut Vec<EventRecord
             notes.push(EventRecord::normal(Reason::Purged, format!("{entity} is gone")));
         }
         if let Some(live) = facts.live(entity) {
-            if let Some(backup) = record(live.site()) {
-                entity.backup = Some(backup);
+            // After the first DELETE, the record must keep naming the archive that was checked.
+            if entity.backup.is_none() || !live.has_started(entity) {
+                record_backups(live.site(), entity);
             }
             let held = live.deletion_by(&facts.request_uid()).is_some();
             if entity.phase == EntityPhase::Planned && held {
@@ -122,16 +122,5 @@ fn follow(facts: &Facts, plan: &mut Plan, now: Time, notes: &mut Vec<EventRecord
             }
         }
     }
-}
-
-fn record(live: &SiteFacts) -> Option<PlanBackup> {
-    let backup = backup_of(live).filter(|b| is_verified(b))?;
-    let status = backup.status.as_ref()?;
-    Some(PlanBackup {
-        name: backup.name_any(),
-        location: status.location.clone()?,
-        digest: status.digest.clone()?,
-        objects: status.objects.unwrap_or_default(),
-        keep_until_time: backup.spec.keep_until_time,
-    })
+    update_external(facts, &mut plan.entities);
 }

@@ -100,15 +100,20 @@ pub(super) fn seal(facts: &Facts, head: &mut PlanHead, entities: &[PlanEntity]) 
     head.round = None;
     loop {
         let digest = digest(head, entities);
-        let annotations = facts.request.annotations().iter();
-        let approvals = annotations.filter(|(k, _)| k.starts_with(names::APPROVAL_PREFIX));
-        let written = approvals.filter_map(|(_, value)| value.split(' ').next());
-        let recorded = facts.request.status.iter().flat_map(|status| &status.approvals);
-        if !written.chain(recorded.map(|a| a.digest.as_str())).any(|of| of == digest) {
+        if !is_named(facts, &digest) {
             return digest;
         }
         head.round = Some(head.round.unwrap_or(0) + 1);
     }
+}
+
+/// Whether an approval names this digest, in an annotation or in the status.
+pub(super) fn is_named(facts: &Facts, digest: &str) -> bool {
+    let annotations = facts.request.annotations().iter();
+    let approvals = annotations.filter(|(k, _)| k.starts_with(names::APPROVAL_PREFIX));
+    let written = approvals.filter_map(|(_, value)| value.split(' ').next());
+    let recorded = facts.request.status.iter().flat_map(|status| &status.approvals);
+    written.chain(recorded.map(|a| a.digest.as_str())).any(|of| of == digest)
 }
 
 /// A message for the printer column: without the command, which the condition has.
@@ -129,7 +134,9 @@ pub(super) fn judge(input: &GateInput<'_>, status: &mut DeletionRequestStatus) -
                 reason,
                 Reason::AwaitingApprovals
                     | Reason::BackingUp
+                    | Reason::NotConfirmed
                     | Reason::VolumeNotRetained
+                    | Reason::ExternalNotRetained
                     | Reason::WindowNotBegun
                     | Reason::WindowRunning
             );
@@ -140,7 +147,9 @@ pub(super) fn judge(input: &GateInput<'_>, status: &mut DeletionRequestStatus) -
                 | Reason::WithinLimits
                 | Reason::AwaitingApprovals
                 | Reason::BackingUp
+                | Reason::NotConfirmed
                 | Reason::VolumeNotRetained
+                | Reason::ExternalNotRetained
                 | Reason::WindowNotBegun
         ) && (reason != Reason::NotConfigured || warns)
             && (reason != Reason::GuardInPlace || before.is_some());

@@ -15,14 +15,16 @@ use std::time::Duration;
 
 use kube::{Resource, ResourceExt};
 
-use self::decision::{Decision, Effect, LOOK_AGAIN, asked_to_end, end, judge, seal, short};
+use self::decision::{
+    Decision, Effect, LOOK_AGAIN, asked_to_end, end, is_named, judge, seal, short,
+};
 use crate::api::words::counted;
 use crate::api::{
     ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Plan, PlanHead, Progress,
     Reason, RequestState, Time, names,
 };
 use crate::cluster::{EventRecord, clock_skew};
-use crate::deletion::facts::request::{Ending, closed, first_requester};
+use crate::deletion::facts::request::{Ending, closed, first_requester, just_confirmed};
 use crate::deletion::facts::{Facts, count};
 use crate::deletion::gates::approvals::{
     approvals_required, count_approvals, missing_approvals, tell_approvals,
@@ -31,9 +33,16 @@ use crate::deletion::gates::input::{GateInput, clocks_disagree};
 use crate::deletion::plan::digest::digest;
 use crate::deletion::plan::{Refused, Scope, scope, summary, totals};
 
+/// How long a draft waits for its confirmation at most, in seconds.
+const DRAFT_SECONDS: i64 = 900;
+
 pub fn decide(facts: &Facts, now: Time) -> Decision {
     let mut decision = decide_by_state(facts, now);
     decision.notes.extend(news_of_stalled(facts, &decision.status));
+    if facts.request.spec.draft {
+        // Warning events are counted and forwarded, and a draft must alert nobody.
+        decision.notes.iter_mut().for_each(|note| note.warning = false);
+    }
     decision
 }
 
@@ -144,11 +153,17 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
     let never = closed(&status, ConditionType::AlertsClear)
         .filter(|(reason, _)| matches!(reason, Reason::NotConfigured | Reason::InvalidMatcher))
         .map(|(_, why)| short(&why));
-    let planned = plan.planned_time.unwrap_or(now);
+    let draft = facts.request.spec.draft;
     let most = head.policy.quorum.expires_after_seconds;
+    // A plan that keeps changing must not keep a draft open.
+    let (since, most) = match draft {
+        true => (facts.created(), most.min(DRAFT_SECONDS)),
+        false => (plan.planned_time, most),
+    };
     // Not by a clock that may be wrong.
-    if clocks_disagree(&input).is_none() && now.seconds_since(planned) >= most {
+    if clocks_disagree(&input).is_none() && now.seconds_since(since.unwrap_or(now)) >= most {
         let message = match (&missing, &never) {
+            _ if draft => format!("the draft was not confirmed within {most} s"),
             (None, Some(why)) => format!("approved, and not held within {most} s: {why}"),
             _ => format!("not approved within {most} s"),
         };
@@ -199,7 +214,11 @@ fn plan(facts: &Facts, scope: &Scope, before: Option<&Plan>, now: Time) -> Plan 
     let mut digest = digest(&head, &scope.entities);
     // While the clocks disagree nobody knows: a plan that is dated ahead would last for years.
     let mut planned_time = clock_skew(now, facts.api_time).is_none().then_some(now);
-    match before.filter(|b| b.digest.as_deref() == Some(&digest)) {
+    // An approval of a draft bypassed the guard. A new digest keeps it from counting after the confirmation.
+    let approved_early = spec.draft && is_named(facts, &digest);
+    match before.filter(|b| b.digest.as_deref() == Some(&digest) && !approved_early) {
+        // The approvers' time starts with the confirmation.
+        Some(_) if just_confirmed(&facts.request) => {}
         Some(before) => planned_time = before.planned_time.or(planned_time),
         None => digest = seal(facts, &mut head, &scope.entities),
     }

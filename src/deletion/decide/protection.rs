@@ -9,9 +9,11 @@ use crate::api::{EntityPhase, Quarantine};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::deletion::facts::SiteFacts;
-use crate::deletion::facts::backup::{backup_is_outdated, backup_of, is_verified, number};
+use crate::deletion::facts::backup::{
+    backup_of, initial_backup_of, is_verified, needs_new_backup, number,
+};
 use crate::deletion::facts::workload::Edit;
-use crate::deletion::gates::backups::{keep_until, next_backup_at};
+use crate::deletion::gates::backups::{expires_early, keep_until, next_backup_at};
 use crate::deletion::gates::input::{GateInput, effective_policies, pending_entities};
 
 /// By how much longer than needed a backup is kept, so that it need not be prolonged for each
@@ -21,8 +23,8 @@ const KEEP_MARGIN_SECONDS: i64 = 86_400;
 /// How many held objects are changed at one look.
 const EDITS_MOST: usize = 500;
 
-/// Keeps the disks of what is held and not begun; then, once everything is backed up, takes it out
-/// of service. What somebody undoes is done again a few times, which is told.
+/// Keeps the disks and external data of what is held and not begun; then, once everything is backed up,
+/// takes it out of service. What somebody undoes is done again a few times, which is told.
 pub(super) fn out_of_service(
     input: &GateInput<'_>,
     backed_up: bool,
@@ -42,6 +44,9 @@ pub(super) fn out_of_service(
                 edits.entry(held.exact.uid.clone()).or_insert(edit);
                 notes.extend(note);
             }
+        }
+        for edit in live.external().into_iter().filter_map(|object| object.keep(&uid)) {
+            edits.entry(edit.exact.uid.clone()).or_insert(edit);
         }
     }
     edits.into_values().take(EDITS_MOST).map(Effect::Edit).collect()
@@ -63,14 +68,17 @@ pub(super) fn backups(input: &GateInput<'_>) -> Vec<Effect> {
             continue;
         }
         let site = live.site();
-        match backup_of(site) {
-            Some(backup) if !backup_is_outdated(live) => {
-                if is_verified(backup) && backup.spec.keep_until_time.is_none_or(|t| t < keep) {
-                    let until = keep.plus_seconds(KEEP_MARGIN_SECONDS);
-                    effects.push(Effect::KeepLonger { backup: ObjectVersion::of(backup), until });
-                }
+        let newest = backup_of(site);
+        let current = newest.filter(|_| !needs_new_backup(live));
+        for backup in initial_backup_of(site, entity).into_iter().chain(current) {
+            if is_verified(backup) && expires_early(backup, keep) {
+                let until = keep.plus_seconds(KEEP_MARGIN_SECONDS);
+                effects.push(Effect::KeepLonger { backup: ObjectVersion::of(backup), until });
             }
-            // One that goes on changing.
+        }
+        match newest {
+            Some(_) if current.is_some() => {}
+            // Its backups keep becoming outdated or unreadable.
             Some(_) if next_backup_at(input, live).is_some() => {}
             _ => effects.push(Effect::CreateBackup {
                 name: backup_name(site, &uid),

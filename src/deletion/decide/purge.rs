@@ -11,7 +11,7 @@ use super::decision::{
 };
 use super::protection::{backups, out_of_service};
 use super::site_steps::next;
-use super::step::Next;
+use super::step::{Next, Step};
 use crate::api::words::counted;
 use crate::api::{
     ConditionType, Conditions, DeletionPhase, DeletionRequestStatus, EntityPhase, Plan, PlanEntity,
@@ -20,12 +20,13 @@ use crate::api::{
 use crate::cluster::EventRecord;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{Ending, closed, next_entity};
-use crate::deletion::facts::{Facts, count};
+use crate::deletion::facts::{ArchiveState, Facts, count};
 use crate::deletion::gates::GATES;
 use crate::deletion::gates::backups::next_backup_at;
 use crate::deletion::gates::input::{GateInput, clocks_disagree, effective_policies};
 use crate::deletion::gates::rate_limit::Reservation;
 use crate::deletion::gates::token::{finish, permit, reserve};
+use crate::deletion::plan::{summary, update_external};
 
 /// What is being deleted and is still there after so many seconds is stuck.
 const STUCK: i64 = 300;
@@ -47,8 +48,9 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
     let Some(entity) = next_entity(&input.plan.entities) else {
         let purged = status.progress.as_ref().map_or(0, |p| p.purged);
         let message = format!(
-            "{} deleted; to bring back what was purged, create a Restore with spec.source.deletionRequestRef.name: {}",
+            "{} deleted{}; to bring back what was purged, create a Restore with spec.source.deletionRequestRef.name: {}",
             counted(purged, kind),
+            summary::left_outside(&input.plan.entities),
             input.facts.request.name_any()
         );
         let ending = Ending { state: RequestState::Completed, reason: Reason::Purged, message };
@@ -79,13 +81,12 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
             let missing = backups(input).into_iter();
             effects.extend(missing.filter(|e| next || !matches!(e, Effect::CreateBackup { .. })));
             let outdated = closed(&status, ConditionType::BackedUp)
-                .is_some_and(|(reason, _)| reason == Reason::BackupOutdated);
+                .is_some_and(|(reason, _)| replaces_backup(reason));
             let cause = if outdated && !next { other } else { first_closed(&status) };
             match (cause, turn) {
                 (Some((reason, why)), _) => {
                     let full = reason == Reason::RollingLimitReached;
-                    let restless =
-                        reason == Reason::BackupOutdated && next_backup_at(input, live).is_some();
+                    let restless = replaces_backup(reason) && next_backup_at(input, live).is_some();
                     wait = if full || restless { LOOK_AGAIN } else { BLOCKED };
                     // Somebody must look at what writes into it.
                     let told = if restless { &mut stalled } else { &mut message };
@@ -144,12 +145,20 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
     Decision { effects, status, notes, requeue: Some(requeue) }
 }
 
+/// Whether the gate is closed until a new Backup is created.
+fn replaces_backup(reason: Reason) -> bool {
+    matches!(reason, Reason::BackupOutdated | Reason::BackupUnreadable)
+}
+
 /// Goes on with the entity that has begun to go, where nothing else was read.
 pub(super) fn finish_begun(
     facts: &Facts,
     mut status: DeletionRequestStatus,
     now: Time,
 ) -> Decision {
+    if let Some(plan) = &mut status.plan {
+        update_external(facts, &mut plan.entities);
+    }
     let plan = status.plan.clone().unwrap_or_default();
     let mut effects = vec![];
     if let (Some(head), Some(entity)) = (&plan.head, next_entity(&plan.entities))
@@ -278,14 +287,20 @@ pub(super) fn go_on(
     };
     // One that has come since: it would hold what is half gone.
     let (uid, site) = (input.facts.request_uid(), live.site().site.name_any());
-    let keep: Vec<Effect> =
-        live.disks().filter_map(|disk| disk.keep(&uid, &site)).map(Effect::Edit).collect();
+    let disks = live.disks().filter_map(|disk| disk.keep(&uid, &site));
+    let external = live.external().into_iter().filter_map(|object| object.keep(&uid));
+    let keep: Vec<Effect> = disks.chain(external).map(Effect::Edit).collect();
     if !keep.is_empty() {
         return (keep, None, None);
     }
     let waits_for = live.going_since().map_or(0, |at| input.now.seconds_since(at));
     match step_after(input, entity, live) {
         Next::Steps(steps) => {
+            if steps.iter().any(Step::is_delete)
+                && let Some(why) = would_lose_data(input, live)
+            {
+                return (vec![], None, Some(why));
+            }
             let effects = steps.into_iter().map(|step| Effect::Purge(token.clone(), step));
             (effects.collect(), None, None)
         }
@@ -295,6 +310,28 @@ pub(super) fn go_on(
         Next::Wait(why) | Next::Finalizer(why) => (vec![], Some(why), None),
         Next::Stalled(why) => (vec![], None, Some(why)),
     }
+}
+
+/// Why the remaining data of an entity whose purge has begun must not be deleted now.
+fn would_lose_data(input: &GateInput<'_>, live: LiveEntity<'_>) -> Option<String> {
+    if !live.has_data() {
+        return None;
+    }
+    let site = live.site();
+    if let ArchiveState::Damaged(why) | ArchiveState::Unavailable(why) = &site.archive {
+        return Some(format!(
+            "its backup cannot be read ({why}); the purge resumes when the archive and its keys are available"
+        ));
+    }
+    if let Some(why) = &site.external_unread {
+        return Some(format!("its external resources cannot be checked: {why}"));
+    }
+    let overridden = input.facts.request.spec.r#override.is_some();
+    let (object, why) = live.first_unretainable().filter(|_| !overridden)?;
+    Some(format!(
+        "the data of {} outside the cluster would be destroyed, because {why}; mark or delete that object yourself",
+        object.key
+    ))
 }
 
 pub(super) fn set_phase(

@@ -12,6 +12,7 @@ use crate::api::{
 };
 use crate::cluster::EventRecord;
 use crate::deletion::facts::entity::LiveEntity;
+use crate::deletion::facts::external::object::ExternalObject;
 use crate::deletion::facts::request::{Ending, begun};
 use crate::deletion::facts::workload::{Edit, HeldKind, HeldObject};
 use crate::deletion::gates::approvals::record_rejections;
@@ -51,7 +52,9 @@ pub(super) fn release(
             let behind = input.facts.left_behind.get(&entity.name).into_iter().flatten();
             let anew = input.facts.sites.get(&entity.name).filter(|_| !over).map(LiveEntity::Site);
             let disks = anew.into_iter().flat_map(|site| site.disks_to_release(false));
-            let edits = restore_original(behind.chain(disks), &uid, &mut notes);
+            let mut edits = restore_original(behind.chain(disks), &uid, &mut notes);
+            let external = anew.map(|site| site.external_to_release(false)).unwrap_or_default();
+            edits.extend(unmark_external(&external, &uid, &mut notes));
             left += i64::from(!edits.is_empty());
             effects.extend(edits);
             continue;
@@ -79,9 +82,15 @@ pub(super) fn release(
         // crash in between is seen.
         let held =
             live.workloads().chain(live.disks_to_release(purged(entity))).chain(live.copies());
-        let edits = restore_original(held, &uid, &mut notes);
+        let mut edits = restore_original(held, &uid, &mut notes);
+        edits.extend(unmark_external(&live.external_to_release(purged(entity)), &uid, &mut notes));
+        let unread = live.site().external_unread.as_ref().filter(|_| entity.external_count > 0);
         if !edits.is_empty() {
             effects.extend(edits);
+            left += 1;
+        } else if let Some(why) = unread {
+            stalled = stalled
+                .or(Some(format!("the external resources of {entity} cannot be released: {why}")));
             left += 1;
         } else if live.is_marked(&uid) {
             effects.push(Effect::Release(target(live)));
@@ -183,4 +192,18 @@ fn restore_original<'a>(
     }
     let edits = if edits.is_empty() { copies } else { edits.into_values().collect() };
     edits.into_iter().map(Effect::Edit).collect()
+}
+
+/// Reverts the marks that the hold has set on these external resources.
+fn unmark_external(
+    objects: &[&ExternalObject],
+    request_uid: &str,
+    notes: &mut Vec<EventRecord>,
+) -> Vec<Effect> {
+    let mut effects = vec![];
+    for (edit, note) in objects.iter().filter_map(|object| object.release(request_uid)) {
+        effects.push(Effect::Edit(edit));
+        notes.extend(note);
+    }
+    effects
 }

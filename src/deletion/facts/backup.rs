@@ -2,9 +2,9 @@
 
 use kube::ResourceExt;
 
-use super::SiteFacts;
 use super::entity::LiveEntity;
-use crate::api::Backup;
+use super::{ArchiveState, SiteFacts};
+use crate::api::{Backup, ConditionType, Conditions, PlanBackup, PlanEntity, Reason};
 
 /// The newest Backup of a site that was made for this request.
 pub fn backup_of(site: &SiteFacts) -> Option<&Backup> {
@@ -45,4 +45,63 @@ pub fn backup_is_outdated(live: LiveEntity<'_>) -> bool {
         LiveEntity::App(app, _) => app.live_digest.is_some(),
     };
     verified && known && !backup_is_current(live)
+}
+
+/// Why a restore cannot use the newest Backup of a site, if that is known to be permanent.
+pub(crate) fn backup_damage(site: &SiteFacts) -> Option<&str> {
+    if let ArchiveState::Damaged(why) = &site.archive {
+        return Some(why);
+    }
+    let verified = backup_of(site)?.status.as_ref()?.conditions.get(ConditionType::Verified)?;
+    (verified.reason == Reason::ArchiveInvalid.as_str()).then_some(verified.message.as_str())
+}
+
+/// Whether the newest Backup must be replaced before the entity is purged.
+pub(crate) fn needs_new_backup(live: LiveEntity<'_>) -> bool {
+    backup_is_outdated(live) || backup_damage(live.site()).is_some()
+}
+
+/// A Backup as the plan records it. None unless it is verified.
+pub(crate) fn record_of(backup: &Backup) -> Option<PlanBackup> {
+    let status = backup.status.as_ref().filter(|_| backup.is_verified())?;
+    Some(PlanBackup {
+        name: backup.name_any(),
+        location: status.location.clone()?,
+        digest: status.digest.clone()?,
+        objects: status.objects.unwrap_or_default(),
+        keep_until_time: backup.spec.keep_until_time,
+    })
+}
+
+/// The verified Backup that the plan records as the one from the start of the hold.
+pub(crate) fn initial_backup_of<'a>(
+    site: &'a SiteFacts,
+    entity: &PlanEntity,
+) -> Option<&'a Backup> {
+    let name = &entity.initial_backup.as_ref()?.name;
+    site.backups.iter().find(|backup| backup.name_any() == *name && is_verified(backup))
+}
+
+/// Records the newest Backup in the plan, and the one from the start of the hold if it differs.
+pub(crate) fn record_backups(site: &SiteFacts, entity: &mut PlanEntity) {
+    let Some(newest) = backup_of(site).and_then(record_of) else { return };
+    let uid = site.uid();
+    let own = site.backups.iter().filter(|b| b.spec.site_ref.uid.as_deref() == Some(&uid));
+    let verified: Vec<PlanBackup> = own.filter_map(record_of).collect();
+    // A Backup with the same content as its predecessor replaced a damaged archive, so it is preferred.
+    let same_as_first = verified.iter().take_while(|backup| backup.digest == verified[0].digest);
+    let first = same_as_first.last().unwrap_or(&newest);
+    // An archive outlives its Backup object, and an unreadable one may only lack a key.
+    let still_best = |recorded: &PlanBackup| match site
+        .backups
+        .iter()
+        .find(|backup| backup.name_any() == recorded.name)
+    {
+        Some(backup) => !is_verified(backup) && first.digest == newest.digest,
+        None => true,
+    };
+    let recorded = entity.initial_backup.take().or(entity.backup.take());
+    let initial = recorded.filter(still_best).unwrap_or_else(|| first.clone());
+    entity.initial_backup = (initial.digest != newest.digest).then_some(initial);
+    entity.backup = Some(newest);
 }

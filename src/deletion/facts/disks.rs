@@ -120,7 +120,7 @@ impl<'a> LiveEntity<'a> {
     }
 
     /// UIDs of what the other Apps of its Site have applied.
-    fn others(self) -> BTreeSet<&'a str> {
+    pub(super) fn others(self) -> BTreeSet<&'a str> {
         let uid = self.uid();
         let apps = self.site().apps.iter().filter(|app| app.uid().as_deref() != Some(&*uid));
         let objects = apps.filter_map(|app| app.status.as_ref()).flat_map(|status| &status.objects);
@@ -136,7 +136,7 @@ impl SiteFacts {
 }
 
 /// Whether an object is of a kind that somebody has added to the cluster, and acts upon.
-fn is_custom(object: &AppliedObject) -> bool {
+pub(super) fn is_custom(object: &AppliedObject) -> bool {
     let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
     group.contains('.') && !group.ends_with(".k8s.io")
 }

@@ -179,6 +179,16 @@ impl<'a> LiveEntity<'a> {
         }
     }
 
+    /// Whether it has a namespace, or an App has an object, that is not being deleted yet.
+    pub(crate) fn has_data(self) -> bool {
+        match self {
+            Self::App(app, _) => app.objects.iter().any(|object| !object.deleting),
+            Self::Site(site) => {
+                site.namespaces.iter().any(|n| n.meta().deletion_timestamp.is_none())
+            }
+        }
+    }
+
     /// Whether a DELETE of something of it was seen: its point of no return. Of an App, its own
     /// DELETE comes first. An entity that was deleted past the guard, and the Apps of such a Site,
     /// can still be created anew while they are held by their finalizers: of these only what is

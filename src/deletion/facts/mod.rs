@@ -4,6 +4,7 @@ pub mod alerts;
 pub(crate) mod backup;
 mod disks;
 pub mod entity;
+pub mod external;
 pub mod finalizers;
 pub mod matchers;
 mod planned;
@@ -18,6 +19,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::{Resource, ResourceExt};
 
 use self::alerts::Answers;
+use self::external::object::ExternalObject;
 use self::finalizers::WithFinalizers;
 use self::purge_ledger::RollingFacts;
 use self::served::Served;
@@ -104,6 +106,19 @@ pub enum Executed {
     Unknown(String),
 }
 
+/// The result of reading the archive that a purge depends on, in this reconcile.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ArchiveState {
+    #[default]
+    NotRead,
+    /// It was read to its end with the current keys.
+    Readable,
+    /// A restore cannot use it, and a retry will not help.
+    Damaged(String),
+    /// The store did not respond.
+    Unavailable(String),
+}
+
 #[derive(Clone, Debug)]
 pub struct SiteFacts {
     pub site: Site,
@@ -113,7 +128,12 @@ pub struct SiteFacts {
     pub apps: Vec<App>,
     /// The Backups that were made of it for this request, oldest first.
     pub backups: Vec<Backup>,
+    pub archive: ArchiveState,
     pub claims: Vec<Claim>,
+    /// Its custom resources that own data outside the cluster.
+    pub external: Vec<ExternalObject>,
+    /// Why that list may be incomplete.
+    pub external_unread: Option<String>,
     /// What else in them a hold changes, and what goes on.
     pub held: Vec<HeldObject>,
     /// Its objects with finalizers of others: for the plan, and where a purge waits for one.
@@ -138,7 +158,10 @@ impl SiteFacts {
             namespaces,
             apps: vec![],
             backups: vec![],
+            archive: ArchiveState::NotRead,
             claims: vec![],
+            external: vec![],
+            external_unread: None,
             held: vec![],
             with_finalizers: vec![],
             served: vec![],
@@ -235,12 +258,15 @@ pub struct PolicyFacts {
     pub spec: DeletionPolicySpec,
 }
 
+/// Another request that is open and is not a draft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenRequest {
     pub name: String,
     pub uid: String,
     pub created: Option<Time>,
     pub target: Target,
+    /// Whether it was a draft when it was last planned.
+    pub just_confirmed: bool,
 }
 
 pub(crate) fn count(n: usize) -> i64 {

@@ -72,6 +72,8 @@ impl<'a> LiveEntity<'a> {
             claims: count(self.claims().count()),
             unprotected: count(disks.iter().filter(|d| is_lost(d)).count()),
             disks,
+            external: vec![],
+            external_count: 0,
             runs_on: self.runs_on().map(HeldObject::path).collect(),
             scratch: self.workloads().filter(|w| w.scratch).map(HeldObject::path).collect(),
             finalizers: self.with_finalizers().map(WithFinalizers::describe).collect(),
@@ -81,9 +83,11 @@ impl<'a> LiveEntity<'a> {
             phase: EntityPhase::Planned,
             wave: None,
             backup: None,
+            initial_backup: None,
             purged_time: None,
             approved_digest: None,
         };
+        self.record_external(&mut entity);
         let namespaces = site.namespaces.iter();
         let mut namespaces = namespaces
             .map(|n| NamespaceRef { name: n.name_any(), uid: n.uid().unwrap_or_default() });

@@ -47,6 +47,17 @@ pub(crate) fn rejections(facts: &Facts) -> Vec<Rejection> {
         .collect()
 }
 
+/// Whether this status was written for a draft.
+pub(crate) fn is_of_draft(status: &DeletionRequestStatus) -> bool {
+    let approved = status.conditions.get(ConditionType::Approved);
+    approved.is_some_and(|condition| condition.reason == Reason::NotConfirmed.as_str())
+}
+
+/// Whether the requester has confirmed a draft since it was last planned.
+pub(crate) fn just_confirmed(request: &DeletionRequest) -> bool {
+    !request.spec.draft && request.status.as_ref().is_some_and(is_of_draft)
+}
+
 /// Whether a request that holds nothing yet has only to be ended.
 pub(crate) fn wants_to_end(request: &DeletionRequest) -> bool {
     let rejected = |key: &String| key.starts_with(names::REJECTION_PREFIX);

@@ -12,7 +12,7 @@ use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::{EventRecord, ObjectVersion};
 
 /// How often what somebody undoes is done again before it is let be.
-const AGAIN_MOST: u32 = 3;
+pub(super) const AGAIN_MOST: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HeldKind {
@@ -37,19 +37,20 @@ impl HeldKind {
         }
     }
 
-    pub(crate) fn is_namespaced(self) -> bool {
-        !matches!(self, Self::Volume | Self::SnapshotContent)
-    }
-
-    pub(crate) fn path(self) -> (&'static str, &'static str) {
+    /// The URL path of the objects of this kind. Cluster-scoped kinds ignore the namespace.
+    fn collection(self, namespace: &str) -> String {
+        let namespaced =
+            |group: &str, plural: &str| format!("/apis/{group}/v1/namespaces/{namespace}/{plural}");
         match self {
-            Self::Deployment => ("/apis/apps/v1", "deployments"),
-            Self::StatefulSet => ("/apis/apps/v1", "statefulsets"),
-            Self::ReplicaSet | Self::Copy => ("/apis/apps/v1", "replicasets"),
-            Self::CronJob => ("/apis/batch/v1", "cronjobs"),
-            Self::RunsOn => ("/apis/apps/v1", "daemonsets"),
-            Self::Volume => ("/api/v1", "persistentvolumes"),
-            Self::SnapshotContent => ("/apis/snapshot.storage.k8s.io/v1", "volumesnapshotcontents"),
+            Self::Deployment => namespaced("apps", "deployments"),
+            Self::StatefulSet => namespaced("apps", "statefulsets"),
+            Self::ReplicaSet | Self::Copy => namespaced("apps", "replicasets"),
+            Self::CronJob => namespaced("batch", "cronjobs"),
+            Self::RunsOn => namespaced("apps", "daemonsets"),
+            Self::Volume => "/api/v1/persistentvolumes".to_owned(),
+            Self::SnapshotContent => {
+                "/apis/snapshot.storage.k8s.io/v1/volumesnapshotcontents".to_owned()
+            }
         }
     }
 }
@@ -144,12 +145,36 @@ impl Claim {
 /// One write to a held object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Edit {
-    pub kind: HeldKind,
-    pub namespace: Option<String>,
+    /// The URL path of the object's kind in its namespace.
+    pub collection: String,
     pub exact: ObjectVersion,
     pub patch: Value,
     /// Whether the hold leaves nothing in the object.
     pub last: bool,
+}
+
+impl Edit {
+    /// Writes these fields together with the record of the hold. Without a record, it removes the record.
+    pub(super) fn new(
+        collection: String,
+        exact: &ObjectVersion,
+        mut fields: Value,
+        record: Option<&OriginalState>,
+    ) -> Self {
+        let text = record.map(OriginalState::to_text);
+        fields["metadata"]["annotations"][names::ANNOTATION_FORMER] = json!(text);
+        Self { collection, exact: exact.clone(), patch: fields, last: record.is_none() }
+    }
+}
+
+/// The event for fields that a release leaves alone, because they were changed during the hold.
+pub(super) fn changed_while_held(object: &str, changed: &[String]) -> Option<EventRecord> {
+    (!changed.is_empty()).then(|| {
+        let changed = changed.join(", ");
+        let text =
+            format!("{object}: {changed}; it was changed while it was held, and stays as it is");
+        EventRecord::normal(Reason::ChangedWhileHeld, text)
+    })
 }
 
 pub(crate) type Todo = (Edit, Option<EventRecord>);
@@ -206,16 +231,9 @@ impl HeldObject {
         self.value["spec"][self.reclaim_field()].as_str()
     }
 
-    fn edit(&self, mut fields: Value, record: Option<&OriginalState>) -> Edit {
-        let text = record.map(OriginalState::to_text);
-        fields["metadata"]["annotations"][names::ANNOTATION_FORMER] = json!(text);
-        Edit {
-            kind: self.kind,
-            namespace: self.namespace.clone(),
-            exact: self.exact.clone(),
-            patch: fields,
-            last: record.is_none(),
-        }
+    fn edit(&self, fields: Value, record: Option<&OriginalState>) -> Edit {
+        let collection = self.kind.collection(self.namespace.as_deref().unwrap_or_default());
+        Edit::new(collection, &self.exact, fields, record)
     }
 
     /// A record that is for this request as well.
@@ -367,14 +385,7 @@ impl HeldObject {
         if !self.kind.is_workload() {
             fields["metadata"]["labels"][names::LABEL_KEPT] = Value::Null;
         }
-        let note = (!put_back.changed.is_empty()).then(|| {
-            let text = format!(
-                "{}: {}; it was changed while it was held, and stays as it is",
-                self.describe(),
-                put_back.changed.join(", ")
-            );
-            EventRecord::normal(Reason::ChangedWhileHeld, text)
-        });
+        let note = changed_while_held(&self.describe(), &put_back.changed);
         Some((self.edit(fields, None), note))
     }
 }

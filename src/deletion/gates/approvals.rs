@@ -15,8 +15,18 @@ use crate::deletion::plan::summary;
 /// Prints the name by which the API server knows who asks, which is not that of the shell.
 const WHO_AM_I: &str = "kubectl auth whoami -o jsonpath={.status.userInfo.username}";
 
+const NOT_CONFIRMED: &str =
+    "this is a draft, and the requester must confirm it before it can be approved";
+
 /// Gate 4: a quorum of distinct people approved this digest.
 pub(super) fn approved(input: &GateInput<'_>) -> Verdict {
+    if input.facts.request.spec.draft {
+        let name = input.facts.request.name_any();
+        let confirm = r#"'{"spec":{"draft":false}}'"#;
+        let message =
+            format!("{NOT_CONFIRMED}: kubectl patch dreq {name} --type=merge -p {confirm}");
+        return Verdict::closed(Reason::NotConfirmed, message);
+    }
     let people = people(input);
     let Some(missing) = missing_approvals(input) else {
         return Verdict::open(Reason::QuorumReached, format!("approved by {}", people.join(", ")));
@@ -42,6 +52,9 @@ pub(super) fn approved(input: &GateInput<'_>) -> Verdict {
 
 /// What is missing of the quorum, in words. None: nothing.
 pub(crate) fn missing_approvals(input: &GateInput<'_>) -> Option<String> {
+    if input.facts.request.spec.draft {
+        return Some(NOT_CONFIRMED.to_owned());
+    }
     let (have, required) = (count(people(input).len()), approvals_required(input));
     if have >= required && input.plan.digest.as_ref().is_some_and(|digest| !digest.is_empty()) {
         return None;
@@ -130,6 +143,9 @@ pub(crate) fn record_rejections(facts: &Facts, status: &mut DeletionRequestStatu
 /// force: nobody can tell who wrote it.
 pub(crate) fn count_approvals(input: &GateInput<'_>) -> (Vec<Approval>, String) {
     let facts = input.facts;
+    if facts.request.spec.draft {
+        return (vec![], String::new());
+    }
     let digest = input.plan.digest.as_deref().unwrap_or_default();
     let patterns = patterns(input);
     let ignored = |user: &str, why| format!("the approval by {user:?} does not count: {why}");

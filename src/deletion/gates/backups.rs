@@ -8,9 +8,12 @@ use crate::api::words::counted;
 use crate::api::{
     Backup, ConditionStatus, ConditionType, Conditions, PlanEntity, Reason, RequestState, Time,
 };
-use crate::deletion::facts::Executed;
-use crate::deletion::facts::backup::{backup_is_outdated, backup_of, is_verified, number};
+use crate::deletion::facts::backup::{
+    backup_damage, backup_is_outdated, backup_of, initial_backup_of, is_verified, needs_new_backup,
+    number,
+};
 use crate::deletion::facts::entity::LiveEntity;
+use crate::deletion::facts::{ArchiveState, Executed};
 
 /// Backups of a site whose purge has come that are made one after the other, as soon as one is outdated.
 const AT_ONCE: u64 = 4;
@@ -19,10 +22,10 @@ const PAUSE: i64 = 15;
 /// but no longer than this.
 const LONGEST_PAUSE: i64 = 3600;
 
-/// When the next backup of a site is made that goes on changing: each is outdated as soon as it is made,
-/// and the store would fill with them. None: at once.
+/// When the next backup is created for a site whose backups keep becoming outdated or unreadable. The delay
+/// keeps them from filling the store. None means immediately.
 pub(crate) fn next_backup_at(input: &GateInput<'_>, live: LiveEntity<'_>) -> Option<Time> {
-    let newest = backup_of(live.site()).filter(|_| backup_is_outdated(live))?;
+    let newest = backup_of(live.site()).filter(|_| needs_new_backup(live))?;
     let more = number(newest).checked_sub(AT_ONCE)?;
     let created = Time::from(&newest.creation_timestamp()?);
     let pause = LONGEST_PAUSE.min(PAUSE << more.min(8));
@@ -47,6 +50,36 @@ fn outdated(input: &GateInput<'_>, live: LiveEntity<'_>, entity: &PlanEntity) ->
     }
 }
 
+/// Closes the gate if the archive of this entity is known to be unusable.
+fn unreadable(input: &GateInput<'_>, live: LiveEntity<'_>, entity: &PlanEntity) -> Option<Verdict> {
+    if let ArchiveState::Unavailable(why) = &live.site().archive {
+        let message = format!("the backup of {entity} cannot be read now: {why}");
+        return Some(Verdict::closed(Reason::StoreUnavailable, message));
+    }
+    let why = backup_damage(live.site())?;
+    let when =
+        next_backup_at(input, live).map_or("before the purge".to_owned(), |at| format!("at {at}"));
+    let message =
+        format!("the backup of {entity} cannot be restored ({why}); a new one is created {when}");
+    Some(Verdict::closed(Reason::BackupUnreadable, message))
+}
+
+/// Closes the gate while an external resource of this entity may lack its mark.
+fn unmarked(live: LiveEntity<'_>, entity: &PlanEntity, request_uid: &str) -> Option<Verdict> {
+    if let Some(why) = &live.site().external_unread {
+        let message = format!("the external resources of {entity} cannot be checked: {why}");
+        return Some(Verdict::closed(Reason::ComparisonFailed, message));
+    }
+    let object = live.external().into_iter().find(|object| object.keep(request_uid).is_some())?;
+    let message = format!("{} of {entity} is being marked to be retained", object.key);
+    Some(Verdict::closed(Reason::ExternalNotRetained, message))
+}
+
+/// Whether a Backup could expire too early after a purge that happens now.
+pub(crate) fn expires_early(backup: &Backup, keep_until: Time) -> bool {
+    backup.spec.keep_until_time.is_none_or(|until| until < keep_until)
+}
+
 /// Until when a backup must be kept if its entity is purged at `now`.
 pub(crate) fn keep_until(input: &GateInput<'_>) -> Time {
     let keep =
@@ -54,7 +87,8 @@ pub(crate) fn keep_until(input: &GateInput<'_>) -> Time {
     input.now.plus_seconds(keep)
 }
 
-/// Gate 5: every entity has a verified backup that is kept long enough, and no disk would go.
+/// Gate 5: every entity has a verified backup that is kept long enough, and no disk and no external
+/// data would be deleted.
 pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
     if !matches!(input.state, RequestState::Held | RequestState::Purging) {
         return Verdict::later();
@@ -72,6 +106,11 @@ pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
             let message = format!("{} of {entity} is being set to Retain", disk.describe());
             return Verdict::closed(Reason::VolumeNotRetained, message);
         }
+        if let Some(closed) =
+            unreadable(input, live, entity).or_else(|| unmarked(live, entity, &uid))
+        {
+            return closed;
+        }
         if let Some(why) = live.unread() {
             let message = format!("{entity} cannot be compared with its backup: {why}");
             return Verdict::closed(Reason::ComparisonFailed, message);
@@ -81,8 +120,10 @@ pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
         }
         match backup_of(live.site()) {
             Some(backup) if is_verified(backup) => {
-                if backup.spec.keep_until_time.is_none_or(|until| until < keep_until(input)) {
-                    missing.push(format!("Backup {} must be kept longer", backup.name_any()));
+                let keep = keep_until(input);
+                let mut both = initial_backup_of(live.site(), entity).into_iter().chain([backup]);
+                if let Some(short) = both.find(|backup| expires_early(backup, keep)) {
+                    missing.push(format!("Backup {} must be kept longer", short.name_any()));
                 }
             }
             Some(backup) => {

@@ -78,6 +78,15 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
             ),
         );
     }
+    if spec.r#override.is_none()
+        && let Some(loss) = first_unretainable(input)
+    {
+        let fix = advice(input, "set spec.override.justification");
+        return Verdict::closed(
+            Reason::OverrideRequired,
+            format!("{loss}; to delete it anyway, {fix}"),
+        );
+    }
     // Who asked could not know what a later plan of the same request needs, or needs no more.
     let is_new = input.state == RequestState::Planning;
     if spec.r#override.is_none()
@@ -99,11 +108,12 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
         && count <= soft
         && first_unprotected(input).is_none()
         && first_needed(input).is_none()
+        && !may_lose_external(input)
     {
         return Verdict::closed(
             Reason::OverrideNotNeeded,
             format!(
-                "spec.override is for more than {}, for a disk that nothing protects, or for a server that the whole cluster needs, and this request needs none: make it again without",
+                "spec.override is for more than {}, for a disk that nothing protects, for external data, or for a server that the whole cluster needs, and this request needs none: make it again without",
                 counted(soft, kind)
             ),
         );
@@ -157,4 +167,22 @@ fn first_needed<'a>(input: &GateInput<'a>) -> Option<(&'a PlanEntity, &'a PlanSe
 fn first_unprotected<'a>(input: &GateInput<'a>) -> Option<(&'a PlanEntity, &'a Claim)> {
     pending_entities(input)
         .find_map(|(entity, live)| Some((entity, live?.claims().find(|c| c.is_unprotected())?)))
+}
+
+/// Describes the first external resource whose data the purge would destroy.
+fn first_unretainable(input: &GateInput<'_>) -> Option<String> {
+    pending_entities(input).find_map(|(entity, live)| {
+        let (object, why) = live?.first_unretainable()?;
+        Some(format!(
+            "the purge of {entity} would destroy the data of {} outside the cluster, because {why}",
+            object.key
+        ))
+    })
+}
+
+/// Whether an override may turn out to be needed for external data. Only a hold shows whether a mark is
+/// reverted, and an override cannot be added to a request later.
+fn may_lose_external(input: &GateInput<'_>) -> bool {
+    let mut all = pending_entities(input).filter_map(|(_, live)| live);
+    all.any(|live| live.site().external_unread.is_some() || !live.external().is_empty())
 }

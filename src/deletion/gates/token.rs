@@ -4,6 +4,7 @@ use super::input::GateInput;
 use super::rate_limit::Reservation;
 use super::{GATES, rate_limit};
 use crate::api::{DeletionPhase, EntityPhase, PlanEntity, RequestState};
+use crate::deletion::facts::ArchiveState;
 use crate::deletion::facts::backup::backup_is_current;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +19,8 @@ impl PurgeToken {
 }
 
 /// The permission to begin with an entity: every gate is open, the entity is planned and held by
-/// this request, a wave has taken it, its backup shows what lives, and it has a place in the ledger
-/// of purges.
+/// this request, a wave has taken it, its backup shows what lives and was just read to its end,
+/// and it has a place in the ledger of purges.
 pub fn permit(input: &GateInput<'_>, entity: &PlanEntity) -> Option<PurgeToken> {
     (may_begin(input, entity) && rate_limit::is_reserved(input, entity))
         .then(|| PurgeToken { entity_uid: entity.uid.clone() })
@@ -37,7 +38,7 @@ fn may_begin(input: &GateInput<'_>, entity: &PlanEntity) -> bool {
     let held = live.deletion_by(&input.facts.request_uid()).is_some();
     let open = GATES.iter().all(|(_, gate)| gate(input).is_open());
     let taken = entity.wave.is_some();
-    let current = backup_is_current(live);
+    let current = backup_is_current(live) && live.site().archive == ArchiveState::Readable;
     input.state == RequestState::Purging && planned && held && taken && current && open
 }
 

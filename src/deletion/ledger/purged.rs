@@ -7,7 +7,7 @@ use crate::api::{EntityPhase, PlanEntity};
 use crate::cluster::{Context, Error, Result};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::first_requester;
-use crate::deletion::facts::{Executed, Facts};
+use crate::deletion::facts::{Executed, Facts, count};
 use crate::store::{Identity, Purge, Store, ledger};
 
 /// Whether the purge of an entity has begun, so that it is finished whatever the ledger has: the note comes
@@ -65,6 +65,8 @@ pub(crate) async fn note(ctx: &Context, store: &Store, facts: &Facts, uid: &str)
             let (name, uid) = (site.name.clone(), site.uid.clone());
             Some(Identity { name, uid, id: live.site.spec.id.clone() })
         }),
+        external: entity.external.clone(),
+        external_count: Some(entity.external_count).filter(|n| *n > count(entity.external.len())),
     };
     let noted = store.note_purge(&purge).await;
     noted.map_err(|error| Error::answer(format!("note the purge of {}", entity.name), error))

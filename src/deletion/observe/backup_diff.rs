@@ -18,7 +18,7 @@ use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::wants_to_end;
 use crate::deletion::facts::{Facts, SiteFacts};
 use crate::deletion::gates::alerts::fires;
-use crate::store::{Expected, Identity, Store};
+use crate::store::{Expected, Identity, Store, StoreError};
 
 /// How often a request is looked at while something is read for its purge.
 const LISTEN: Duration = Duration::from_secs(3);
@@ -129,7 +129,8 @@ async fn what_changed(store: &Store, site: &SiteFacts, live: &RootDigest) -> Vec
     }
 }
 
-/// The digests of these objects in the verified backup of a site; none while it has no such backup.
+/// The digests of these objects in the verified backup of a site. None if it has no such backup, or if the
+/// archive is damaged, which the check in `archive.rs` reports.
 pub(super) async fn archived(
     store: &Store,
     site: &SiteFacts,
@@ -143,18 +144,30 @@ pub(super) async fn archived(
     };
     let name = site.site.name_any();
     let doing = format!("read the backup of Site {name}");
-    let failed = |error| Error::answer(&doing, error);
     let identity = Identity { name, uid: site.uid(), id: site.site.spec.id.clone() };
     let expected = Expected { site: identity, digest: Some(digest) };
-    let mut reader = store.read(location, expected).await.map_err(failed)?;
+    match digests(store, location, expected, wanted).await {
+        Ok(archived) => Ok(Some(archived)),
+        Err(error) if error.may_pass() => Err(Error::answer(doing, error)),
+        Err(_) => Ok(None),
+    }
+}
+
+async fn digests(
+    store: &Store,
+    location: &str,
+    expected: Expected,
+    wanted: impl Fn(&ObjectKey) -> bool,
+) -> Result<RootDigest, StoreError> {
+    let mut reader = store.read(location, expected).await?;
     let mut archived = RootDigest::default();
-    while let Some(entry) = reader.next().await.map_err(failed)? {
+    while let Some(entry) = reader.next().await? {
         if !entry.derived && wanted(&entry.key) {
             archived.add(&entry.key, &entry.digest);
         }
     }
-    reader.into_manifest().map_err(failed)?;
-    Ok(Some(archived))
+    reader.into_manifest()?;
+    Ok(archived)
 }
 
 #[cfg(test)]

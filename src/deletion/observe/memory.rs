@@ -1,5 +1,7 @@
 //! What is remembered between two looks at requests. All of it can be lost.
 
+use std::collections::HashMap;
+
 use super::alertmanager::Sources;
 use super::backup_diff::Changes;
 use super::remembered::Remembered;
@@ -19,4 +21,23 @@ pub(crate) struct Memory {
     pub(super) served: Remembered<Vec<Served>>,
     /// What Sites hold, by UID.
     pub(super) counted: Remembered<Inventory>,
+    /// The entities for which this process has sent a DELETE, by UID.
+    pub(super) deleted: Remembered<()>,
+    /// Why a dry run of the marks on an external resource failed, by UID of request and object.
+    pub(super) mark_refusals: Remembered<Option<String>>,
+    /// The records on external resources, by UID of the request and key of the object.
+    pub(super) mark_records: Remembered<HashMap<String, RecordHistory>>,
+}
+
+/// Whether an object had the record of a hold when it was last read, and how often it has lost it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RecordHistory {
+    pub present: bool,
+    pub lost: u32,
+}
+
+impl Memory {
+    pub(crate) fn record_delete(&self, entity_uid: &str) {
+        self.deleted.put(entity_uid, ());
+    }
 }

@@ -4,8 +4,10 @@
 mod alert_credentials;
 mod alertmanager;
 mod apps;
+mod archive;
 mod backup_diff;
 mod begun;
+mod external;
 mod finalizers;
 mod memory;
 mod remembered;
@@ -33,7 +35,7 @@ use crate::cluster::{
     Context, During, GuardState, ObjectVersion, ProbeTargets, Result, api_server_time, chain,
     observe_guard,
 };
-use crate::deletion::facts::request::{begun, next_entity, wants_to_end};
+use crate::deletion::facts::request::{begun, begun_entity, next_entity, wants_to_end};
 use crate::deletion::facts::{AppFacts, Executed, Facts, PolicyFacts, SiteFacts, app_key};
 use crate::deletion::gates::alerts::fires;
 use crate::deletion::ledger::{purged, rate_limit};
@@ -53,8 +55,14 @@ pub(crate) async fn observe(
     let Some(request) = requests.get_opt(name).await.during(doing)? else {
         return Ok(None);
     };
-    if let Some(begun) = begun::read(ctx, store, memory, &request).await? {
-        return Ok(Some(begun));
+    if let Some(mut facts) = begun::read(ctx, store, memory, &request).await? {
+        if let Some(entity) = begun_entity(&request) {
+            archive::check(ctx, store, memory, &mut facts, entity).await;
+        }
+        let policies = read_policies(ctx, facts.sites.values(), None).await?;
+        facts.policies = policies;
+        external::read(ctx, memory, &mut facts).await;
+        return Ok(Some(facts));
     }
     let status = request.status.clone().unwrap_or_default();
     let state = status.state.unwrap_or(RequestState::Planning);
@@ -102,6 +110,8 @@ pub(crate) async fn observe(
     if !state.is_final() && !ends {
         facts.alerts = memory.sources.ask_for(ctx, plan, &facts.policies, false).await;
         compare(ctx, store, memory, &mut facts, next).await;
+        // After the slow reads, so that little time passes between the check of a mark and the DELETE.
+        external::read(ctx, memory, &mut facts).await;
         let begins = |e| facts.live(e).is_some_and(|live| !live.has_started(e));
         if next.is_some_and(begins) {
             facts.alerts = memory.sources.ask_for(ctx, plan, &facts.policies, true).await;
@@ -157,7 +167,23 @@ async fn compare(
         }
         facts.apps.insert(key, app);
     }
-    let Some(next) = next.filter(|_| !ending) else { return };
+    let Some(next) = next else { return };
+    if ending {
+        // A request that ends still finishes the entity whose purge has begun.
+        if facts.live(next).is_some_and(|live| live.has_started(next)) {
+            archive::check(ctx, store, memory, facts, next).await;
+        }
+        return;
+    }
+    if facts.live(next).is_some_and(|live| !purged::is_begun(next, live)) {
+        let uid = facts.request_uid();
+        let asking = async { Ok(purged::executed(store, &uid, next).await) };
+        let said = with_cancellation(ctx, &memory.sources, facts, asking).await;
+        facts.executed = said.unwrap_or_else(|error| Executed::Unknown(chain(&error)));
+    }
+    if facts.executed == Executed::No {
+        archive::check(ctx, store, memory, facts, next).await;
+    }
     if next.kind == TargetKind::Site
         && let Some(mut site) = facts.sites.get(&next.name).cloned()
     {
@@ -166,12 +192,6 @@ async fn compare(
             site.unread = Some(chain(&error));
         }
         facts.sites.insert(next.name.clone(), site);
-    }
-    if facts.live(next).is_some_and(|live| !purged::is_begun(next, live)) {
-        let uid = facts.request_uid();
-        let asking = async { Ok(purged::executed(store, &uid, next).await) };
-        let said = with_cancellation(ctx, &memory.sources, facts, asking).await;
-        facts.executed = said.unwrap_or_else(|error| Executed::Unknown(chain(&error)));
     }
 }
 

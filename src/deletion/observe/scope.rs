@@ -14,6 +14,7 @@ use crate::api::{DeletionRequest, PlanEntity, Site, Target, TargetKind, Time};
 use crate::cluster::{
     Context, During, EntityRef, EntityRow, FEW_IDS, Result, by_id, by_name, list_entities, lookup,
 };
+use crate::deletion::facts::request::just_confirmed;
 use crate::deletion::facts::workload::HeldObject;
 use crate::deletion::facts::{AppFacts, OpenRequest, SiteFacts, app_key};
 use crate::deletion::plan::are_too_many;
@@ -166,11 +167,12 @@ async fn other_requests(ctx: &Context, own: &DeletionRequest) -> Result<Vec<Open
     let list = api.list(&ListParams::default()).await.during("list every DeletionRequest")?;
     Ok(list
         .into_iter()
-        .filter(|r| r.uid() != own.uid() && !r.has_ended())
+        .filter(|r| r.uid() != own.uid() && !r.has_ended() && !r.spec.draft)
         .map(|r| OpenRequest {
             name: r.name_any(),
             uid: r.uid().unwrap_or_default(),
             created: r.meta().creation_timestamp.as_ref().map(Time::from),
+            just_confirmed: just_confirmed(&r),
             target: r.spec.target,
         })
         .collect())

@@ -45,6 +45,8 @@ fn leaf(entity: &PlanEntity) -> Value {
         claims: _,
         unprotected: _,
         disks: _,
+        external: _,
+        external_count: _,
         runs_on: _,
         scratch: _,
         finalizers: _,
@@ -54,6 +56,7 @@ fn leaf(entity: &PlanEntity) -> Value {
         phase: _,
         wave: _,
         backup: _,
+        initial_backup: _,
         purged_time: _,
         approved_digest: _,
     } = entity;

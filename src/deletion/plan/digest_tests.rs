@@ -73,6 +73,12 @@ fn what_changes_by_itself_is_not_in_it() {
             objects: 1,
             keep_until_time: None,
         });
+        entity.initial_backup.clone_from(&entity.backup);
+        entity.external_count = 1;
+        entity.external = vec![crate::api::ExternalResource {
+            object: "Bucket.a.b/a/x".into(),
+            retainable: true,
+        }];
     }
     assert_eq!(digest(&head, &entities), before);
 }

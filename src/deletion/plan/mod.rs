@@ -13,7 +13,7 @@ use crate::api::{
 };
 use crate::cluster::EntityRef;
 use crate::deletion::facts::entity::LiveEntity;
-use crate::deletion::facts::request::requester;
+use crate::deletion::facts::request::{just_confirmed, requester};
 use crate::deletion::facts::{Facts, OpenRequest, PolicyFacts, count};
 
 /// How many refused ids the status names; of the others it tells the number.
@@ -25,7 +25,9 @@ pub(crate) const NAMES_SHOWN: usize = 5;
 /// The most bytes that the entities of a plan may take: a status is to stay below 256 KiB, and its
 /// head, conditions and approvals need some of that.
 const PLAN_MOST: usize = 216 << 10;
-/// What each entity is given after its plan, in bytes: its backup, its wave, its times.
+/// What each entity is given after its plan, in bytes: its backup, its wave, its times. No space is
+/// reserved for `initialBackup` and for external resources that appear later. Both are bounded, and with
+/// them a status stays well below etcd's limit of 1.5 MiB.
 const LATER: usize = 512;
 /// What an entity takes at least, with that.
 const LEAST: usize = LATER + 200;
@@ -194,7 +196,11 @@ fn entity<'a>(
 /// Whether an older open request has this id; or, of a Site, one of its Apps; or, of an App, its
 /// Site.
 fn contains(other: &OpenRequest, facts: &Facts, id: &str, live: LiveEntity<'_>) -> bool {
-    let older = (other.created, &other.uid) < (facts.created(), &facts.request_uid());
+    // A draft queues behind every confirmed request, whatever its age. Otherwise, confirming an old draft
+    // would displace a request that people are already approving.
+    let own = &facts.request;
+    let queued = (own.spec.draft, just_confirmed(own), facts.created(), &facts.request_uid());
+    let older = (false, other.just_confirmed, other.created, &other.uid) < queued;
     let has = |id: &str| other.target.ids.iter().any(|i| i == id);
     let site = live.site();
     older
@@ -220,13 +226,34 @@ fn shorten(entities: &mut [PlanEntity]) {
         entity.serves.truncate(left);
         left -= entity.serves.len();
     }
+    limit_external(entities);
     // A large plan is not refused for these.
     if bytes_for(entities) > PLAN_MOST {
-        for entity in entities {
+        for entity in &mut *entities {
             entity.finalizers.clear();
             entity.serves.clear();
         }
     }
+    if bytes_for(entities) > PLAN_MOST {
+        entities.iter_mut().for_each(|entity| entity.external.clear());
+    }
+}
+
+/// Shortens the longest lists of external resources, so that every entity keeps some names.
+fn limit_external(entities: &mut [PlanEntity]) {
+    let total = |limit: usize| entities.iter().map(|e| e.external.len().min(limit)).sum::<usize>();
+    let limit = (0..=NAMES_MOST).rev().find(|limit| total(*limit) <= NAMES_MOST).unwrap_or(0);
+    entities.iter_mut().for_each(|entity| entity.external.truncate(limit));
+}
+
+/// Updates the external resources of an approved plan from the live objects.
+pub(crate) fn update_external(facts: &Facts, entities: &mut [PlanEntity]) {
+    for entity in &mut *entities {
+        if let Some(live) = facts.live(entity) {
+            live.record_external(entity);
+        }
+    }
+    limit_external(entities);
 }
 
 pub(crate) fn totals(entities: &[PlanEntity]) -> PlanTotals {

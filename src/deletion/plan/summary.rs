@@ -3,6 +3,7 @@
 
 use crate::api::words::{counted, duration, listed, quoted};
 use crate::api::{Plan, PlanEntity, TargetKind};
+use crate::deletion::facts::count;
 use crate::deletion::plan::{NAMES_SHOWN, totals};
 
 /// The most characters of a name in a message.
@@ -46,7 +47,31 @@ pub(crate) fn size(kind: TargetKind, entities: &[PlanEntity]) -> String {
         }
         TargetKind::App => String::new(),
     };
-    format!("{} with {inside}{objects}", counted(totals.entities, kind))
+    let outside = match external_count(entities) {
+        0 => String::new(),
+        all => format!(" ({})", counted(all, "external resource")),
+    };
+    format!("{} with {inside}{objects}{outside}", counted(totals.entities, kind))
+}
+
+fn external_count(entities: &[PlanEntity]) -> i64 {
+    entities.iter().map(|entity| entity.external_count).sum()
+}
+
+/// The listed external resources whose data is retained, or those whose data is not.
+fn external(entities: &[PlanEntity], retainable: bool) -> Vec<String> {
+    let all = entities.iter().flat_map(|entity| &entity.external);
+    all.filter(|listed| listed.retainable == retainable)
+        .map(|listed| listed.object.clone())
+        .collect()
+}
+
+/// The data that a purge has left outside the cluster, as a part of the final message.
+pub(crate) fn left_outside(entities: &[PlanEntity]) -> String {
+    match external(entities, true).as_slice() {
+        [] => String::new(),
+        all => format!("; the data of {} still exists outside the cluster", listed(all, 1)),
+    }
 }
 
 /// What a hold or a purge would bring besides, that people should know before they approve.
@@ -56,6 +81,20 @@ pub(crate) fn warnings(entities: &[PlanEntity]) -> Vec<String> {
         more => format!(" and {more} more"),
     };
     let mut warnings = vec![];
+    let lost = external(entities, false);
+    if !lost.is_empty() {
+        warnings.push(format!(
+            "the purge permanently destroys data outside the cluster, and no backup contains it ({}; see external in the plan)",
+            listed(&lost, 1)
+        ));
+    }
+    if external_count(entities) > count(lost.len()) {
+        let example = external(entities, true).into_iter().next().map(|first| first + "; ");
+        warnings.push(format!(
+            "the hold marks external resources to be retained, so their data stays outside the cluster until you delete it there ({}see external in the plan)",
+            example.unwrap_or_default()
+        ));
+    }
     let refused: Vec<_> = entities.iter().flat_map(|e| &e.serves).filter(|s| s.refused).collect();
     if let Some(first) = refused.first() {
         warnings.push(format!(

@@ -1,0 +1,223 @@
+//! Kinds of custom resources that own data outside the cluster, and how to make their controllers keep
+//! that data when the object is deleted. Pure.
+
+use serde_json::{Value, json};
+
+use crate::api::ExternalKind;
+use crate::cluster::objects::hold_record::{Mark, can_be_marked, value_at};
+
+/// Groups that match a built-in pattern but only configure the cluster, with their subgroups.
+const NOT_EXTERNAL: [&str; 12] = [
+    "core.cnrm.cloud.google.com",
+    "acn.azure.com",
+    "arc.azure.com",
+    "clusterconfig.azure.com",
+    "serviceoperator.azure.com",
+    "apiextensions.crossplane.io",
+    "fn.crossplane.io",
+    "ops.crossplane.io",
+    "pkg.crossplane.io",
+    "protection.crossplane.io",
+    "secrets.crossplane.io",
+    "pkg.upbound.io",
+];
+
+/// Kinds in a Crossplane provider's group that are not managed resources.
+const PROVIDER_CONFIGURATION: [&str; 4] =
+    ["ProviderConfig", "ClusterProviderConfig", "ProviderConfigUsage", "StoreConfig"];
+
+/// A way to make a controller keep the external data of an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mechanism {
+    /// An annotation or a field. Each of the values keeps the data, and the hold sets the first.
+    Setting { path: Vec<String>, values: Vec<Value> },
+    /// Crossplane's `spec.managementPolicies` without `Delete`. In v1 the default `*` defers to
+    /// `spec.deletionPolicy`, but an explicit `Delete` overrides it.
+    ManagementPolicies { default_deletes: bool },
+    /// No way is known.
+    Unknown,
+}
+
+/// Whether objects of this kind own data outside the cluster, according to the built-in table.
+pub fn owns_external_data(group: &str, kind: &str) -> bool {
+    !built_in(group, kind).is_empty()
+}
+
+/// All mechanisms that apply to a kind: the built-in ones and those of the matching policy entries. Empty
+/// if the kind owns no external data. An entry never replaces another, so adding one removes no protection.
+pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mechanism> {
+    let mut all = built_in(group, kind);
+    for entry in entries {
+        let in_group = match entry.group.strip_prefix("*.") {
+            Some(parent) => is_below(group, parent),
+            None => entry.group == group,
+        };
+        if !in_group || entry.kind.as_deref().is_some_and(|named| named != kind) {
+            continue;
+        }
+        let mechanism = if can_be_marked(group) { of_entry(entry) } else { Mechanism::Unknown };
+        if !all.contains(&mechanism) {
+            all.push(mechanism);
+        }
+    }
+    all
+}
+
+fn built_in(group: &str, kind: &str) -> Vec<Mechanism> {
+    let below = |parent: &str| is_below(group, parent);
+    let crossplane = below("crossplane.io") || below("upbound.io");
+    if NOT_EXTERNAL.iter().any(|other| group == *other || below(other)) {
+        vec![]
+    } else if below("services.k8s.aws") {
+        vec![annotation("services.k8s.aws/deletion-policy", &["retain"])]
+    } else if below("cnrm.cloud.google.com") {
+        vec![annotation("cnrm.cloud.google.com/deletion-policy", &["abandon"])]
+    } else if below("azure.com") {
+        vec![annotation(
+            "serviceoperator.azure.com/reconcile-policy",
+            &["detach-on-delete", "skip"],
+        )]
+    } else if !crossplane || PROVIDER_CONFIGURATION.contains(&kind) {
+        vec![]
+    } else if group.contains(".m.") {
+        // The namespaced managed resources of v2 have no deletionPolicy.
+        vec![Mechanism::ManagementPolicies { default_deletes: true }]
+    } else {
+        let orphan = field("spec.deletionPolicy", json!("Orphan"));
+        vec![orphan, Mechanism::ManagementPolicies { default_deletes: false }]
+    }
+}
+
+fn of_entry(entry: &ExternalKind) -> Mechanism {
+    match (&entry.annotation, &entry.field, &entry.value) {
+        (Some(key), None, Some(value)) => annotation(key, &[value.as_str()]),
+        (None, Some(path), Some(value)) => {
+            field(path, value.parse::<bool>().map_or_else(|_| json!(value), Value::Bool))
+        }
+        _ => Mechanism::Unknown,
+    }
+}
+
+fn is_below(group: &str, parent: &str) -> bool {
+    group.strip_suffix(parent).is_some_and(|rest| rest.ends_with('.'))
+}
+
+fn annotation(key: &str, values: &[&str]) -> Mechanism {
+    Mechanism::Setting {
+        path: ["metadata", "annotations", key].map(str::to_owned).into(),
+        values: values.iter().map(|value| json!(value)).collect(),
+    }
+}
+
+fn field(path: &str, value: Value) -> Mechanism {
+    Mechanism::Setting { path: path.split('.').map(str::to_owned).collect(), values: vec![value] }
+}
+
+impl Mechanism {
+    /// The path of the annotation or field that this mechanism changes.
+    pub fn path(&self) -> Option<Vec<String>> {
+        match self {
+            Self::Setting { path, .. } => Some(path.clone()),
+            Self::ManagementPolicies { .. } => {
+                Some(vec!["spec".to_owned(), "managementPolicies".to_owned()])
+            }
+            Self::Unknown => None,
+        }
+    }
+
+    /// The mark that this object still needs. None if there is nothing to set.
+    pub fn missing(&self, object: &Value) -> Option<Mark> {
+        let path = self.path()?;
+        let was = value_at(object, &path).clone();
+        let set = match self {
+            Self::Setting { values, .. } if values.contains(&was) => None,
+            Self::Setting { values, .. } => values.first().cloned(),
+            Self::ManagementPolicies { default_deletes } => without_delete(&was, *default_deletes),
+            Self::Unknown => None,
+        };
+        Some(Mark { path, was, set: set? })
+    }
+}
+
+/// The management policies without `Delete`. None if they do not delete.
+fn without_delete(policies: &Value, default_deletes: bool) -> Option<Value> {
+    let actions: Vec<&str> = match policies.as_array() {
+        Some(actions) => actions.iter().filter_map(Value::as_str).collect(),
+        None => vec!["*"],
+    };
+    let (all, explicit) = (actions.contains(&"*"), actions.contains(&"Delete"));
+    if all && (default_deletes || explicit) {
+        return Some(json!(["Observe", "Create", "Update", "LateInitialize"]));
+    }
+    let others: Vec<&str> = actions.into_iter().filter(|action| *action != "Delete").collect();
+    explicit.then(|| json!(others))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_built_in_table() {
+        for (group, kind, expected) in [
+            ("rds.services.k8s.aws", "DBInstance", true),
+            ("services.k8s.aws", "FieldExport", false),
+            ("sql.cnrm.cloud.google.com", "SQLInstance", true),
+            ("core.cnrm.cloud.google.com", "ConfigConnectorContext", false),
+            ("customize.core.cnrm.cloud.google.com", "NamespacedControllerResource", false),
+            ("dbforpostgresql.azure.com", "FlexibleServer", true),
+            ("acn.azure.com", "NodeNetworkConfig", false),
+            ("s3.aws.m.upbound.io", "Bucket", true),
+            ("aws.m.upbound.io", "ProviderConfig", false),
+            ("database.aws.crossplane.io", "RDSInstance", true),
+            ("protection.crossplane.io", "Usage", false),
+            ("notazure.com", "Server", false),
+            ("", "ConfigMap", false),
+        ] {
+            assert_eq!(owns_external_data(group, kind), expected, "{kind}.{group}");
+        }
+    }
+
+    #[test]
+    fn crossplane_loses_only_the_permission_to_delete() {
+        let (v1, v2) = ("s3.aws.upbound.io", "s3.aws.m.upbound.io");
+        let all = json!(["Observe", "Create", "Update", "LateInitialize"]);
+        for (group, policies, expected) in [
+            (v2, json!(null), json!([all])),
+            (v2, json!(["*"]), json!([all])),
+            (v2, json!(["Observe", "Create", "Delete"]), json!([["Observe", "Create"]])),
+            (v2, json!(["Observe"]), json!([])),
+            (v2, json!([]), json!([])),
+            (v1, json!(["*"]), json!(["Orphan"])),
+            (v1, json!(["Observe", "Create", "Delete"]), json!(["Orphan", ["Observe", "Create"]])),
+        ] {
+            let object = json!({ "spec": { "managementPolicies": policies } });
+            let found = mechanisms(group, "Bucket", &[]);
+            let set: Value = found.iter().filter_map(|m| Some(m.missing(&object)?.set)).collect();
+            assert_eq!(set, expected, "{group} {policies}");
+        }
+    }
+
+    #[test]
+    fn policy_entries_add_to_the_table() {
+        let entries: Vec<ExternalKind> = serde_json::from_value(json!([
+            { "group": "*.example.com", "kind": "Stack", "field": "spec.destroy", "value": "false" },
+            { "group": "rds.services.k8s.aws", "annotation": "a/b", "value": "true" },
+            { "group": "legacy.example.com" },
+            { "group": "networking.k8s.io", "field": "spec.keep", "value": "yes" },
+        ]))
+        .unwrap();
+        let of = |group, kind| mechanisms(group, kind, &entries);
+        assert_eq!(of("infra.example.com", "Stack"), [field("spec.destroy", json!(false))]);
+        assert!(
+            of("infra.example.com", "Other").is_empty() && of("example.com", "Stack").is_empty()
+        );
+        assert_eq!(of("legacy.example.com", "Queue"), [Mechanism::Unknown]);
+        assert_eq!(of("networking.k8s.io", "Ingress"), [Mechanism::Unknown]);
+        let retain = annotation("services.k8s.aws/deletion-policy", &["retain"]);
+        assert_eq!(
+            of("rds.services.k8s.aws", "DBInstance"),
+            [retain, annotation("a/b", &["true"])]
+        );
+    }
+}

@@ -1,0 +1,130 @@
+//! One custom resource that owns external data: how a hold marks it, and how a release reverts that. Pure.
+
+use serde_json::{Value, json};
+
+use crate::cluster::ObjectVersion;
+use crate::cluster::objects::external::Mechanism;
+use crate::cluster::objects::hold_record::{Mark, OriginalState, merge};
+use crate::cluster::objects::key::ObjectKey;
+use crate::deletion::facts::workload::{AGAIN_MOST, Edit, Todo, changed_while_held};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExternalObject {
+    pub key: ObjectKey,
+    /// The URL path of its kind in its namespace.
+    pub collection: String,
+    pub exact: ObjectVersion,
+    /// The live object without its status and field owners.
+    pub value: Value,
+    pub mechanisms: Vec<Mechanism>,
+    /// Why a dry run of the marks failed.
+    pub refused: Option<String>,
+    /// How often the record of the hold disappeared. Replacing the object resets the count in the record.
+    pub records_lost: u32,
+}
+
+impl ExternalObject {
+    /// None if the object has no name.
+    pub fn new(mut live: Value, collection: String, mechanisms: Vec<Mechanism>) -> Option<Self> {
+        let key = ObjectKey::of(&live)?;
+        live.as_object_mut()?.remove("status");
+        live["metadata"].as_object_mut()?.remove("managedFields");
+        let text = |field: &str| live["metadata"][field].as_str().unwrap_or_default().to_owned();
+        let exact = ObjectVersion {
+            name: text("name"),
+            uid: text("uid"),
+            resource_version: text("resourceVersion"),
+        };
+        Some(Self {
+            key,
+            collection,
+            exact,
+            value: live,
+            mechanisms,
+            refused: None,
+            records_lost: 0,
+        })
+    }
+
+    /// The UIDs of its owners.
+    pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
+        let owners = self.value["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+        owners.filter_map(|owner| owner["uid"].as_str())
+    }
+
+    pub(crate) fn has_record(&self) -> bool {
+        OriginalState::of(&self.value).is_some()
+    }
+
+    /// The marks that are missing in this version of the object.
+    pub(crate) fn missing_in(&self, version: &Value) -> Vec<Mark> {
+        self.mechanisms.iter().filter_map(|mechanism| mechanism.missing(version)).collect()
+    }
+
+    /// Why its external data would be destroyed with it. None if it is marked or can be marked.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        if self.mechanisms.contains(&Mechanism::Unknown) {
+            return Some("no setting is known that makes its controller keep the data".to_owned());
+        }
+        let missing = self.missing_in(&self.value);
+        let mark = missing.first()?;
+        let why = self.why_unmarkable()?;
+        Some(format!("{} cannot be set to {} ({why})", mark.path.join("."), mark.set))
+    }
+
+    fn why_unmarkable(&self) -> Option<String> {
+        let recorded = OriginalState::of(&self.value).map_or(0, |r| r.again.saturating_add(1));
+        let reverts = recorded.saturating_add(self.records_lost);
+        let contested = reverts > AGAIN_MOST && !self.missing_in(&self.value).is_empty();
+        self.refused
+            .clone()
+            .or_else(|| contested.then(|| format!("it was reverted {reverts} times")))
+    }
+
+    /// The write that marks it to be retained, if one is needed and possible.
+    pub(crate) fn keep(&self, request_uid: &str) -> Option<Edit> {
+        let (missing, before) = (self.missing_in(&self.value), OriginalState::of(&self.value));
+        // A request joins the record of another, so that the other's release does not revert the marks.
+        let joins = before.as_ref().is_some_and(|r| r.requests.iter().all(|r| r != request_uid));
+        if (missing.is_empty() && !joins) || self.why_unmarkable().is_some() {
+            return None;
+        }
+        let reverted = before.is_some() && !missing.is_empty();
+        let mut record = before.unwrap_or_default();
+        record.uid.clone_from(&self.exact.uid);
+        record.again = record.again.saturating_add(u32::from(reverted));
+        record.requests.retain(|other| other != request_uid);
+        record.requests.push(request_uid.to_owned());
+        let mut fields = json!({});
+        for mark in missing {
+            merge(&mut fields, mark.patch(&mark.set));
+            record.marks.retain(|old| old.path != mark.path);
+            record.marks.push(mark);
+        }
+        Some(self.edit(fields, Some(&record)))
+    }
+
+    /// The write that removes this request's marks. An object that is being deleted keeps them, because
+    /// its controller would otherwise destroy the data.
+    pub(crate) fn release(&self, request_uid: &str) -> Option<Todo> {
+        let mut record = OriginalState::of(&self.value)?;
+        let deleting = !self.value["metadata"]["deletionTimestamp"].is_null();
+        if deleting || record.requests.iter().all(|other| other != request_uid) {
+            return None;
+        }
+        record.requests.retain(|other| other != request_uid);
+        if !record.requests.is_empty() {
+            return Some((self.edit(json!({}), Some(&record)), None));
+        }
+        // Tenants can write the record, so only the settings of this kind are reverted.
+        let paths: Vec<Vec<String>> = self.mechanisms.iter().filter_map(Mechanism::path).collect();
+        let marks = record.marks.into_iter().filter(|mark| paths.contains(&mark.path)).collect();
+        let put_back = OriginalState { marks, ..OriginalState::default() }.put_back(&self.value);
+        let note = changed_while_held(&self.key.to_string(), &put_back.changed);
+        Some((self.edit(put_back.fields, None), note))
+    }
+
+    fn edit(&self, fields: Value, record: Option<&OriginalState>) -> Edit {
+        Edit::new(self.collection.clone(), &self.exact, fields, record)
+    }
+}
