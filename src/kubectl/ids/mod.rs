@@ -10,14 +10,12 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use kube::api::Api;
 
 use super::session::{Session, advised};
-use crate::api::words::{counted, text_of};
+use crate::api::words::counted;
 use crate::api::{App, Site, TargetKind};
 use crate::cluster::{During as _, Pages, list_entities};
 
 /// As many ids as one request takes.
 const MOST: usize = 1000;
-/// Bytes that a file of ids can have: far more than any list of a thousand.
-const SIZE_MOST: u64 = 16 * 1024 * 1024;
 const PAGE: u32 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -44,9 +42,13 @@ pub struct Args {
     kind: Kind,
     #[command(flatten)]
     which: Which,
-    /// Which column of the file has the ids, by its heading or number.
+    /// The column of the file that has the IDs, by its heading or number. Default: the column headed
+    /// "ID", "Site ID" or "App ID".
     #[arg(long, value_name = "COLUMN", requires = "file")]
     column: Option<String>,
+    /// The sheet of an .xlsx file that has the IDs. Default: the only visible sheet with data.
+    #[arg(long, value_name = "NAME", requires = "file")]
+    sheet: Option<String>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -55,7 +57,7 @@ struct Which {
     /// Ids, as the platform has them: `spec.id`.
     #[arg(value_name = "ID")]
     ids: Vec<String>,
-    /// A file with the ids, one a line or in a column of a table (CSV, TSV); - is standard input.
+    /// A file with one ID per line, or a table (CSV, TSV, .xlsx). Use - for standard input.
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// All that have these labels now, as kubectl has it. What is asked for are their ids.
@@ -78,11 +80,11 @@ impl Args {
             };
             (ids, format!("no {kind} has the labels {selector}"))
         } else if let Some(path) = &self.which.file {
-            let text = read(path)?;
+            let in_file = |why: String| anyhow!("{}: {why}", path.display());
+            let opened = file::File::open(&read(path)?, self.sheet.as_deref()).map_err(in_file)?;
             let known = advised(list_entities(&session.client, kind, |_| true).await)?;
             let known: HashSet<String> = known.into_iter().map(|row| row.id).collect();
-            let found = file::ids(&text, self.column.as_deref(), &known);
-            let found = found.map_err(|why| anyhow!("{}: {why}", path.display()))?;
+            let found = opened.ids(kind, self.column.as_deref(), &known).map_err(in_file)?;
             for remark in found.remarks {
                 eprintln!("{}: {remark}", path.display());
             }
@@ -124,17 +126,15 @@ where
     Ok(ids)
 }
 
-fn read(path: &Path) -> Result<String> {
-    let mut bytes = vec![];
+/// Reads at most one byte more than a file may have, so that an endless pipe is refused too.
+fn read(path: &Path) -> Result<Vec<u8>> {
+    let (mut bytes, limit) = (vec![], file::MAX_BYTES as u64 + 1);
     let cannot = || format!("cannot read {}", path.display());
     if path == Path::new("-") {
-        std::io::stdin().take(SIZE_MOST + 1).read_to_end(&mut bytes).with_context(cannot)?;
+        std::io::stdin().take(limit).read_to_end(&mut bytes).with_context(cannot)?;
     } else {
         let file = std::fs::File::open(path).with_context(cannot)?;
-        file.take(SIZE_MOST + 1).read_to_end(&mut bytes).with_context(cannot)?;
+        file.take(limit).read_to_end(&mut bytes).with_context(cannot)?;
     }
-    if bytes.len() as u64 > SIZE_MOST {
-        bail!("{} has more than 16 MiB: that is no list of ids", path.display());
-    }
-    Ok(text_of(&bytes))
+    Ok(bytes)
 }
