@@ -81,12 +81,24 @@ fn known(typed: &str, before: &[String]) -> Vec<(String, String)> {
     values.unwrap_or_default().into_iter().map(value).collect()
 }
 
-/// What was given to the command so far, without flags.
+/// The positional arguments after the subcommand, without flags and their values.
 fn named(before: &[String]) -> impl Iterator<Item = &str> {
     let all = Cli::command();
     let command = before.iter().position(|word| all.find_subcommand(word).is_some());
-    let given = before.iter().skip(command.map_or(before.len(), |at| at + 1));
-    given.map(String::as_str).filter(|word| !word.starts_with('-'))
+    let chosen = command.and_then(|at| all.find_subcommand(&before[at]));
+    let takes_value = |word: &str| {
+        let mut flags =
+            all.get_arguments().chain(chosen.into_iter().flat_map(|c| c.get_arguments()));
+        flags.any(|flag| {
+            let is_long = flag.get_long().is_some_and(|long| word == format!("--{long}"));
+            let is_short = flag.get_short().is_some_and(|short| word == format!("-{short}"));
+            (is_long || is_short) && flag.get_action().takes_values()
+        })
+    };
+    let pairs = before.windows(2).skip(command.unwrap_or(before.len()));
+    let given = pairs.filter(|pair| !pair[1].starts_with('-') && !takes_value(&pair[0]));
+    let given: Vec<&str> = given.map(|pair| pair[1].as_str()).collect();
+    given.into_iter()
 }
 
 /// What the cluster knows: ids, and names of objects.
@@ -99,7 +111,10 @@ async fn live(before: &[String]) -> Result<Vec<(String, String)>> {
         ("approve" | "reject" | "cancel", None) | ("restore", Some("request")) => {
             let any = command == "restore";
             let api = session.all::<DeletionRequest>();
-            let all = list_where(&api, "list", |request| any || !request.has_ended()).await?;
+            let all = list_where(&api, "list", |request| {
+                any || !(request.has_ended() || command == "approve" && request.spec.draft)
+            })
+            .await?;
             Ok(all
                 .iter()
                 .map(|r| (r.name_any(), r.spec.reason.replace(['\n', '\t'], " ")))
@@ -135,6 +150,8 @@ mod tests {
         assert!(!commands.contains(&"complete".to_owned()), "{commands:?}");
         assert_eq!(offered("", &["plan"]), ["site", "app"]);
         assert_eq!(offered("", &["plan", "site"]), [""; 0]);
+        assert_eq!(offered("", &["plan", "--as", "ann"]), ["site", "app"]);
+        assert_eq!(offered("", &["request", "--yes", "site"]), [""; 0]);
         let flags = offered("--", &["request"]);
         assert!(flags.contains(&"--reason".to_owned()) && flags.contains(&"--context".to_owned()));
     }

@@ -23,12 +23,6 @@ const PAUSE: Duration = Duration::from_millis(300);
 pub struct Args {
     #[command(flatten)]
     cluster: Connection,
-    /// The user to act as, if you may.
-    #[arg(long = "as", global = true, value_name = "USER")]
-    as_user: Option<String>,
-    /// A group to act as, with --as. May be given several times.
-    #[arg(long = "as-group", global = true, value_name = "GROUP")]
-    as_groups: Vec<String>,
     /// How many seconds to wait for each answer of the cluster.
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 30)]
     request_timeout: u64,
@@ -38,10 +32,6 @@ impl Args {
     pub async fn open(&self) -> Result<Session> {
         let mut config = self.cluster.config("kubectl").await?;
         config.read_timeout = Some(Duration::from_secs(self.request_timeout));
-        config.auth_info.impersonate.clone_from(&self.as_user);
-        if !self.as_groups.is_empty() {
-            config.auth_info.impersonate_groups = Some(self.as_groups.clone());
-        }
         let client = Client::try_from(config)?;
         Ok(Session { client, reader: Reader::here() })
     }
