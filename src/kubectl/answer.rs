@@ -7,10 +7,12 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::Answer;
+use super::draft::digest;
 use super::session::{Session, told};
 use super::status::message;
 use super::view::plan;
-use crate::api::words::{counted, quoted};
+use super::view::terms::terms;
+use crate::api::words::quoted;
 use crate::api::{DeletionRequest, Restore, names};
 use crate::cli::terminal::{answer, is_asked};
 use crate::cluster::objects::digest::digest_of;
@@ -46,14 +48,21 @@ pub struct CancelArgs {
 
 pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Answer> {
     let request = open(session, &args.name).await?;
+    if request.spec.draft {
+        bail!(
+            "{} is a draft and cannot be approved, because its requester has not confirmed the plan",
+            args.name
+        );
+    }
     let live = digest(&request);
     let Some(digest) = live else { bail!("{} has no plan yet: {}", args.name, message(&request)) };
     if let Some(read) = &args.digest {
         if *read != digest {
             bail!("the plan of {} is another one, {digest}: read that one", args.name);
         }
-    } else {
-        shown(session, &request, &digest)?;
+    } else if !confirms(session, &request, &digest).await? {
+        println!("Nothing was approved.");
+        return Ok(Answer::No);
     }
     let user = session.user().await?;
     let key = format!("{}{}", names::APPROVAL_PREFIX, key(&user));
@@ -79,24 +88,29 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Answer> {
     Ok(Answer::No)
 }
 
-/// Shows the plan, and has the reader type how much goes: who only ever says yes reads nothing.
-fn shown(session: &Session, request: &DeletionRequest, digest: &str) -> Result<()> {
+/// Shows the plan and its terms. The approver must type the number of entities, which is only in the
+/// plan. Returns false if there is no answer.
+async fn confirms(session: &Session, request: &DeletionRequest, digest: &str) -> Result<bool> {
     let name = request.name_any();
     if !is_asked() {
         bail!("there is no terminal to ask at: read the plan, and give its --digest");
     }
     let asked = request.annotations().get(names::ANNOTATION_REQUESTED_BY);
-    let asked = asked.map_or_else(|| "nobody knows who".to_owned(), |user| quoted(user, 60));
-    println!("{name}, asked for by {asked}: {}\n", quoted(&request.spec.reason, 500));
+    let asked = asked.map_or_else(|| "an unknown user".to_owned(), |user| quoted(user, 60));
+    println!("{name}, asked for by {asked}: {}\n", quoted(&request.spec.reason, 4096));
     println!("{}", plan::plan(request, &session.reader, false));
-    let entities = request.spec.target.ids.len();
-    let kinds = counted(entities, request.spec.target.kind);
+    println!("{}", terms(request));
     println!("Digest {digest}");
-    let typed = answer(&format!("To approve the deletion of {kinds}, type their number:"))?;
+    let (entities, kind) = (request.spec.target.ids.len(), request.spec.target.kind);
+    let question = format!("To approve the deletion of the {kind}s above, type their number:");
+    let typed = tokio::task::spawn_blocking(move || answer(&question)).await??;
+    if typed.is_empty() {
+        return Ok(false);
+    }
     if typed != entities.to_string() {
         bail!("{} is not {entities}: nothing was approved", quoted(&typed, 20));
     }
-    Ok(())
+    Ok(true)
 }
 
 pub async fn reject(session: &Session, args: &RejectArgs) -> Result<Answer> {
@@ -140,10 +154,6 @@ async fn ended(session: &Session, name: &str) -> Result<Answer> {
     let live = session.until(name, PATIENCE, DeletionRequest::has_ended).await?;
     println!("deletionrequest/{name}: {}", message(&live));
     Ok(Answer::Yes)
-}
-
-fn digest(request: &DeletionRequest) -> Option<String> {
-    request.status.as_ref()?.plan.as_ref()?.digest.clone()
 }
 
 /// The end of an annotation's key for this user: the name, where a key can have it.

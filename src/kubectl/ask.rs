@@ -1,27 +1,24 @@
 //! `plan` and `request`: what a deletion would take, and asking for it.
 
+use std::io::Write as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use kube::ResourceExt as _;
-use kube::api::{DeleteParams, Preconditions};
-use kube::runtime::conditions::is_deleted;
-use kube::runtime::wait::await_condition;
 use serde_json::json;
 
+use super::draft::{Confirmation, Draft, state};
 use super::output::{self, Format, print};
-use super::session::{Session, told};
+use super::session::Session;
 use super::view::plan;
-use super::{Answer, ids, status};
+use super::view::terms::terms;
+use super::{Answer, Interrupted, ids, status};
 use crate::api::words::counted;
 use crate::api::{DeletionRequest, RequestState, names};
 use crate::cli::terminal::{agrees, is_asked};
-use crate::cluster::is_not_found;
 
-/// How long a plan may take: of 100 sites among 10,000 it takes two seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How long the operator may take to let one go that was taken back.
-const GONE: Duration = Duration::from_secs(10);
+/// How long the operator may take to reconcile a confirmed request.
+const RECONCILE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
 pub struct PlanArgs {
@@ -35,7 +32,7 @@ pub struct PlanArgs {
 pub struct RequestArgs {
     #[command(flatten)]
     scope: Scope,
-    /// Why, for the people who must approve.
+    /// The reason, for approvers and operators. Tenants never see it.
     #[arg(short, long, value_name = "TEXT")]
     reason: String,
     /// The ticket in which it was agreed.
@@ -70,11 +67,14 @@ struct Scope {
     /// approve then.
     #[arg(long = "override", value_name = "TEXT")]
     justification: Option<String>,
+    /// Text for the tenants, included in their deletion notice and reminder. Default: none.
+    #[arg(long, value_name = "TEXT")]
+    tenant_message: Option<String>,
 }
 
 impl Scope {
-    /// Asks for it, and waits for the plan. Whoever breaks that off has asked for nothing.
-    async fn planned(
+    /// Builds the draft DeletionRequest.
+    async fn manifest(
         &self,
         session: &Session,
         name: Option<&str>,
@@ -93,65 +93,44 @@ impl Scope {
             "spec": {
                 "target": { "kind": self.which.kind(), "ids": ids }, "reason": reason, "ticket": ticket,
                 "maxEntities": self.max_entities, "retentionSeconds": self.retention_seconds,
-                "expectedAlerts": self.expect_alert,
+                "expectedAlerts": self.expect_alert, "draft": true,
+                "tenantMessage": self.tenant_message.as_ref().filter(|text| !text.trim().is_empty()),
             },
         });
         if let Some(justification) = &self.justification {
             request["spec"]["override"] = json!({ "justification": justification });
         }
-        let request: DeletionRequest = serde_json::from_value(request)?;
-        let created = session.create(&request, "create a DeletionRequest").await?;
-        let name = created.name_any();
-        let is_planned = |live: &DeletionRequest| state(live) != RequestState::Planning;
-        let planned = tokio::select! {
-            planned = session.until(&name, PATIENCE, is_planned) => planned,
-            _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
-        };
-        let why = match planned {
-            Ok(live) if is_planned(&live) => return Ok(live),
-            Ok(_) => anyhow::anyhow!(
-                "no plan came within {} s: does the operator run? kubectl get pods -n reprieve-system",
-                PATIENCE.as_secs()
-            ),
-            Err(error) => error,
-        };
-        take_back(session, &created).await?;
-        Err(why.context("nothing was asked for"))
+        Ok(serde_json::from_value(request)?)
     }
 }
 
-fn state(request: &DeletionRequest) -> RequestState {
-    request.status.as_ref().and_then(|status| status.state).unwrap_or(RequestState::Planning)
-}
-
-/// Deletes the request that this command has made: nothing is held for it yet.
-async fn take_back(session: &Session, request: &DeletionRequest) -> Result<()> {
-    let name = request.name_any();
-    let own = Preconditions { uid: request.uid(), ..Preconditions::default() };
-    let params = DeleteParams { preconditions: Some(own), ..DeleteParams::default() };
-    let requests = session.all::<DeletionRequest>();
-    match requests.delete(&name, &params).await {
-        Err(error) if is_not_found(&error) => return Ok(()),
-        result => told(result.map(drop), "take the DeletionRequest back")
-            .with_context(|| format!("cancel it: kubectl reprieve cancel {name}"))?,
+/// Creates the draft and waits for its plan. The draft is removed if there is none.
+async fn planned<'a>(
+    session: &'a Session,
+    manifest: &DeletionRequest,
+    confirmed: bool,
+) -> Result<(Draft<'a>, DeletionRequest)> {
+    let draft = Draft::create(session, manifest, confirmed).await?;
+    match draft.planned().await {
+        Ok(request) => Ok((draft, request)),
+        Err(error) => Err(draft.abandon(error).await),
     }
-    // The next one would be refused, for what is in this one, as long as it is there.
-    let uid = request.uid().unwrap_or_default();
-    let gone = await_condition(requests, &name, is_deleted(&uid));
-    let _ = tokio::time::timeout(GONE, gone).await;
-    Ok(())
 }
 
 pub async fn plan(session: &Session, args: &PlanArgs) -> Result<Answer> {
-    let reason = "a plan to look at, by kubectl reprieve plan";
-    let request = args.scope.planned(session, None, reason, None).await?;
-    take_back(session, &request).await?;
+    let reason = "a preview by kubectl reprieve plan";
+    let manifest = args.scope.manifest(session, None, reason, None).await?;
+    let (draft, request) = planned(session, &manifest, false).await?;
+    let outcome = draft.remove().await?;
     let refused = state(&request) == RequestState::Refused;
     let format = args.output.format;
     if !print(std::slice::from_ref(&request), format)? {
         print!("{}", plan::plan(&request, &session.reader, format == Some(Format::Wide)));
-        let end = if refused { status::message(&request) } else { "Nothing was asked for.".into() };
-        println!("{end}");
+        if refused {
+            println!("{}", status::message(&request));
+        } else {
+            println!("\n{}\n{outcome}", terms(&request));
+        }
     }
     Ok(if refused { Answer::No } else { Answer::Yes })
 }
@@ -162,25 +141,58 @@ pub async fn request(session: &Session, args: &RequestArgs) -> Result<Answer> {
             "there is no terminal to ask at: see the plan by `kubectl reprieve plan`, and give --yes"
         );
     }
-    let ticket = args.ticket.as_deref();
-    let request = args.scope.planned(session, args.name.as_deref(), &args.reason, ticket).await?;
-    let name = request.name_any();
+    let (name, ticket) = (args.name.as_deref(), args.ticket.as_deref());
+    let manifest = args.scope.manifest(session, name, &args.reason, ticket).await?;
+    let (draft, request) = planned(session, &manifest, args.yes).await?;
     print!("{}", plan::plan(&request, &session.reader, false));
-    if state(&request) == RequestState::Refused {
+    if request.has_ended() {
         println!("{}", status::message(&request));
         return Ok(Answer::No);
     }
+    println!("\n{}", terms(&request));
     let entities = counted(request.spec.target.ids.len(), request.spec.target.kind);
-    if !args.yes && !agrees(&format!("Ask for the deletion of {entities}?"))? {
-        take_back(session, &request).await?;
-        println!("Nothing was asked for.");
+    let question = format!("Ask for the deletion of {entities}?");
+    // An error means that the terminal is closed, which counts as no.
+    let agreed = args.yes
+        || matches!(tokio::task::spawn_blocking(move || agrees(&question)).await, Ok(Ok(true)));
+    if !agreed {
+        let outcome = draft.remove().await?;
+        let _ = writeln!(std::io::stdout(), "{outcome}");
         return Ok(Answer::No);
     }
-    println!(
-        "deletionrequest/{name} waits for people who approve it: kubectl reprieve approve {name}"
-    );
-    if !args.wait {
-        return Ok(Answer::Yes);
+    let confirmed = match draft.confirm(&request).await {
+        Ok(Confirmation::Confirmed(confirmed)) => confirmed,
+        Ok(Confirmation::Outdated(why)) => {
+            let outcome = draft.remove().await?;
+            println!("Not confirmed, because {why}. Run the command again.\n{outcome}");
+            return Ok(Answer::No);
+        }
+        Err(error) => return Err(draft.abandon(error).await),
+    };
+    if draft.was_interrupted() {
+        return Err(draft.abandon(Interrupted.into()).await);
     }
-    status::follow(session, &name).await
+    drop(draft);
+    submitted(session, &confirmed, args.wait).await
+}
+
+/// Reports what the operator does with the confirmed request. It can still be refused, because a
+/// draft does not reserve its targets.
+async fn submitted(session: &Session, confirmed: &DeletionRequest, wait: bool) -> Result<Answer> {
+    let name = confirmed.name_any();
+    let is_reconciled = |live: &DeletionRequest| {
+        let observed = live.status.as_ref().and_then(|status| status.observed_generation);
+        live.has_ended() || observed >= confirmed.metadata.generation
+    };
+    let live = session.until(&name, RECONCILE_TIMEOUT, is_reconciled).await?;
+    match state(&live) {
+        RequestState::Planning | RequestState::AwaitingApproval => println!(
+            "deletionrequest/{name} waits for people who approve it: kubectl reprieve approve {name}"
+        ),
+        other => println!("deletionrequest/{name} is {other:?}: {}", status::message(&live)),
+    }
+    if live.has_ended() && state(&live) != RequestState::Completed {
+        return Ok(Answer::No);
+    }
+    if wait { status::follow(session, &name).await } else { Ok(Answer::Yes) }
 }

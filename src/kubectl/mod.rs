@@ -9,6 +9,7 @@ mod ask;
 mod backup;
 mod completion;
 mod doctor;
+mod draft;
 mod explain;
 mod ids;
 mod output;
@@ -17,11 +18,13 @@ mod session;
 mod status;
 mod view;
 
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
 use crate::cli::adopt;
+use crate::cli::terminal::{EXIT_INTERRUPTED, listen_for_interrupts};
 
 /// Its field manager. GitOps tools take away what was written by one whose name begins with `kubectl`.
 const MANAGER: &str = "reprieve-cli";
@@ -29,7 +32,7 @@ const MANAGER: &str = "reprieve-cli";
 /// Asks for deletions, approves them, shows what runs, and brings sites back.
 ///
 /// The exit code is 0 when it worked, 1 after an error, 2 for arguments that cannot be used, and 3 when the answer
-/// is no: a plan that is refused, a restore that is not complete.
+/// is no: a plan that is refused, a restore that is not complete. It is 130 after an interrupt.
 #[derive(Debug, Parser)]
 #[command(name = "kubectl reprieve", bin_name = "kubectl reprieve", version, max_term_width = 100)]
 struct Cli {
@@ -43,7 +46,8 @@ struct Cli {
 enum Command {
     /// Show what a deletion would take, and delete nothing.
     ///
-    /// The operator makes the plan of a DeletionRequest, which is taken back at once.
+    /// It creates a draft DeletionRequest and removes it again. A draft cannot be approved and sends no
+    /// notifications.
     Plan(ask::PlanArgs),
     /// Ask for a deletion: shows the plan, asks you, and leaves it to those who approve.
     Request(ask::RequestArgs),
@@ -85,11 +89,19 @@ enum Answer {
     No,
 }
 
+/// The error of a command that was interrupted and has cleaned up.
+#[derive(Debug, thiserror::Error)]
+#[error("interrupted")]
+struct Interrupted;
+
 /// Runs the plugin.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     if let Command::Adopt(args) = &cli.command {
         return adopt::main(args).unwrap_or_else(|error| fail(&error));
+    }
+    if let Err(error) = listen_for_interrupts() {
+        return fail(&error);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(run(&cli)));
@@ -101,8 +113,9 @@ pub fn main() -> ExitCode {
 }
 
 fn fail(error: &anyhow::Error) -> ExitCode {
-    eprintln!("error: {error:#}");
-    ExitCode::FAILURE
+    // `eprintln!` would panic after the terminal was closed.
+    let _ = writeln!(std::io::stderr(), "error: {error:#}");
+    if error.is::<Interrupted>() { ExitCode::from(EXIT_INTERRUPTED) } else { ExitCode::FAILURE }
 }
 
 async fn run(cli: &Cli) -> anyhow::Result<Answer> {

@@ -88,7 +88,11 @@ async fn people_ask_approve_and_bring_back_from_the_command_line() {
         ["plan", "site", "-f", file.to_str().expect("a text")]
     };
     let table = "Kunde;Seite\r\nAcme;site-1\r\n\"B; C\";site-3\r\n";
-    alice.types(&ids(table), 0, &["line 1 is a heading: Seite", "acme-3"]);
+    alice.types(&ids(table), 1, &["--column: 1 Kunde, 2 Seite"]);
+    let chosen = [&ids(table)[..], &["--column=Seite"]].concat();
+    alice.types(&chosen, 0, &["column 2 (Seite) of 2 rows", "acme-3"]);
+    // An App's ID is refused, although the next column has the ID of its Site.
+    alice.types(&ids("id,parent\napp-9,site-1\n"), 3, &["column 1 (id) of 1 row", "app-9"]);
     let broken = ["line 2: 9.91264E+15 is what a spreadsheet made of a long number"];
     alice.types(&ids("site-1\r\n9.91264E+15\r\n"), 1, &broken);
     alice.types(&["plan", "site", "-l", "nobody=has"], 1, &["no Site has the labels nobody=has"]);

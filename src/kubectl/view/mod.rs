@@ -5,3 +5,4 @@ pub mod overview;
 pub mod plan;
 pub mod reader;
 pub mod reasons;
+pub mod terms;

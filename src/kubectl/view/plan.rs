@@ -8,6 +8,8 @@ use crate::api::{DeletionRequest, DrillOutcome, PlanEntity, PlanTotals, TargetKi
 const TENANT: usize = 40;
 /// How many names stand in a warning.
 const NAMED: usize = 3;
+/// How many external resources are named, of those that are retained and of those that are not.
+const MAX_EXTERNAL: usize = 20;
 
 /// What would be deleted, or why nothing can be.
 pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
@@ -37,7 +39,7 @@ pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
         }
         text += &reader.table(&head, rows);
         text += &format!("{}\n", sum(&plan.totals.unwrap_or_default(), request.spec.target.kind));
-        for warning in warnings(&plan.entities) {
+        for warning in warnings(&plan.entities).into_iter().chain(external(&plan.entities)) {
             text += &format!("! {warning}\n");
         }
     }
@@ -112,6 +114,31 @@ fn warnings(entities: &[PlanEntity]) -> Vec<String> {
     all
 }
 
+/// Describes the custom resources that own data outside the cluster.
+fn external(entities: &[PlanEntity]) -> Vec<String> {
+    let resources = || entities.iter().flat_map(|entity| &entity.external);
+    let mut lines = vec![];
+    for (retainable, what) in [
+        (false, "External data may be deleted for good, which needs an override"),
+        (true, "External data stays, because the hold marks its resource to be retained"),
+    ] {
+        let matching = resources().filter(|resource| resource.retainable == retainable);
+        let names: Vec<String> = matching.map(|r| r.object.escape_debug().to_string()).collect();
+        if !names.is_empty() {
+            lines.push(format!("{what}: {}", listed(&names, MAX_EXTERNAL)));
+        }
+    }
+    let total: i64 = entities.iter().map(|entity| entity.external_count).sum();
+    let unlisted = total - resources().count() as i64;
+    if unlisted > 0 {
+        lines.push(format!(
+            "The plan is too large to list {}",
+            counted(unlisted, "external resource")
+        ));
+    }
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,6 +186,26 @@ site-2  \"Globex\\u{202e}\"  s-site-2  1     17       1 of 3 lost  none
         assert_eq!(super::plan(&request, &reader, false), expected);
         let wide = super::plan(&request, &reader, true);
         assert!(wide.contains("3 hours ago  never          one,two\n"), "{wide}");
+    }
+
+    #[test]
+    fn external_resources_are_listed_by_what_happens_to_their_data() {
+        let site = json!({
+            "kind": "Site", "id": "site-1", "name": "acme", "uid": "u", "tenant": "Acme", "externalCount": 5,
+            "external": [
+                {"object": "Bucket/acme/media", "retainable": true},
+                {"object": "Topic/acme/orders", "retainable": false},
+            ],
+        });
+        let request = request("Site", json!({"entities": [site]}));
+        let text = plan(&request, &Reader::of_test("2026-12-21T12:00:00Z", None), false);
+        for words in [
+            "override: Topic/acme/orders\n",
+            "retained: Bucket/acme/media\n",
+            "3 external resources",
+        ] {
+            assert!(text.contains(words), "{words}: {text}");
+        }
     }
 
     #[test]

@@ -1,0 +1,270 @@
+//! A draft DeletionRequest: created to get a plan, then confirmed or removed.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use kube::ResourceExt as _;
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::runtime::conditions::is_deleted;
+use kube::runtime::wait::await_condition;
+use serde_json::json;
+
+use super::session::{Session, told};
+use super::status::message;
+use super::{Interrupted, MANAGER};
+use crate::api::{DeletionRequest, RequestState};
+use crate::cli::terminal::Interrupt;
+use crate::cluster::{is_conflict, is_not_found};
+
+/// How long a plan may take. A plan of 100 Sites among 10,000 takes two seconds.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the operator may take to release a deleted draft.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a write is retried when the operator has changed the status since the last read.
+const MAX_ATTEMPTS: usize = 10;
+
+pub struct Draft<'a> {
+    session: &'a Session,
+    name: String,
+    uid: String,
+    /// Keeps an interrupt from ending the process before the draft is removed.
+    interrupt: Interrupt,
+}
+
+/// The result of [`Draft::confirm`].
+pub enum Confirmation {
+    /// The request is no longer a draft.
+    Confirmed(Box<DeletionRequest>),
+    /// The draft was not confirmed, for this reason.
+    Outdated(String),
+}
+
+pub fn state(request: &DeletionRequest) -> RequestState {
+    request.status.as_ref().and_then(|status| status.state).unwrap_or(RequestState::Planning)
+}
+
+pub fn digest(request: &DeletionRequest) -> Option<String> {
+    request.status.as_ref()?.plan.as_ref()?.digest.clone()
+}
+
+impl<'a> Draft<'a> {
+    /// Creates the draft. `confirmed` says that the user has agreed in advance, with `--yes`.
+    pub async fn create(
+        session: &'a Session,
+        request: &DeletionRequest,
+        confirmed: bool,
+    ) -> Result<Self> {
+        let doing = "create a DeletionRequest";
+        // An older CRD drops unknown fields, which would turn the draft into a real request.
+        let params = PostParams { dry_run: true, field_manager: Some(MANAGER.to_owned()) };
+        let stored = told(session.all::<DeletionRequest>().create(&params, request).await, doing)?;
+        if let Some(warning) = check_fields(request, &stored, confirmed)? {
+            eprintln!("warning: {warning}");
+        }
+        let interrupt = Interrupt::catch();
+        let created = session.create(request, doing).await?;
+        let (name, uid) = (created.name_any(), created.uid().unwrap_or_default());
+        Ok(Self { session, name, uid, interrupt })
+    }
+
+    pub fn was_interrupted(&self) -> bool {
+        self.interrupt.occurred()
+    }
+
+    /// Waits for the plan.
+    pub async fn planned(&self) -> Result<DeletionRequest> {
+        let is_planned = |live: &DeletionRequest| state(live) != RequestState::Planning;
+        let live = tokio::select! {
+            biased;
+            () = self.interrupt.wait() => return Err(Interrupted.into()),
+            live = self.session.until(&self.name, PLAN_TIMEOUT, is_planned) => live?,
+        };
+        if !is_planned(&live) {
+            bail!(
+                "no plan after {} s. Check that the operator runs: kubectl get pods -n reprieve-system",
+                PLAN_TIMEOUT.as_secs()
+            );
+        }
+        Ok(live)
+    }
+
+    /// Reads the request. Another request with the same name does not count.
+    async fn live(&self) -> Result<Option<DeletionRequest>> {
+        let live = self.session.all::<DeletionRequest>().get_opt(&self.name).await;
+        let live = told(live, "read the DeletionRequest")?;
+        Ok(live.filter(|live| live.metadata.uid.as_ref() == Some(&self.uid)))
+    }
+
+    /// Submits the request for approval, if its plan is still the one that was shown.
+    pub async fn confirm(&self, shown: &DeletionRequest) -> Result<Confirmation> {
+        let outdated = |why: String| -> Result<Confirmation> { Ok(Confirmation::Outdated(why)) };
+        let params =
+            PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        let requests = self.session.all::<DeletionRequest>();
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(live) = self.live().await? else {
+                return outdated("the draft no longer exists".to_owned());
+            };
+            if !live.spec.draft {
+                return Ok(Confirmation::Confirmed(Box::new(live)));
+            }
+            if live.has_ended() {
+                return outdated(format!("the draft has ended ({})", message(&live)));
+            }
+            if digest(&live).is_none() || digest(&live) != digest(shown) {
+                return outdated("the plan has changed since it was shown".to_owned());
+            }
+            if self.was_interrupted() {
+                return Err(Interrupted.into());
+            }
+            let change = json!({
+                "metadata": { "uid": self.uid, "resourceVersion": live.resource_version() },
+                "spec": { "draft": false },
+            });
+            match requests.patch(&self.name, &params, &Patch::Merge(&change)).await {
+                Err(error) if is_conflict(&error) || is_not_found(&error) => {}
+                result => {
+                    let confirmed = told(result, "confirm the DeletionRequest")?;
+                    return Ok(Confirmation::Confirmed(Box::new(confirmed)));
+                }
+            }
+        }
+        bail!("failed to confirm the DeletionRequest {}: it keeps changing", self.name)
+    }
+
+    /// Deletes the request if it is still a draft. Returns a sentence that describes the outcome.
+    pub async fn remove(self) -> Result<String> {
+        let kept = self.delete_draft().await.with_context(|| {
+            format!("check the request with `kubectl reprieve explain dreq/{}`", self.name)
+        })?;
+        let Self { session, name, uid, interrupt } = self;
+        drop(interrupt);
+        if let Some(live) = kept {
+            return Ok(describe_kept(&live));
+        }
+        // The name cannot be reused until the operator has removed its finalizer.
+        let gone = await_condition(session.all::<DeletionRequest>(), &name, is_deleted(&uid));
+        let _ = tokio::time::timeout(DELETE_TIMEOUT, gone).await;
+        Ok("Nothing was asked for.".to_owned())
+    }
+
+    /// Removes the draft after a failure, and adds the outcome to the error.
+    pub async fn abandon(self, error: anyhow::Error) -> anyhow::Error {
+        let outcome = self.remove().await.unwrap_or_else(|error| format!("{error:#}"));
+        error.context(outcome.trim_end_matches('.').to_owned())
+    }
+
+    /// Returns the request if it has progressed, and so must be kept.
+    async fn delete_draft(&self) -> Result<Option<DeletionRequest>> {
+        let requests = self.session.all::<DeletionRequest>();
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(live) = self.live().await? else { return Ok(None) };
+            if has_progressed(&live) {
+                return Ok(Some(live));
+            }
+            let unchanged =
+                Preconditions { uid: live.uid(), resource_version: live.resource_version() };
+            let params = DeleteParams { preconditions: Some(unchanged), ..DeleteParams::default() };
+            match requests.delete(&self.name, &params).await {
+                Err(error) if is_conflict(&error) || is_not_found(&error) => {}
+                result => return told(result.map(|_| None), "delete the draft"),
+            }
+        }
+        bail!("failed to delete the draft: it keeps changing")
+    }
+}
+
+/// Compares a request with what the API server would store. Returns a warning if the command can
+/// continue without a field.
+fn check_fields(
+    sent: &DeletionRequest,
+    stored: &DeletionRequest,
+    confirmed: bool,
+) -> Result<Option<String>> {
+    let outdated = |field: &str| {
+        format!(
+            "the DeletionRequest CRD in this cluster is older than the plugin and has no {field}"
+        )
+    };
+    if stored.spec.tenant_message != sent.spec.tenant_message {
+        bail!("{}. Upgrade Reprieve, or omit --tenant-message", outdated("spec.tenantMessage"));
+    }
+    match (stored.spec.draft, confirmed) {
+        (true, _) => Ok(None),
+        (false, true) => Ok(Some(format!(
+            "{}. The request is submitted for approval before its plan is shown",
+            outdated("spec.draft")
+        ))),
+        (false, false) => bail!(
+            "{}, so the plan could be approved before you confirm it. Nothing was created. Upgrade Reprieve and its CRDs",
+            outdated("spec.draft")
+        ),
+    }
+}
+
+/// The status is checked too, because an older operator ignores `spec.draft`.
+fn has_progressed(request: &DeletionRequest) -> bool {
+    let state = state(request);
+    let approved = request.status.as_ref().is_some_and(|status| !status.approvals.is_empty());
+    !request.spec.draft || approved || state.holds() || state == RequestState::Completed
+}
+
+fn describe_kept(request: &DeletionRequest) -> String {
+    let name = request.name_any();
+    let mut text = format!(
+        "deletionrequest/{name} is no longer a draft and was not deleted. Its state is {:?}: {}",
+        state(request),
+        message(request)
+    );
+    if !request.has_ended() {
+        text += &format!("\nTo stop it: kubectl reprieve cancel {name}");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    fn request(draft: bool, status: Value) -> DeletionRequest {
+        serde_json::from_value(json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "DeletionRequest", "metadata": {"name": "one"},
+            "spec": {"target": {"kind": "Site", "ids": ["site-1"]}, "reason": "r", "draft": draft},
+            "status": status,
+        }))
+        .expect("a request")
+    }
+
+    #[test]
+    fn only_an_untouched_draft_may_be_deleted() {
+        for state in ["Planning", "AwaitingApproval", "Refused", "Expired", "Cancelled"] {
+            assert!(!has_progressed(&request(true, json!({"state": state}))), "{state}");
+            assert!(has_progressed(&request(false, json!({"state": state}))), "{state}");
+        }
+        for state in ["Held", "Purging", "Completed"] {
+            assert!(has_progressed(&request(true, json!({"state": state}))), "{state}");
+        }
+        let approval = json!({"user": "bob", "digest": "d", "time": "2026-12-21T09:00:00Z"});
+        let status = json!({"state": "AwaitingApproval", "approvals": [approval]});
+        assert!(has_progressed(&request(true, status)));
+    }
+
+    #[test]
+    fn a_kept_request_is_reported_with_its_state() {
+        let held = describe_kept(&request(false, json!({"state": "Held"})));
+        assert!(held.contains("Held") && held.contains("kubectl reprieve cancel one"), "{held}");
+        let purged = describe_kept(&request(false, json!({"state": "Completed"})));
+        assert!(purged.contains("Completed") && !purged.contains("cancel"), "{purged}");
+    }
+
+    #[test]
+    fn a_field_that_the_server_drops_is_reported() {
+        let (mut sent, dropped) = (request(true, Value::Null), request(false, Value::Null));
+        assert_eq!(check_fields(&sent, &sent, false).unwrap(), None);
+        assert!(check_fields(&sent, &dropped, false).is_err());
+        assert!(check_fields(&sent, &dropped, true).unwrap().is_some());
+        sent.spec.tenant_message = Some("Your contract has ended.".to_owned());
+        assert!(check_fields(&sent, &dropped, true).is_err());
+    }
+}

@@ -1,0 +1,257 @@
+//! The plugin on a pseudo-terminal: drafts, interrupts, the approval prompt and the identity.
+
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::notify::receivers::Hooks;
+use crate::people::People;
+use crate::user::{SITE, expect_condition, sample};
+
+const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
+const KEY: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+const TIMEOUT: Duration = Duration::from_secs(60);
+const CTRL_C: &str = "\u{3}";
+const CTRL_D: &str = "\u{4}";
+
+#[track_caller]
+fn wait_for(mut is_done: impl FnMut() -> bool, failure: impl Fn() -> String) {
+    let start = Instant::now();
+    while !is_done() {
+        assert!(start.elapsed() < TIMEOUT, "{}", failure());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// The plugin, run by `script` from util-linux, which provides the terminal.
+struct Terminal {
+    script: Child,
+    folder: tempfile::TempDir,
+}
+
+impl Terminal {
+    fn is_available() -> bool {
+        let version = Command::new("script").arg("--version").stdin(Stdio::null()).output();
+        version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("util-linux"))
+    }
+
+    fn start(kubeconfig: &Path, args: &str) -> Self {
+        let folder = tempfile::tempdir().expect("a directory");
+        let line = format!("echo $$ > pid; exec '{PLUGIN}' {args}");
+        let script = Command::new("script")
+            .args(["--quiet", "--return", "--flush", "--command", &line, "/dev/null"])
+            .current_dir(folder.path())
+            .env("SHELL", "/bin/sh")
+            .env("KUBECONFIG", kubeconfig)
+            .stdin(Stdio::piped())
+            .stdout(fs::File::create(folder.path().join("screen")).expect("a file"))
+            .spawn()
+            .expect("script runs");
+        Self { script, folder }
+    }
+
+    /// Starts `request` for site-1 and waits for its question.
+    #[track_caller]
+    fn request(kubeconfig: &Path, name: &str, flags: &str) -> Self {
+        let args = format!("request site site-1 --reason=INTERNAL --name={name} {flags}");
+        let terminal = Self::start(kubeconfig, &args);
+        terminal.shows("[y/N]");
+        terminal
+    }
+
+    fn screen(&self) -> String {
+        let bytes = fs::read(self.folder.path().join("screen")).expect("a file");
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    #[track_caller]
+    fn shows(&self, words: &str) {
+        wait_for(|| self.screen().contains(words), || format!("no {words:?}: {}", self.screen()));
+    }
+
+    fn types(&mut self, keys: &str) {
+        let input = self.script.stdin.as_mut().expect("an input");
+        input.write_all(keys.as_bytes()).expect("script reads");
+    }
+
+    fn signal(&self, name: &str) {
+        let mut kill = Command::new("sh");
+        kill.args(["-c", &format!("kill -{name} $(cat pid)")]).current_dir(self.folder.path());
+        assert!(kill.status().expect("sh runs").success());
+    }
+
+    /// Waits for the exit code and returns the output.
+    #[track_caller]
+    fn exits(mut self, code: i32) -> String {
+        let ended = || self.script.try_wait().expect("a status").is_some();
+        wait_for(ended, || "the plugin did not exit".to_owned());
+        let status = self.script.wait().expect("a status");
+        assert_eq!(status.code(), Some(code), "{}", self.screen());
+        self.screen()
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        let _ = self.script.kill();
+        let _ = self.script.wait();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_happens_until_the_requester_confirms() {
+    if !Terminal::is_available() {
+        reprieve::sandbox::skipped("script from util-linux is not installed");
+        return;
+    }
+    let Some(stage) = People::start().await else { return };
+    let (admin, hooks) = (&stage.admin, Hooks::start().await);
+    let kubeconfig = |name: &str| stage.sandbox.user(name, &[]).expect("a kubeconfig");
+    let (alice, carol) = (kubeconfig("alice"), kubeconfig("carol"));
+    admin.set_up(&sample(SITE, "acme", 1));
+    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").worked();
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "type": "reprieve.dev/notifier",
+        "metadata": {"name": "events", "namespace": "reprieve-system"}, "stringData": {"key": KEY},
+    });
+    admin.create(&secret).worked();
+    for audience in ["Approvers", "Operators", "Tenants"] {
+        let name = audience.to_lowercase();
+        let url = hooks.url(&format!("/{name}"));
+        let notifier = json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Notifier", "metadata": {"name": name},
+            "spec": {"audience": audience, "cloudEvents": {"url": url}, "secretRef": {"name": "events"}},
+        });
+        admin.create(&notifier).worked();
+    }
+    admin.kubectl("wait --for=condition=Ready ntf --all --timeout=60s").worked();
+    let no_requests = || assert_eq!(admin.kubectl("get dreq -o name").worked(), "");
+
+    // A draft cannot be approved, and every way of saying no removes it.
+    let mut terminal = Terminal::request(&alice, "draft", "");
+    let draft = admin.get("dreq draft");
+    assert_eq!(draft["spec"]["draft"], true);
+    expect_condition(&draft, "Approved", &["False NotConfirmed"]);
+    assert!(Terminal::start(&carol, "approve draft").exits(1).contains("is a draft"));
+    // The operator scans for notifications once a second.
+    std::thread::sleep(Duration::from_secs(3));
+    terminal.types(CTRL_C);
+    terminal.exits(3);
+    no_requests();
+    for keys in ["n\n", CTRL_D] {
+        let mut terminal = Terminal::request(&alice, "draft", "");
+        terminal.types(keys);
+        terminal.exits(3);
+        no_requests();
+    }
+    for signal in ["TERM", "HUP"] {
+        let terminal = Terminal::request(&alice, "draft", "");
+        terminal.signal(signal);
+        terminal.exits(3);
+        no_requests();
+    }
+    Terminal::start(&alice, "plan site site-1").exits(0);
+    Terminal::start(&alice, "plan site site-404").exits(3);
+    no_requests();
+
+    // Yes does not confirm a draft that has ended in the meantime.
+    let mut terminal = Terminal::request(&alice, "draft", "");
+    stage.cancel("draft");
+    terminal.types("y\n");
+    terminal.exits(3);
+    no_requests();
+    for path in ["/approvers", "/operators", "/tenants"] {
+        let about_requests =
+            hooks.at(path).into_iter().filter(|post| !post.text.contains("Backups"));
+        assert_eq!(about_requests.count(), 0, "{path}");
+    }
+
+    // No keeps a request that was confirmed elsewhere and is held by now.
+    let mut terminal = Terminal::request(&alice, "progressed", "--retention-seconds=600");
+    let confirm = r#"{"spec":{"draft":false}}"#;
+    stage.alice.run(&["patch", "dreq", "progressed", "--type=merge", "-p", confirm], "").worked();
+    admin.until("dreq progressed", "reconciled", |live| {
+        live["status"]["observedGeneration"] == live["metadata"]["generation"]
+    });
+    stage.approve("progressed");
+    admin.until("dreq progressed", "held", |live| !live["status"]["retention"].is_null());
+    terminal.types("n\n");
+    assert!(terminal.exits(3).contains("Held"));
+    let kept = admin.get("dreq progressed");
+    assert!(kept["metadata"]["deletionTimestamp"].is_null() && kept["status"]["state"] == "Held");
+    stage.cancel("progressed");
+    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").worked();
+
+    // Yes submits the request, and Ctrl-C ends only the wait.
+    let flags = "--wait --retention-seconds=600 --ticket=OPS-99 --expect-alert=SiteDown --tenant-message=Goodbye";
+    let mut terminal = Terminal::request(&alice, "real", flags);
+    terminal.shows("Goodbye");
+    terminal.types("y\n");
+    terminal.shows("kubectl reprieve approve real");
+    terminal.types(CTRL_C);
+    terminal.exits(130);
+    assert_ne!(admin.until_state("real", "AwaitingApproval")["spec"]["draft"], true);
+    let posted = |path: &str, words: &str| {
+        let found = || hooks.at(path).iter().any(|post| post.text.contains(words));
+        wait_for(found, || format!("no {words:?} at {path}"));
+    };
+    posted("/approvers", "SiteDown");
+
+    // The approver sees the terms before the question.
+    stage.bob.approve("real", "bob").worked();
+    admin
+        .until("dreq real", "one approval", |live| live["status"]["approvals"][0]["user"] == "bob");
+    for (keys, code) in [(CTRL_C, 3), ("1\n", 0)] {
+        assert!(admin.get("dreq real")["status"]["approvals"][1].is_null());
+        let mut terminal = Terminal::start(&carol, "approve real");
+        terminal.shows("type their number:");
+        let screen = terminal.screen();
+        for words in ["10 minutes (the policy's", "OPS-99", "SiteDown", "Goodbye", "1 of 2: bob"] {
+            assert!(screen.contains(words), "{words}: {screen}");
+        }
+        terminal.types(keys);
+        terminal.exits(code);
+    }
+    posted("/tenants", "Goodbye");
+    for post in hooks.at("/tenants") {
+        assert!(!post.text.contains("INTERNAL") && !post.text.contains("OPS-99"), "{}", post.text);
+    }
+    stage.cancel("real");
+
+    acts_as_kubectl_does(&stage);
+    stage.sandbox.stop().expect("nothing is left");
+}
+
+/// Writes the administrator's kubeconfig with `as` set to this user.
+fn impersonating(stage: &People, user: &str) -> PathBuf {
+    let view = stage.admin.kubectl("config view --raw -o json");
+    let mut config: Value = serde_json::from_str(view.worked()).expect("JSON");
+    config["users"][0]["user"]["as"] = json!(user);
+    let path = stage.sandbox.dir().join(format!("as-{user}.kubeconfig"));
+    fs::write(&path, config.to_string()).expect("written");
+    path
+}
+
+fn acts_as_kubectl_does(stage: &People) {
+    let (admin, nobody) = (stage.sandbox.admin_kubeconfig(), impersonating(stage, "nobody"));
+    for args in ["status", "plan site site-1", "adopt -l any --yes"] {
+        for (kubeconfig, flag) in [(&nobody, ""), (&admin, "--as=nobody")] {
+            let screen = Terminal::start(kubeconfig, &format!("{flag} {args}")).exits(1);
+            assert!(screen.contains("User \"nobody\" cannot"), "{flag} {args}: {screen}");
+        }
+    }
+    let offers = |kubeconfig: &Path, words: &str| {
+        let args = format!("complete -- plan {words} site ''");
+        Terminal::start(kubeconfig, &args).exits(0).contains("site-1")
+    };
+    assert!(offers(&admin, "") && offers(&nobody, "--as alice"));
+    assert!(!offers(&nobody, "") && !offers(&admin, "--as nobody"));
+    let args = "request site site-1 --reason=test --name=impersonated --yes";
+    Terminal::start(&impersonating(stage, "alice"), args).exits(0);
+    let request = stage.admin.get("dreq impersonated");
+    assert_eq!(request["status"]["plan"]["head"]["requestedBy"], "alice");
+}
