@@ -8,9 +8,10 @@ use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 
 use crate::api::{
-    ConditionStatus, ConditionType, Conditions, Contact, DeletionRequest, LastRestore, Notifier,
-    Reason, RestoreDrill, Site, SiteRestore, Tenant,
+    ConditionStatus, ConditionType, Conditions, Contact, DeletionRequest, LastRestore,
+    MessageEvent, Notifier, Reason, RestoreDrill, Site, SiteRestore, Tenant, Time,
 };
+use crate::cluster::runtime::schedule::hash;
 
 /// An object as its watch keeps it, which can be read.
 #[derive(Clone, Debug)]
@@ -60,6 +61,37 @@ pub struct SiteRow {
     pub last_restore: Option<Box<LastRestore>>,
     /// Whether its scheduled backups fail.
     pub unprotected: bool,
+    pub backup_problems: Vec<BackupProblem>,
+}
+
+/// A condition of a Site's backups that operators are notified of.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BackupProblem {
+    pub event: MessageEvent,
+    pub since: Time,
+    pub message: String,
+    /// Identifies the Site and this occurrence of the problem.
+    pub fingerprint: u64,
+}
+
+fn backup_problems(site: &Site) -> Vec<BackupProblem> {
+    let Some(status) = &site.status else { return vec![] };
+    let stale = status.conditions.get(ConditionType::BackupCurrent);
+    let stale = stale.filter(|condition| condition.status == ConditionStatus::False);
+    let because = |reason: Reason| stale.filter(|condition| condition.reason == reason.as_str());
+    let loss = status.conditions.get(ConditionType::LossDetected);
+    let all = [
+        (MessageEvent::BackupsOverdue, because(Reason::BackupOverdue)),
+        (MessageEvent::BackupsUnscheduled, because(Reason::NoSchedule)),
+        (MessageEvent::LossDetected, loss.filter(|loss| loss.status == ConditionStatus::True)),
+    ];
+    let problems = all.into_iter().filter_map(|(event, condition)| {
+        let condition = condition?;
+        let since = condition.last_transition_time;
+        let fingerprint = hash(&format!("{} {since}", site.name_any()));
+        Some(BackupProblem { event, since, message: condition.message.clone(), fingerprint })
+    });
+    problems.collect()
 }
 
 impl SiteRow {
@@ -77,6 +109,7 @@ impl SiteRow {
                 condition.status == ConditionStatus::False
                     && condition.reason == Reason::BackupFailed.as_str()
             }),
+            backup_problems: backup_problems(site),
         }
     }
 }

@@ -71,7 +71,7 @@ use crate::api::time::Time;
     validation = Rule::new("!has(self.email) || self.audience != 'Tenants' || !has(self.email.to) || self.email.to.size() == 0").message("tenants are told at the addresses in their Sites: leave email.to out"),
     validation = Rule::new("!has(self.cloudEvents) || self.audience == 'Tenants' || has(self.cloudEvents.url)").message("cloudEvents.url must say who is told"),
     validation = Rule::new("has(self.email) || has(self.secretRef)").message("secretRef must name the Secret that has the URL of Slack, or the key that signs events"),
-    validation = Rule::new("!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored']))").message("events has one of another audience")
+    validation = Rule::new("!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored']))").message("events has one of another audience")
 )]
 pub struct NotifierSpec {
     /// Who is told: `Operators`, who run the platform; `Approvers`, that a plan waits for them;
@@ -187,6 +187,12 @@ events! {
     EstimateChanged: Tenants,
     /// The site is back, every object read back and compared.
     SiteRestored: Tenants,
+    /// The backups of one or more Sites are overdue. Sent again when that is resolved.
+    BackupsOverdue: Operators,
+    /// Sites have no backup schedule. Sent again only if more Sites have none.
+    BackupsUnscheduled: Operators,
+    /// A backup has lost much of what its predecessor contained. Sent again when that is resolved.
+    LossDetected: Operators,
 }
 
 impl fmt::Display for MessageEvent {

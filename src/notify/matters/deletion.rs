@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use kube::ResourceExt;
 use serde_json::json;
 
-use super::{History, Matter, News, Subject, written};
+use super::{History, Matter, News, Subject, written_in_full};
 use crate::api::{
     Audience, DeletionRequest, EntityPhase, MessageEvent, PlanEntity, RetentionWindow, TargetKind,
     Time,
@@ -21,9 +21,16 @@ const ENDED: [MessageEvent; 2] = [MessageEvent::DeletionCancelled, MessageEvent:
 
 #[derive(Clone, Debug)]
 pub enum Deletion {
-    Held { window: RetentionWindow, reason: String },
+    /// `message` is `spec.tenantMessage`, the only text of a request that a tenant may see.
+    Held {
+        window: RetentionWindow,
+        message: String,
+    },
     Stays,
-    Purged { time: Option<Time>, kept_until: Option<Time> },
+    Purged {
+        time: Option<Time>,
+        kept_until: Option<Time>,
+    },
 }
 
 pub fn matters(facts: &Facts) -> Vec<Matter> {
@@ -64,10 +71,11 @@ fn state(request: &DeletionRequest, entity: &PlanEntity) -> Option<Deletion> {
         EntityPhase::Purging => None,
         EntityPhase::Released => Some(Deletion::Stays),
         EntityPhase::Planned | EntityPhase::Held if status.has_ended() => Some(Deletion::Stays),
-        EntityPhase::Planned | EntityPhase::Held => status
-            .retention
-            .clone()
-            .map(|window| Deletion::Held { window, reason: written(&request.spec.reason) }),
+        EntityPhase::Planned | EntityPhase::Held => {
+            let window = status.retention.clone()?;
+            let message = request.spec.tenant_message.as_deref().unwrap_or_default();
+            Some(Deletion::Held { window, message: written_in_full(message) })
+        }
     }
 }
 
@@ -105,7 +113,7 @@ impl Deletion {
     pub fn news(&self, told: History<'_>, now: Time) -> Option<News> {
         let waits = told.has_any(&BEGUN) && !told.has_any(&ENDED);
         match self {
-            Self::Held { window, reason } => {
+            Self::Held { window, message } => {
                 let end = window.end_time;
                 let length = end.seconds_since(window.start_time);
                 let remind = end.plus_seconds(-REMINDER.min(length / 4));
@@ -116,7 +124,8 @@ impl Deletion {
                     }
                     Some(_) => return None,
                 };
-                let facts = json!({ "until": end, "reason": reason });
+                // Existing templates and receivers know this field as `reason`.
+                let facts = json!({ "until": end, "reason": message });
                 Some(News { deadline: Some(end), ..News::new(event, facts) })
             }
             Self::Stays => waits.then(|| News::new(MessageEvent::DeletionCancelled, json!({}))),

@@ -1,5 +1,6 @@
 //! What people are told about, and what is news of it to somebody who was told so much already. Pure.
 
+mod backups;
 mod deletion;
 mod request;
 mod restore;
@@ -15,6 +16,8 @@ use crate::store::{Told, ToldMessage, ToldSite};
 
 /// How much of what somebody wrote stands in a message.
 const WRITTEN: usize = 300;
+/// The limit for text that must arrive complete, such as a justification.
+const WRITTEN_IN_FULL: usize = 4096;
 
 /// Something that people are told about, as it stands.
 #[derive(Clone, Debug)]
@@ -32,6 +35,7 @@ pub struct Matter {
 pub enum Subject {
     Request(request::Request),
     Trouble(trouble::Trouble),
+    Backups(backups::Affected),
     Deletion(deletion::Deletion),
     Restore(restore::Restore),
 }
@@ -89,6 +93,7 @@ impl<'a> History<'a> {
 pub fn matters<'a>(facts: &Facts, told: impl Iterator<Item = &'a Told>, now: Time) -> Vec<Matter> {
     let mut all = request::matters(facts);
     all.extend(trouble::matters(facts, now));
+    all.extend(backups::matters(facts));
     all.extend(deletion::matters(facts));
     all.extend(deletion::without_request(facts, told));
     all.extend(restore::matters(facts, now));
@@ -101,6 +106,7 @@ impl Matter {
         let mut news = match &self.subject {
             Subject::Request(request) => request.news(self.audience, told),
             Subject::Trouble(trouble) => trouble.news(told).into_iter().collect(),
+            Subject::Backups(affected) => affected.news(told, now).into_iter().collect(),
             Subject::Deletion(deletion) => deletion.news(told, now).into_iter().collect(),
             Subject::Restore(restore) => restore.news(told, delivery, now).into_iter().collect(),
         };
@@ -118,13 +124,22 @@ impl Matter {
 /// Text that a user wrote, as a line of a message can have it: without line ends and without marks that
 /// would turn what stands beside it around.
 fn written(text: &str) -> String {
+    single_line(text, WRITTEN)
+}
+
+/// Like [`written`], for text that must not be shortened.
+fn written_in_full(text: &str) -> String {
+    single_line(text, WRITTEN_IN_FULL)
+}
+
+fn single_line(text: &str, limit: usize) -> String {
     let turns = |c: &char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let line: String = text.split(char::is_whitespace).filter(|word| !word.is_empty()).fold(
         String::new(),
         |line, word| if line.is_empty() { word.to_owned() } else { line + " " + word },
     );
     let mut line: String = line.chars().filter(|c| !c.is_control() && !turns(c)).collect();
-    if let Some((end, _)) = line.char_indices().nth(WRITTEN) {
+    if let Some((end, _)) = line.char_indices().nth(limit) {
         line.truncate(end);
         line.push('…');
     }

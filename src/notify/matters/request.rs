@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use super::{History, Matter, News, Subject, written};
+use super::{History, Matter, News, Subject, written, written_in_full};
+use crate::api::words::duration;
 use crate::api::{
     Approval, Audience, ConditionType, Conditions, DeletionRequest, DeletionRequestStatus,
-    EntityPhase, MessageEvent, PlanEntity, RequestState, Time,
+    EntityPhase, MessageEvent, Plan, PlanEntity, Reason, RequestState, Time,
 };
 use crate::notify::facts::{Facts, Parsed};
 
@@ -27,7 +28,9 @@ pub fn matters(facts: &Facts) -> Vec<Matter> {
         subject: Subject::Request(Request(request.clone())),
     };
     let both = [Audience::Operators, Audience::Approvers];
-    both.into_iter().flat_map(|of| facts.requests.iter().map(move |r| matter(r, of))).collect()
+    // A draft notifies nobody, however it ends.
+    let confirmed = || facts.requests.iter().filter(|request| !request.spec.draft);
+    both.into_iter().flat_map(|of| confirmed().map(move |r| matter(r, of))).collect()
 }
 
 impl Request {
@@ -40,7 +43,10 @@ impl Request {
     }
 
     fn approval_needed(&self, status: &DeletionRequestStatus, told: History<'_>) -> Option<News> {
-        let waits = status.state == Some(RequestState::AwaitingApproval);
+        // After a confirmation, the status describes the draft until the next reconcile.
+        let approved = status.conditions.get(ConditionType::Approved);
+        let is_stale = approved.is_some_and(|c| c.reason == Reason::NotConfirmed.as_str());
+        let waits = status.state == Some(RequestState::AwaitingApproval) && !is_stale;
         let plan = status.plan.as_ref().filter(|_| waits)?;
         let detail = plan.digest.clone()?;
         if told.has(MessageEvent::ApprovalNeeded, &detail) {
@@ -55,8 +61,36 @@ impl Request {
             "entities": plan.entities.iter().take(NAMED).map(entity).collect::<Vec<_>>(),
             "more": plan.entities.len().saturating_sub(NAMED),
         });
-        let news = self.news_of(MessageEvent::ApprovalNeeded, facts);
+        let mut news = self.news_of(MessageEvent::ApprovalNeeded, facts);
+        news.facts.extend(self.terms(status, plan).as_object().cloned().unwrap_or_default());
         Some(News { detail, deadline, ..news })
+    }
+
+    /// Everything besides the targets that an approver agrees to.
+    fn terms(&self, status: &DeletionRequestStatus, plan: &Plan) -> Value {
+        let (spec, head) = (&self.0.spec, plan.head.as_ref());
+        let window = head.map(|head| head.retention_seconds);
+        let default = head.map(|head| head.policy.retention.default_seconds);
+        let default = default.filter(|default| window != Some(*default));
+        let current = status.approvals.iter().filter(|a| plan.digest.as_ref() == Some(&a.digest));
+        let mut external: Vec<_> = plan.entities.iter().flat_map(|of| &of.external).collect();
+        // Data that may be lost comes first.
+        external.sort_by_key(|resource| resource.retainable);
+        let external = external.iter().take(NAMED).map(|resource| {
+            json!({ "object": written(&resource.object), "retainable": resource.retainable })
+        });
+        let external: Vec<Value> = external.collect();
+        let total: i64 = plan.entities.iter().map(|of| of.external_count).sum();
+        let unlisted = (total - external.len() as i64).max(0);
+        let alerts: Vec<String> = spec.expected_alerts.iter().map(|name| written(name)).collect();
+        let users: Vec<String> = current.map(|approval| written(&approval.user)).collect();
+        json!({
+            "override": spec.r#override.as_ref().map(|of| written_in_full(&of.justification)),
+            "retention": window.map(duration), "defaultRetention": default.map(duration),
+            "tenantMessage": spec.tenant_message.as_deref().map(written_in_full),
+            "expectedAlerts": alerts, "approvedBy": users,
+            "external": external, "moreExternal": unlisted,
+        })
     }
 
     fn events(&self, status: &DeletionRequestStatus, told: History<'_>) -> Vec<News> {

@@ -4,6 +4,7 @@ use super::*;
 use crate::notify::facts::SiteRow;
 use crate::notify::fixtures::parsed;
 use crate::notify::text::builtin::example;
+use crate::notify::text::text;
 
 fn at(minute: i64) -> Time {
     chrono::DateTime::from_timestamp(1_766_000_000 + minute * 60, 0).unwrap().into()
@@ -262,4 +263,150 @@ fn a_trouble_is_told_when_it_begins_and_when_it_is_over() {
     let mut bare = site(Value::Null, Value::Null);
     bare.unprotected = true;
     assert_eq!(operator.hears(&facts(None, Some(bare)), at(7)), ["BackupsFailing"]);
+}
+
+/// Returns the data and the built-in text of all news for a recipient without a history.
+fn first_messages(facts: &Facts, audience: Audience) -> Vec<(Value, String)> {
+    let spec: crate::api::NotifierSpec =
+        serde_json::from_value(json!({ "audience": audience, "cloudEvents": {} })).unwrap();
+    let all = matters(facts, [].iter(), at(1));
+    let all = all.iter().filter(|matter| matter.audience == audience);
+    let news = all.flat_map(|matter| matter.news(History(None), &Delivery::default(), at(1)));
+    let message = |news: News| {
+        let body = text(&spec, news.event, &Contact::default(), &news.facts).body;
+        (Value::Object(news.facts), body)
+    };
+    news.map(message).collect()
+}
+
+#[test]
+fn a_draft_notifies_nobody() {
+    for state in ["AwaitingApproval", "Refused", "Expired", "Cancelled"] {
+        let mut draft = request(state, json!({ "plan": plan("Planned"), "completionTime": at(1) }));
+        draft["spec"]["draft"] = json!(true);
+        let facts = facts(Some(draft), Some(site(Value::Null, Value::Null)));
+        for audience in [Audience::Approvers, Audience::Operators, Audience::Tenants] {
+            assert_eq!(Reader::new(audience).hears(&facts, at(1)), [""; 0], "{state}");
+        }
+    }
+    // The request is confirmed, but not reconciled yet.
+    let condition = json!({
+        "type": "Approved", "status": "False", "reason": "NotConfirmed", "lastTransitionTime": at(0),
+    });
+    let stale =
+        request("AwaitingApproval", json!({ "plan": plan("Planned"), "conditions": [condition] }));
+    assert_eq!(Reader::new(Audience::Approvers).hears(&facts(Some(stale), None), at(1)), [""; 0]);
+}
+
+#[test]
+fn tenants_get_the_tenant_message_and_no_internal_text() {
+    let long = "Your contract has ended. ".repeat(30).trim().to_owned();
+    for message in [None, Some(long.as_str())] {
+        for (state, phase) in [("Held", "Held"), ("Completed", "Purged")] {
+            let status = json!({
+                "plan": plan(phase), "retention": { "startTime": at(0), "endTime": at(60) },
+                "message": "INTERNAL", "rejections": [{ "user": "bob", "reason": "INTERNAL", "time": at(0) }],
+            });
+            let mut request = request(state, status);
+            request["spec"]["reason"] = json!("INTERNAL");
+            request["spec"]["ticket"] = json!("INTERNAL");
+            request["spec"]["override"] = json!({ "justification": "INTERNAL" });
+            request["spec"]["tenantMessage"] = json!(message);
+            let all = first_messages(&facts(Some(request), None), Audience::Tenants);
+            let [(data, body)] = &all[..] else { panic!("{all:?}") };
+            assert!(!format!("{data}{body}").contains("INTERNAL"), "{data}");
+            if state == "Held" {
+                assert_eq!(data["reason"], message.unwrap_or_default());
+                assert!(body.contains(message.unwrap_or_default()), "{body}");
+            }
+        }
+    }
+}
+
+#[test]
+fn approvers_get_the_terms_of_the_request() {
+    let mut planned = plan("Planned");
+    planned["entities"][0]["external"] =
+        json!([{ "object": "Topic/acme/orders", "retainable": false }]);
+    planned["entities"][0]["externalCount"] = json!(3);
+    let approval =
+        |user: &str, digest: &str| json!({ "user": user, "digest": digest, "time": at(0) });
+    let approvals = [approval("dave", "sha256:0"), approval("bob", "sha256:1")];
+    let mut request =
+        request("AwaitingApproval", json!({ "plan": planned, "approvals": approvals }));
+    let justification = "x".repeat(1000);
+    request["spec"]["override"] = json!({ "justification": justification });
+    request["spec"]["ticket"] = json!("OPS-99");
+    request["spec"]["expectedAlerts"] = json!(["SiteDown", "DiskGone"]);
+    request["spec"]["tenantMessage"] = json!("Goodbye");
+    let all = first_messages(&facts(Some(request), None), Audience::Approvers);
+    let [(_, body)] = &all[..] else { panic!("{all:?}") };
+    for words in [
+        justification.as_str(),
+        "OPS-99",
+        "SiteDown, DiskGone",
+        "Goodbye",
+        "1 hour (the policy's default is 3 days)",
+        "Approved by: bob\n",
+        "Topic/acme/orders: the data may be deleted",
+        "and 2 more",
+    ] {
+        assert!(body.contains(words), "{words}: {body}");
+    }
+}
+
+/// Builds Sites that have had this condition since the given minutes.
+fn sites_with(condition: [&str; 3], minutes: &[i64]) -> Facts {
+    let [type_, status, reason] = condition;
+    let row = |(n, minute): (usize, &i64)| {
+        let name = format!("site-{n}");
+        let condition = json!({
+            "type": type_, "status": status, "reason": reason, "message": "what to do",
+            "lastTransitionTime": at(*minute),
+        });
+        let site = json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": { "name": name },
+            "spec": { "id": name, "tenant": { "name": "Acme" } }, "status": { "conditions": [condition] },
+        });
+        (name, SiteRow::of(&serde_json::from_value(site).unwrap()))
+    };
+    Facts { sites: Arc::new(minutes.iter().enumerate().map(row).collect()), ..Facts::default() }
+}
+
+#[test]
+fn backup_problems_of_many_sites_are_one_message() {
+    let overdue = ["BackupCurrent", "False", "BackupOverdue"];
+    let unscheduled = ["BackupCurrent", "False", "NoSchedule"];
+    let loss = ["LossDetected", "True", "Any"];
+    // The minute, and since when each affected Site has the condition.
+    let steps: [(i64, &[i64]); 8] = [
+        (0, &[0, 0]),
+        (1, &[0, 0]),
+        (2, &[0, 0, 2]),
+        (10, &[0, 0, 2]),
+        (70, &[0, 0, 2]),
+        (200, &[0, 0]),
+        (9000, &[0, 0]),
+        (9001, &[]),
+    ];
+    for (condition, event, expected) in [
+        (overdue, "BackupsOverdue", vec![1, 70, 200, 9001]),
+        (unscheduled, "BackupsUnscheduled", vec![1, 70]),
+        (loss, "LossDetected", vec![1, 10, 200, 9001]),
+        (["BackupCurrent", "True", "Ready"], "", vec![]),
+        (["LossDetected", "False", "Any"], "", vec![]),
+    ] {
+        let (mut operator, mut sent) = (Reader::new(Audience::Operators), Vec::<i64>::new());
+        for (minute, since) in steps {
+            for heard in operator.hears(&sites_with(condition, since), at(minute)) {
+                assert_eq!(heard, event);
+                sent.push(minute);
+            }
+        }
+        assert_eq!(sent, expected, "{condition:?}");
+    }
+    let all = first_messages(&sites_with(overdue, &[0; 400]), Audience::Operators);
+    let [(data, body)] = &all[..] else { panic!("{all:?}") };
+    assert_eq!(data["count"], 400);
+    assert!(body.contains("site-0: what to do") && body.contains("and 390 more"), "{body}");
 }

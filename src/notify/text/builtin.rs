@@ -16,10 +16,20 @@ pub fn builtin(event: MessageEvent) -> Builtin {
             "{{ count }} {{ kind }}{{ 's' if count != 1 }} to be deleted: your approval is needed",
             "{{ requester or 'Somebody' }} asks for the deletion of {{ count }} {{ kind }}{{ 's' if count != 1 }}. \
              {{ approvals }} people must approve{% if expires %}, until {{ expires|time }}{% endif %}.\n\n\
-             Why: {{ reason }}{% if ticket %} ({{ ticket }}){% endif %}\n\n\
+             Reason: {{ reason }}\n\
+             {% if ticket %}Ticket: {{ ticket }}\n{% endif %}\
+             {% if override %}Override of the policy's limits: {{ override }}\n{% endif %}\
+             Retention window: {{ retention }}{% if defaultRetention %} (the policy's default is {{ defaultRetention }}){% endif %}\n\
+             {% if expectedAlerts %}Expected alerts, which will not cancel the deletion: {{ expectedAlerts|join(', ') }}\n{% endif %}\
+             {% if tenantMessage %}Message to tenants: {{ tenantMessage }}\n{% endif %}\
+             Approved by: {% if approvedBy %}{{ approvedBy|join(', ') }}{% else %}nobody yet{% endif %}\n\n\
              {% for entity in entities %}- {{ entity.tenant }}: {{ entity.name }}, {{ entity.id }}, {{ entity.objects }} objects, \
              {% if entity.backup %}last backup {{ entity.backup|time }}{% else %}no backup yet{% endif %}\n{% endfor %}\
              {% if more %}- and {{ more }} more\n{% endif %}\n\
+             {% if external or moreExternal %}Resources with data outside the cluster:\n\n\
+             {% for resource in external %}- {{ resource.object }}: \
+             {% if resource.retainable %}the data is retained{% else %}the data may be deleted for good{% endif %}\n{% endfor %}\
+             {% if moreExternal %}- and {{ moreExternal }} more\n{% endif %}\n{% endif %}\
              Read the plan, and approve or reject it:\n\n\
              kubectl reprieve approve {{ request }}\n\
              kubectl reprieve reject {{ request }} --reason \"…\"\n\n\
@@ -64,6 +74,27 @@ pub fn builtin(event: MessageEvent) -> Builtin {
             "{% if wrong %}The last scheduled backup failed of {{ wrong }}.\n\nWhat to do: docs/runbooks/backups-failing.md\
              {% else %}The backups of all Sites are made by their schedules.{% endif %}",
         ),
+        MessageEvent::BackupsOverdue => (
+            "{% if count %}Backups are overdue for {{ count }} Site{{ 's' if count != 1 }}{% else %}No backups are overdue{% endif %}",
+            "{% if count %}The newest verified backup of these Sites is too old, or missing:\n\n\
+             {% for site in sites %}- {{ site.name }}: {{ site.message }}\n{% endfor %}\
+             {% if more %}- and {{ more }} more\n{% endif %}\n\
+             To find the cause: kubectl reprieve doctor{% else %}No Site reports an overdue backup any more.{% endif %}",
+        ),
+        MessageEvent::BackupsUnscheduled => (
+            "No backup schedule for {{ count }} Site{{ 's' if count != 1 }}",
+            "These Sites have no scheduled backups:\n\n\
+             {% for site in sites %}- {{ site.name }}: {{ site.message }}\n{% endfor %}\
+             {% if more %}- and {{ more }} more\n{% endif %}\n\
+             Set spec.backup.schedule on each Site, for example to @daily. This message is repeated only if more Sites have no schedule.",
+        ),
+        MessageEvent::LossDetected => (
+            "{% if count %}Possible data loss in {{ count }} Site{{ 's' if count != 1 }}{% else %}No Site reports data loss any more{% endif %}",
+            "{% if count %}A backup of these Sites lacks much of what the previous backup contained:\n\n\
+             {% for site in sites %}- {{ site.name }}: {{ site.message }}\n{% endfor %}\
+             {% if more %}- and {{ more }} more\n{% endif %}\n\
+             For details: kubectl reprieve explain site/NAME{% else %}The condition LossDetected is no longer true for any Site.{% endif %}",
+        ),
         MessageEvent::DeliveryFailing => (
             "{% if wrong %}Messages of {{ name }} do not arrive{% else %}Messages of {{ name }} arrive again{% endif %}",
             "{% if wrong %}{{ wrong }}\n\nWhat to do: docs/runbooks/messages-failing.md{% else %}Everybody can be reached.{% endif %}",
@@ -72,7 +103,7 @@ pub fn builtin(event: MessageEvent) -> Builtin {
             "{{ site }} is scheduled for deletion",
             "Hello{% if name %} {{ name }}{% endif %},\n\n\
              your site {{ site }} ({{ tenant }}) is scheduled for deletion. It is out of service now, and nothing of it is lost.\n\n\
-             Why: {{ reason }}\n\
+             {% if reason %}{{ reason }}\n\n{% endif %}\
              This can be undone until {{ until|time }}.\n\n\
              If you did not expect this, answer at once: everything comes back as it was.{% if page %}\n\nHow it stands: {{ page }}{% endif %}",
         ),
@@ -80,7 +111,7 @@ pub fn builtin(event: MessageEvent) -> Builtin {
             "{{ site }} will be deleted after {{ until|time }}",
             "Hello{% if name %} {{ name }}{% endif %},\n\n\
              your site {{ site }} ({{ tenant }}) will be deleted after {{ until|time }}. Until then this can be undone, and everything comes back as it was.\n\n\
-             Why: {{ reason }}\n\n\
+             {% if reason %}{{ reason }}\n\n{% endif %}\
              If you want to keep it, answer now.",
         ),
         MessageEvent::DeletionCancelled => (
@@ -153,7 +184,10 @@ pub fn example(event: MessageEvent) -> Map<String, Value> {
     let facts = match event {
         MessageEvent::ApprovalNeeded => of_request(json!({
             "digest": "sha256:1f3a…", "requester": "alice", "approvals": 2, "entities": [entity],
-            "more": 0, "expires": time,
+            "more": 0, "expires": time, "override": "the region closes", "retention": "1 day",
+            "defaultRetention": "3 days", "expectedAlerts": ["SiteDown"], "approvedBy": ["bob"],
+            "tenantMessage": "Your contract has ended.", "moreExternal": 0,
+            "external": [{ "object": "Bucket/acme/media", "retainable": true }],
         })),
         MessageEvent::RequestRefused | MessageEvent::RequestCancelled => {
             of_request(json!({ "why": "rejected by bob", "word": "Rejected" }))
@@ -169,8 +203,14 @@ pub fn example(event: MessageEvent) -> Map<String, Value> {
         | MessageEvent::DrillFailing
         | MessageEvent::BackupsFailing
         | MessageEvent::DeliveryFailing => json!({ "name": "monthly", "wrong": "what is wrong" }),
+        MessageEvent::BackupsOverdue
+        | MessageEvent::BackupsUnscheduled
+        | MessageEvent::LossDetected => {
+            let site = json!({ "name": "acme", "message": "the message of the condition" });
+            json!({ "count": 1, "sites": [site], "more": 0 })
+        }
         MessageEvent::DeletionScheduled | MessageEvent::DeletionReminder => {
-            of_site(json!({ "until": time, "reason": "contract ended" }))
+            of_site(json!({ "until": time, "reason": "Your contract has ended." }))
         }
         MessageEvent::DeletionCancelled => of_site(json!({})),
         MessageEvent::SitePurged => of_site(json!({ "until": time })),

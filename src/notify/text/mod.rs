@@ -32,7 +32,8 @@ pub fn text(
     facts: &Map<String, Value>,
 ) -> Text {
     let mut facts = facts.clone();
-    facts.insert("name".to_owned(), contact.name.clone().into());
+    // Some events for operators use `name` for the drill or Notifier that fails.
+    facts.entry("name").or_insert_with(|| contact.name.clone().into());
     let own = template(&spec.templates, event, contact.language.as_deref());
     let own = own.and_then(|own| render(&own.subject, &own.body, contact, &facts, false).ok());
     own.unwrap_or_else(|| {

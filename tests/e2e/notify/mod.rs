@@ -2,7 +2,7 @@
 
 mod fleet;
 mod pages;
-mod receivers;
+pub mod receivers;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -95,6 +95,12 @@ fn once(posts: &[Post]) -> Vec<String> {
     posts.iter().filter(|post| ids.insert(&post.headers["webhook-id"])).map(event).collect()
 }
 
+/// The events about DeletionRequests. The Sites here have no schedule, which is reported separately.
+fn of_requests(mut posts: Vec<Post>) -> Vec<Post> {
+    posts.retain(|post| event(post) != "BackupsUnscheduled");
+    posts
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn everybody_hears_what_happens_to_a_site() {
     let Some(mut stage) = People::start().await else { return };
@@ -165,6 +171,7 @@ async fn everybody_hears_what_happens_to_a_site() {
         "kubectl reprieve approve first",
         digest.as_str().expect("a digest"),
         "Acme *Corp* <b>: acme",
+        "Retention window: 10 minutes",
     ] {
         assert!(letter.body.contains(words), "{words}: {}", letter.body);
     }
@@ -182,6 +189,8 @@ async fn everybody_hears_what_happens_to_a_site() {
         (event(&post), post.json()["subject"].clone()),
         ("DeletionScheduled".into(), json!("id-acme"))
     );
+    assert_eq!(post.json()["data"]["reason"], "", "the request has no tenant message");
+    assert!(!letter.body.contains("a test") && !post.text.contains("a test"), "{}", post.text);
     let own = hmac(&master(), b"id-acme");
     assert!(is_signed(&post, &own) && !is_signed(&post, &master()), "signed for this tenant alone");
     let post = until("an event for the platform", || hooks.at("/platform").pop());
@@ -197,7 +206,11 @@ async fn everybody_hears_what_happens_to_a_site() {
     });
     // Two looks later: what was noted wrongly would have come again.
     std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(hooks.at("/machines").len(), 4, "nobody was killed, and each event came once");
+    assert_eq!(
+        of_requests(hooks.at("/machines")).len(),
+        4,
+        "nobody was killed, and each event came once"
+    );
     step("cancelled");
 
     stage.hold("second", "Site", &["id-acme"], 10);
@@ -258,7 +271,10 @@ async fn everybody_hears_what_happens_to_a_site() {
     ] {
         assert!(told.contains(words), "{words}: {told}");
     }
-    let told = once(&hooks.at("/machines"));
+    let unscheduled = once(&hooks.at("/machines"));
+    let unscheduled = unscheduled.iter().filter(|event| *event == "BackupsUnscheduled").count();
+    assert_eq!(unscheduled, 1, "a missing schedule is reported once");
+    let told = once(&of_requests(hooks.at("/machines")));
     let approved = told.iter().filter(|event| *event == "RequestApproved").count();
     assert_eq!((approved, told.len()), (4, 8), "each event by itself, and once: {told:?}");
     bad_receivers(admin, &mail, &hooks);
