@@ -19,4 +19,6 @@ spec:
     name: Acme Corp
     contacts:
       - ops@acme.example
+  backup:
+    schedule: "@daily"
   priority: 100

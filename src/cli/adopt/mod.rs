@@ -17,7 +17,7 @@ use crate::api::words::{counted, quoted};
 use crate::api::{Site, names};
 use crate::cli::files::yaml;
 use crate::cli::kubeconfig::Connection;
-use crate::cli::terminal::agrees;
+use crate::cli::terminal::{agrees, listen_for_interrupts};
 use crate::cluster::During;
 use crate::cluster::runtime::schedule::Schedule;
 
@@ -42,7 +42,7 @@ pub struct Args {
     /// is the tenant's.
     #[arg(long, value_name = "KEY")]
     tenant_from: Option<String>,
-    /// When the sites are backed up, as cron has it, in UTC.
+    /// The backup schedule of the Sites, in cron syntax and UTC. Use `none` for no scheduled backups.
     #[arg(long, value_name = "CRON", default_value = "@daily")]
     schedule: String,
     /// The DeletionPolicy under which they may be deleted.
@@ -58,6 +58,12 @@ pub struct Args {
     cluster: Connection,
 }
 
+impl Args {
+    fn schedule(&self) -> Option<&str> {
+        Some(self.schedule.trim()).filter(|schedule| !schedule.eq_ignore_ascii_case("none"))
+    }
+}
+
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Format {
     Yaml,
@@ -69,7 +75,14 @@ enum Format {
 /// # Errors
 /// The cluster does not answer, or refuses.
 pub fn main(args: &Args) -> Result<ExitCode> {
-    Schedule::new("--schedule: spec.backup", &args.schedule, None, None).map_err(|e| anyhow!(e))?;
+    match args.schedule() {
+        Some(schedule) => {
+            Schedule::new("--schedule: spec.backup", schedule, None, None)
+                .map_err(|e| anyhow!(e))?;
+        }
+        None => eprintln!("warning: these Sites get no scheduled backups (--schedule none)"),
+    }
+    listen_for_interrupts()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(adopt(args))
 }
@@ -82,7 +95,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         site_label: args.site_label.clone(),
         id_from: args.id_from.clone(),
         tenant_from: args.tenant_from.clone(),
-        schedule: args.schedule.clone(),
+        schedule: args.schedule().map(str::to_owned),
         policy: args.policy.clone(),
     };
     let (candidates, known) =
@@ -104,7 +117,11 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         return Ok(code);
     }
     let sites = counted(plan.create.len(), "Site");
-    if !args.yes && !agrees(&format!("Create {sites} in {server}?"))? {
+    if let Some(schedule) = args.schedule() {
+        println!("Backup schedule: {schedule}");
+    }
+    let question = format!("Create {sites} in {server}?");
+    if !args.yes && !tokio::task::spawn_blocking(move || agrees(&question)).await?? {
         println!("Nothing was changed. With --yes, {sites} would be created.");
         return Ok(code);
     }

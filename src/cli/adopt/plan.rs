@@ -21,7 +21,8 @@ pub struct Rules {
     pub id_from: Option<String>,
     /// The label or annotation with the tenant's name. None: the Site's name.
     pub tenant_from: Option<String>,
-    pub schedule: String,
+    /// The backup schedule. None: no scheduled backups.
+    pub schedule: Option<String>,
     pub policy: String,
 }
 
@@ -132,8 +133,10 @@ fn site(
     }
     let mut spec = json!({
         "id": id, "tenant": { "name": tenant }, "policyRef": { "name": rules.policy },
-        "backup": { "schedule": rules.schedule },
     });
+    if let Some(schedule) = &rules.schedule {
+        spec["backup"] = json!({ "schedule": schedule });
+    }
     if of != [name] {
         spec["namespaces"] = json!(of);
     }
@@ -192,7 +195,7 @@ mod tests {
     }
 
     fn rules() -> Rules {
-        let (schedule, policy) = ("@daily".to_owned(), "default".to_owned());
+        let (schedule, policy) = (Some("@daily".to_owned()), "default".to_owned());
         Rules { schedule, policy, ..Rules::default() }
     }
 
@@ -261,6 +264,13 @@ mod tests {
             assert!(plan.create.is_empty(), "{expected}: {plan:?}");
             assert!(plan.refused[0].1.contains(expected), "{expected}: {:?}", plan.refused);
         }
+    }
+
+    #[test]
+    fn the_schedule_can_be_omitted() {
+        let rules = Rules { schedule: None, ..rules() };
+        let plan = plan(&rules, vec![candidate("a", &[])], &Known::default());
+        assert!(plan.create[0].0.spec.backup.is_none(), "{plan:?}");
     }
 
     #[test]

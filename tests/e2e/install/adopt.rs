@@ -54,11 +54,18 @@ pub fn existing_namespaces(sandbox: &Sandbox, admin: &User) {
     let shared = "Not adopted: initech: namespace initech has objects of hooli as well";
     let shown = [row, shared, "Nothing was changed. With --yes, 1 Site would be created."];
     expect(adopt(sandbox, BY_TENANT), 1, &shown);
+    expect(adopt(sandbox, &format!("{BY_TENANT} --as=nobody --yes")), 1, &["forbidden", "nobody"]);
+    let (_, unscheduled) = adopt(sandbox, &format!("{BY_TENANT} --schedule=none -o yaml"));
+    assert!(
+        unscheduled.contains("kind: Site") && !unscheduled.contains("schedule:"),
+        "{unscheduled}"
+    );
     admin.kubectl("get site globex").failed(&["NotFound"]);
     expect(adopt(sandbox, &format!("{BY_TENANT} --yes")), 1, &[row, shared, "Created 1 Site"]);
     let ready = |site: &Value| condition(site, "Ready").starts_with("True");
     let site = admin.until("site globex", "Ready", ready);
     assert_eq!(site["spec"]["tenant"]["name"], "Globex\u{202e} Corp");
+    assert_eq!(site["spec"]["backup"]["schedule"], "@daily");
     let unprotected = "it has no verified backup yet";
     assert!(condition(&site, "Ready").contains(unprotected), "{site}");
     admin.kubectl("delete namespace globex-jobs").denied(&["DeletionRequest"]);
