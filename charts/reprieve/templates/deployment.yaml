@@ -77,6 +77,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            # Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
+            - name: MALLOC_MMAP_THRESHOLD_
+              value: "1048576"
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

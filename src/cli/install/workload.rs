@@ -40,7 +40,11 @@ pub fn workload(image: &str) -> Vec<Value> {
             { "configMapRef": { "name": SETTINGS } },
             { "secretRef": { "name": STORE_SECRET, "optional": true } },
         ],
-        "env": [{ "name": "POD_NAME", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } }],
+        "env": [
+            { "name": "POD_NAME", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } },
+            // Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
+            { "name": "MALLOC_MMAP_THRESHOLD_", "value": "1048576" },
+        ],
         "ports": [{ "name": "metrics", "containerPort": PORT }],
         "startupProbe": startup,
         "livenessProbe": probe("/livez"),

@@ -76,7 +76,7 @@ impl Lists {
             };
             kinds.entry(question).or_insert(asked).answer.clone()
         };
-        Some(Page { items: None, is_first: true, metadata: answer.await? })
+        Some(Page { items: None, is_first: true, bytes: 0, metadata: answer.await? })
     }
 }
 

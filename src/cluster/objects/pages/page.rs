@@ -1,5 +1,8 @@
 //! What is listed, and a page of it.
 
+use std::pin::pin;
+
+use futures::AsyncReadExt as _;
 use kube::Client;
 use kube::api::ListParams;
 use serde::Deserialize;
@@ -45,23 +48,37 @@ pub(crate) struct Page {
     /// Whether the list begins with it: what was read before counts no more.
     #[serde(skip)]
     pub is_first: bool,
+    /// The size of the response.
+    #[serde(skip)]
+    pub bytes: usize,
     #[serde(default)]
     pub metadata: PageMetadata,
 }
 
 impl Page {
+    /// Requests a page. None: the response has more than `max_bytes`, and was not read further.
     pub(super) async fn request(
         client: &Client,
         path: String,
         params: &ListParams,
         metadata_alone: bool,
-    ) -> kube::Result<Self> {
+        max_bytes: usize,
+    ) -> kube::Result<Option<Self>> {
         let requests = kube::core::Request::new(path);
         let request = match metadata_alone {
             true => requests.list_metadata(params),
             false => requests.list(params),
         };
-        client.request(request.map_err(kube::Error::BuildRequest)?).await
+        let body = client.request_stream(request.map_err(kube::Error::BuildRequest)?).await?;
+        let mut body = pin!(body.take((max_bytes as u64).saturating_add(1)));
+        let mut text = vec![];
+        let read = body.read_to_end(&mut text).await;
+        let bytes = read.map_err(|error| kube::Error::Service(Box::new(error)))?;
+        if bytes > max_bytes {
+            return Ok(None);
+        }
+        let page: Self = serde_json::from_slice(&text).map_err(kube::Error::SerdeError)?;
+        Ok(Some(Self { bytes, ..page }))
     }
 
     /// How many objects a list has, by asking for one of them. None: nobody can tell, as of more than one by a label.
@@ -72,7 +89,8 @@ impl Page {
     ) -> Option<(usize, PageMetadata)> {
         let label_selector = label.map(str::to_owned);
         let first = ListParams { label_selector, limit: Some(1), ..ListParams::default() };
-        let Self { items, metadata, .. } = Self::request(client, path, &first, true).await.ok()?;
+        let page = Self::request(client, path, &first, true, usize::MAX).await;
+        let Self { items, metadata, .. } = page.ok()??;
         let left = match metadata.next() {
             // The number is an estimate: a list that goes on never counts as empty.
             Some(_) => metadata.remaining_item_count?.max(1),

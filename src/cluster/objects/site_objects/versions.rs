@@ -7,7 +7,7 @@ use crate::cluster::objects::exclusions::{comes_and_goes, is_derived};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{CollectError, Freshness, Listed, Lists, Reader};
 
-/// Objects per page: metadata alone is small.
+/// Objects per page at most. The reader requests fewer if their annotations are large.
 const PAGE: u32 = 250;
 
 /// What the metadata of a list tell.

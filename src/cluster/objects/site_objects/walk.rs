@@ -5,6 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use kube::Client;
 use serde_json::Value;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::api::{NamespaceRef, ReadVersions, names};
 use crate::cluster::objects::apply_order::rank;
@@ -19,6 +20,12 @@ use crate::cluster::objects::site_objects::versions::{note, version_of};
 const PAGE: u32 = 20;
 /// First pages of the next kinds that are asked for ahead of their turn.
 const AHEAD: usize = 16;
+/// A site is large if one of its pages has more bytes than this,
+const SMALL_PAGE_BYTES: usize = 256 * 1024;
+/// or if all of them together have more than this.
+const SMALL_SITE_BYTES: usize = 4 * 1024 * 1024;
+/// Large sites that are read at a time. The backup of one takes about 30 MiB, including its upload.
+static LARGE_SITES: Semaphore = Semaphore::const_new(3);
 
 /// A site that is being read.
 ///
@@ -37,6 +44,10 @@ pub struct Walk {
     ahead: BoxStream<'static, Result<(Reader, Option<Page>), CollectError>>,
     current: Option<Reader>,
     ready: VecDeque<Value>,
+    /// The size of the pages that were read.
+    bytes: usize,
+    /// Held from the moment when the site turns out to be large.
+    permit: Option<SemaphorePermit<'static>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +99,7 @@ impl Walk {
         let ahead = stream::iter(listed.clone()).map(move |listed| {
             let mut pages = Reader::of(listed, &pool, freshness, PAGE);
             async move {
-                let first = pages.next().await?;
+                let first = pages.next_within(SMALL_PAGE_BYTES).await?;
                 Ok::<_, CollectError>((pages, first))
             }
         });
@@ -103,6 +114,8 @@ impl Walk {
             lists: lists.clone(),
             current: None,
             ready,
+            bytes: 0,
+            permit: None,
         })
     }
 
@@ -161,9 +174,11 @@ impl Walk {
 
     /// Reads the next page of anything. False: there is none.
     async fn more(&mut self) -> Result<bool, CollectError> {
-        let (pages, page) = match self.current.take() {
+        let (mut pages, mut page) = match self.current.take() {
+            Some(pages) if pages.is_done() => return Ok(true),
+            Some(pages) if self.permit.is_some() => (pages, None),
             Some(mut pages) => {
-                let page = pages.next().await?;
+                let page = pages.next_within(SMALL_PAGE_BYTES).await?;
                 (pages, page)
             }
             None => match self.ahead.try_next().await? {
@@ -171,7 +186,14 @@ impl Walk {
                 None => return Ok(false),
             },
         };
+        if self.permit.is_none() && (page.is_none() || self.bytes > SMALL_SITE_BYTES) {
+            self.permit = LARGE_SITES.acquire().await.ok();
+        }
+        if page.is_none() {
+            page = pages.next().await?;
+        }
         if let Some(page) = page {
+            self.bytes += page.bytes;
             note(&mut self.versions, &pages.listed, &page.metadata.resource_version);
             for live in pages.listed.objects(&page) {
                 self.ready.push_back(live?);
