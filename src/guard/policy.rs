@@ -8,6 +8,7 @@ pub const CHANGE_CRDS: &str = "reprieve-change-crds";
 pub const DELETE_BACKUPS: &str = "reprieve-delete-backups";
 pub const KEPT_VOLUMES: &str = "reprieve-kept-volumes";
 pub const PURGE_LEDGER: &str = "reprieve-purge-ledger";
+pub const DELETE_KEYS: &str = "reprieve-delete-keys";
 pub const FINALIZERS: &str = "reprieve-finalizers";
 pub const OWNER_REFERENCES: &str = "reprieve-owner-references";
 pub const STATUS: &str = "reprieve-status";

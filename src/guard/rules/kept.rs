@@ -1,5 +1,5 @@
-//! Rules about what outlives a Site: its Backups, the disks that are kept for it, and the ledger of
-//! purges.
+//! Rules about what outlives a Site: its Backups and their keys, the disks that are kept for it, and
+//! the ledger of purges.
 
 use super::definition::{Check, IS_OPERATOR, Match, Policy};
 use crate::api::names;
@@ -22,6 +22,32 @@ pub(super) fn delete_backups() -> GuardPolicy {
                 + ' is deleted by the operator only, when it has expired. Until when it is kept: \
                 kubectl get backup ' + oldObject.metadata.name
                 + ' -o jsonpath={.spec.keepUntilTime}'",
+        }],
+    }
+    .build()
+}
+
+/// The Secret with the keys of the archives. Updates stay possible, because they rotate the keys.
+pub(super) fn delete_keys() -> GuardPolicy {
+    Policy {
+        name: policy::DELETE_KEYS,
+        matches: &[Match { group: "", resources: &["secrets"], operations: &["DELETE"] }],
+        variables: &[(
+            "label",
+            "oldObject.metadata.?labels.orValue({})[?'$GROUP/keys'].orValue('')",
+        )],
+        checks: &[Check {
+            what: "DELETE of the Secret `reprieve-keys` in `reprieve-system`, or of a Secret there with the label `reprieve.dev/keys`",
+            who: "nobody, unless that label is `retired`",
+            // The name comes from the object, because a deletecollection request has none.
+            allow: "request.namespace != '$OPERATOR_NAMESPACE' || variables.label == 'retired'
+                || (oldObject.metadata.name != 'reprieve-keys' && variables.label == '')",
+            message: "the Secret with the keys of the backups cannot be deleted",
+            explain: "'Secret $OPERATOR_NAMESPACE/' + oldObject.metadata.name + ' cannot be deleted, \
+                because encrypted backups are unreadable without its keys. To rotate a key, update the \
+                Secret (docs/security.md). If you have a copy and no longer need the Secret: kubectl \
+                label secret ' + oldObject.metadata.name
+                + ' -n $OPERATOR_NAMESPACE --overwrite $GROUP/keys=retired'",
         }],
     }
     .build()

@@ -34,6 +34,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         kept::delete_backups(),
         kept::kept_volumes(),
         kept::purge_ledger(),
+        kept::delete_keys(),
         drills::restores(),
         requests::approvals(),
         requests::requested_by(),

@@ -6,7 +6,7 @@ use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
 
 /// A site's namespace goes only by the operator, and only once it is marked as being purged; the
-/// scratch namespace of a drill by the operator.
+/// scratch namespace of a drill by the operator. The operator's own namespace is never deleted.
 pub(super) fn delete_namespaces() -> GuardPolicy {
     Policy {
         name: policy::DELETE_NAMESPACES,
@@ -21,6 +21,16 @@ pub(super) fn delete_namespaces() -> GuardPolicy {
             ),
         ],
         checks: &[
+            Check {
+                what: "DELETE of the namespace `reprieve-system`",
+                who: "nobody, see [uninstall.md](uninstall.md)",
+                allow: "oldObject.metadata.name != '$OPERATOR_NAMESPACE'",
+                message: "the operator's namespace cannot be deleted: to uninstall, follow docs/uninstall.md",
+                explain: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because it \
+                    contains the operator and the keys of the backups. To stop the operator: kubectl \
+                    scale deployment reprieve -n $OPERATOR_NAMESPACE --replicas=0. To uninstall, follow \
+                    docs/uninstall.md'",
+            },
             Check {
                 what: "DELETE of a scratch namespace of a drill",
                 who: "the operator",

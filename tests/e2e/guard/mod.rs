@@ -9,6 +9,7 @@ mod disk;
 mod entities;
 mod fixtures;
 mod kept;
+mod keys;
 mod namespaces;
 mod people;
 mod requests;
@@ -133,6 +134,7 @@ async fn the_guard_holds_on_a_real_api_server() {
     let editor = c.sandbox.client_for(&editor).await.expect("a client");
     accounts::fields_of_tomorrow(&c, &editor).await;
     every_object_at_once(&c);
+    keys::survive_every_delete(&c);
     restart::delete_across_a_restart(&mut c).await;
     probes_bounce(&c).await;
     a_policy_that_is_gone_lets_its_probe_through(&c).await;

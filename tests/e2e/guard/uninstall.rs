@@ -19,6 +19,7 @@ fn blocks() -> Vec<String> {
 pub async fn as_documented(sandbox: &Sandbox, mut operator: Operator) {
     let admin = User::admin(sandbox);
     let uid = admin.get("namespace acme")["metadata"]["uid"].clone();
+    admin.kubectl("create secret generic reprieve-keys -n reprieve-system").worked();
     for block in blocks() {
         run(sandbox, &block.replace("contract-ended", "open")).await;
         if block.contains("patch dreq") {
