@@ -8,10 +8,13 @@ store:
   # Secret whose entries become environment variables of the operator: AWS_ACCESS_KEY_ID and the like.
   # It need not be there, for example with workload identity.
   secretName: reprieve-store
+  # For rehearsals: restore from the store and write nothing to it. Read-only credentials are enough.
+  readOnly: false
 
 keys:
   # Secret whose entries are files in /etc/reprieve/keys, for REPRIEVE_SIGNING_KEY_FILE,
   # REPRIEVE_AGE_IDENTITY_FILES and REPRIEVE_TRUSTED_KEY_FILES below. It need not be there.
+  # The guard refuses to delete it.
   secretName: reprieve-keys
 
 # Flags of `reprieve run`, by the names of their environment variables (docs/operating.md), as in

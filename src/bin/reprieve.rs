@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use reprieve::cli::{adopt, contacts, generate, image, install, krew, pages, probe, run};
+use reprieve::cli::{adopt, contacts, generate, image, install, krew, pages, probe, run, sign};
 #[cfg(feature = "sandbox")]
 use reprieve::sandbox;
 
@@ -28,6 +28,11 @@ enum Command {
     /// Print whom to reach about each site, as CSV, from the backups in the store alone: for the day on which
     /// the cluster is gone.
     Contacts(Box<contacts::Args>),
+    /// Sign the archives and documents that were written before the operator had a signing key.
+    ///
+    /// Each file is verified first and is never changed: its signature is written next to it. Without
+    /// --yes this is a dry run. The exit code is 1 if a file was refused.
+    Sign(Box<sign::Args>),
     /// Write the operator's image, for `docker load` and registries, to standard output.
     ///
     /// It holds one static program, which `cargo image` builds in a checkout and runs with this command,
@@ -73,6 +78,7 @@ fn main() -> ExitCode {
         Command::Manifests(args) => install::main(&args),
         Command::Adopt(args) => adopt::main(&args),
         Command::Contacts(args) => contacts::main(&args),
+        Command::Sign(args) => sign::main(&args),
         Command::Image(args) => image::main(&args),
         Command::Krew(args) => krew::main(&args),
         Command::Pages(args) => pages::main(&args),

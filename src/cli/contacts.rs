@@ -25,7 +25,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
 }
 
 async fn print(args: &Args) -> Result<ExitCode> {
-    let opened = args.store.open().await;
+    let opened = args.store.open_read_only().await;
     let store = opened.map_err(|error| anyhow!("{}{}", chain(&error), error.advice()))?;
     let listing = store.newest_backups().await?;
     let mut refused: Vec<String> = listing.refused.iter().map(ToString::to_string).collect();

@@ -15,4 +15,5 @@ pub mod probe;
 pub mod reference;
 pub mod rules;
 pub mod run;
+pub mod sign;
 pub mod terminal;

@@ -31,6 +31,11 @@ pub struct StoreArgs {
     )]
     pub store_timeout_seconds: u64,
 
+    /// Write nothing to the store, for rehearsals. Restores work, and read-only credentials are
+    /// enough. Nothing is backed up, expired or purged, and the store is never taken over.
+    #[arg(long, env = "REPRIEVE_STORE_READ_ONLY")]
+    pub store_read_only: bool,
+
     /// The private key that signs what is written to the store: Ed25519, PEM (PKCS #8), as
     /// `openssl genpkey -algorithm ed25519` makes it. Keep it outside of the store. With it, only
     /// archives that it or a trusted key has signed are read.
@@ -88,8 +93,15 @@ impl StoreArgs {
         })
     }
 
-    /// Opens the store, and proves that it can be written and read.
+    /// Opens the store. Unless it is read-only, this proves that it can be written and read.
     pub async fn open(&self) -> Result<Store, StoreError> {
+        if self.store_read_only {
+            return self.open_read_only().await;
+        }
         Store::open_with(self.options()?).await
+    }
+
+    pub async fn open_read_only(&self) -> Result<Store, StoreError> {
+        Store::open_read_only(self.options()?).await
     }
 }

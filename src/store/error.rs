@@ -40,8 +40,8 @@ pub enum Damage {
     #[error("is damaged: the object {0} does not match its digest")]
     Object(String),
     #[error(
-        "is not signed, and only what is signed is taken: if it is yours all the same, \
-         --allow-unsigned-archives takes it"
+        "is not signed, and only signed files are accepted: if it was written before signing was \
+         enabled, sign it with `reprieve sign`, or accept every file with --allow-unsigned-archives"
     )]
     Unsigned,
     #[error(

@@ -1,5 +1,7 @@
 //! Where things lie in the store.
 
+use chrono::{DateTime, Utc};
+
 use crate::api::Time;
 use crate::cluster::objects::digest::digest_of;
 
@@ -86,8 +88,10 @@ pub fn policy(name: &str, uid: &str) -> String {
     format!("{POLICIES}/{}/{}.json", segment(name), segment(uid))
 }
 
+pub const RESTORES: &str = "restores";
+
 pub fn choice(restore_uid: &str) -> String {
-    format!("restores/{}.json", segment(restore_uid))
+    format!("{RESTORES}/{}.json", segment(restore_uid))
 }
 
 pub const TIMINGS: &str = "timings";
@@ -126,6 +130,35 @@ pub fn drilled(site_id: &str, archive: &str) -> String {
     let name = archive.rsplit('/').next().unwrap_or_default();
     let name = name.strip_suffix(".jsonl.zst").unwrap_or(name);
     format!("{DRILLED}/{}/{name}.json", segment(site_id))
+}
+
+/// The directories of signed documents and records.
+pub const DOCUMENT_FOLDERS: [&str; 8] =
+    ["ledger", POLICIES, "retention", RECORDS, RESTORES, TIMINGS, DRILLS, TOLD];
+
+pub const SIGNATURE_SUFFIX: &str = ".sig";
+
+/// The detached signature of a file that was written without a signing key.
+pub fn signature(location: &str) -> String {
+    format!("{location}{SIGNATURE_SUFFIX}")
+}
+
+pub const CLAIMS: &str = "owner/claims";
+pub const HEARTBEAT: &str = "owner/heartbeat";
+pub const HEARTBEATS: &str = "owner/heartbeats";
+
+pub fn claim(term: u64) -> String {
+    format!("{CLAIMS}/{term:010}")
+}
+
+/// A heartbeat in a bucket that forbids overwriting. Later ones sort after earlier ones.
+pub fn appended_heartbeat(term: u64, time: DateTime<Utc>) -> String {
+    format!("{HEARTBEATS}/{term:010}.{:020}", time.timestamp_micros())
+}
+
+/// The notes that Restores of this cluster wrote while it was not the owner.
+pub fn standby(cluster: &str) -> String {
+    format!("standby/{}", segment(cluster))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@
 //! policies/<name>/<uid>.json            a DeletionPolicy as it was last, see [`policies`]
 //! ledger/purged/<id>/<uid>.json         what was purged for a request, see [`ledger`]
 //! ledger/restored/<id>/<uid>.json       what of it was restored since
+//! retention/<id>/<archive>.json         a raised `keepUntilTime`, or a hold on expiry
 //! restores/<uid>.json                   what a Restore chose from the catalogue
 //! timings/<time>.<uid>[.drill].json     how long its sites took, see [`timings`]
 //! drills/runs/<drill>/<uid>/<run>.json  the evidence of a drill, see [`drills`]
@@ -18,6 +19,9 @@
 //! records/<uid>.<n>.json                what was deleted past the guard, see [`records`]
 //! records/<uid>.closed                  what it tells of lives again
 //! pages.json                            the key of the addresses of the tenants' pages
+//! owner/…                               the cluster that writes to the store, see [`Ownership`]
+//! standby/<cluster>/…                   notes of Restores in a cluster that is not the owner
+//! <file>.sig                            a signature that was added later by `reprieve sign`
 //! probe                                 written and read back when the store is opened
 //! ```
 //! `<id>` is the site's id and `<backup>` the Backup's name, encoded by [`layout`]: any id is one
@@ -31,13 +35,16 @@ mod args;
 mod backend;
 pub mod catalogue;
 mod crypto;
+mod detached;
 mod documents;
 mod error;
 mod error_hints;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub mod layout;
+mod ownership;
 mod pages;
+mod sign;
 
 pub use archive::format::{Archive, Entry, Header, Identity, Manifest, RawEntry};
 pub use archive::reader::{ArchiveReader, Expected};
@@ -60,4 +67,6 @@ pub use documents::records::{Record, Records};
 pub use documents::timings::{CheckedEstimate, RunTimings, SiteTiming};
 pub use documents::{Documents, drills, ledger, messages, policies, records, timings};
 pub use error::{Damage, StoreError};
+pub use ownership::{Ownership, Role, SeenOwner};
 pub use pages::PageFiles;
+pub use sign::{SignOptions, SignOutcome};

@@ -27,6 +27,12 @@ labels:
 {{/* The operator's flags, as its environment. */}}
 {{- define "reprieve.settings" -}}
 REPRIEVE_STORE_URL: {{ .Values.store.url | quote }}
+{{- if .Values.store.readOnly }}
+REPRIEVE_STORE_READ_ONLY: "true"
+{{- end }}
+{{- if ne .Values.keys.secretName "reprieve-keys" }}
+REPRIEVE_KEYS_SECRET: {{ .Values.keys.secretName | quote }}
+{{- end }}
 {{- with .Values.pages.url }}
 REPRIEVE_PAGES_URL: {{ . | quote }}
 {{- end }}

@@ -23,6 +23,23 @@ pub struct Args {
     #[command(flatten)]
     pub(super) store: StoreArgs,
 
+    /// How long the owner of the store must be silent before a cluster that has never seen it running
+    /// takes over. The owner writes eight heartbeats in this time, and stops writing after half of it
+    /// without one. If two clusters differ, the longer time applies.
+    #[arg(
+        long,
+        env = "REPRIEVE_STORE_TAKEOVER_SECONDS",
+        value_name = "SECONDS",
+        default_value_t = 120,
+        value_parser = clap::value_parser!(u64).range(8..=86_400)
+    )]
+    pub(super) store_takeover_seconds: u64,
+
+    /// The Secret in reprieve-system that contains the keys, if its name is not reprieve-keys. The
+    /// operator labels it, so that the guard refuses to delete it.
+    #[arg(long, env = "REPRIEVE_KEYS_SECRET", value_name = "NAME")]
+    pub(super) keys_secret: Option<String>,
+
     /// Where to serve /livez, /readyz and /metrics, without TLS and without authentication.
     #[arg(long, env = "REPRIEVE_LISTEN", value_name = "ADDR:PORT", default_value = "0.0.0.0:8080")]
     pub(super) listen: SocketAddr,
@@ -113,6 +130,11 @@ impl Args {
     /// Where the pages of tenants go.
     pub(super) fn pages(&self) -> Result<Option<PageSettings>, StoreError> {
         let Some(url) = &self.pages_url else { return Ok(None) };
+        if self.store.store_read_only {
+            // A rehearsal has the same page addresses as production.
+            tracing::warn!("--pages-url is ignored in read-only mode");
+            return Ok(None);
+        }
         let timeout = Duration::from_secs(self.store.store_timeout_seconds);
         let files = PageFiles::open(url, timeout)?;
         Ok(Some(PageSettings { files, address: self.pages_address.clone() }))

@@ -1,6 +1,7 @@
 //! The metrics of all rooms. They are made once, because the rooms begin anew with each term of the
 //! lease.
 
+use super::ownership::StoreMetrics;
 use crate::cluster::Metrics;
 use crate::deletion::metrics::RequestMetrics;
 use crate::drill::metrics::DrillMetrics;
@@ -11,6 +12,7 @@ use crate::restore::metrics::RestoreMetrics;
 /// Metrics that were never touched, those of every room among them.
 pub fn all() -> Metrics {
     let metrics = Metrics::new();
+    drop(metrics.of::<StoreMetrics>());
     drop(metrics.of::<RequestMetrics>());
     drop(metrics.of::<RestoreMetrics>());
     drop(metrics.of::<DrillMetrics>());

@@ -5,7 +5,9 @@ mod checks;
 mod crd_check;
 pub mod guide;
 mod health;
+mod keys_secret;
 mod metrics;
+mod ownership;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use tracing_subscriber::EnvFilter;
 
 use self::args::LogFormat;
 use self::health::{Readiness, Stage};
+use self::ownership::StoreMetrics;
 use crate::cli::kubeconfig;
 use crate::cluster::client::concurrency_limit::Limiter;
 use crate::cluster::client::fence::{Term, client_without_repeats, fenced_client, limited_client};
@@ -37,6 +40,8 @@ const GRACE: Duration = Duration::from_secs(4);
 const RELEASE: Duration = Duration::from_secs(1);
 const START_RETRY: Duration = Duration::from_secs(1);
 const START_LIMIT: Duration = Duration::from_secs(15);
+/// How long the controllers wait for the first ownership check. A cancel must work without the store.
+const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit code for flags that cannot be used, as the parser of flags has it.
 const USAGE: u8 = 2;
 
@@ -77,10 +82,12 @@ async fn run(args: &Args) -> Result<ExitCode> {
         .with_context(|| format!("cannot make a client for the API server {server}"))?;
     let opened = args.store.open().await;
     let store = opened.map_err(|error| anyhow!("{}{}", chain(&error), error.advice()))?;
+    store.require_ownership();
     let pages = args.pages().context("the pages of tenants cannot be written")?;
     let ready = Readiness::new("starting");
     let (stop, down) = shutdown();
     let metrics = Arc::new(metrics::all());
+    metrics.of::<StoreMetrics>().read_only.set(i64::from(store.is_read_only()));
     health::serve(args.listen, metrics.clone(), ready.clone(), down.clone()).await?;
     tracing::info!(version = env!("CARGO_PKG_VERSION"), %server, store = store.url(), encryption = store.encryption(), signing = store.signing(), listen = %args.listen, identity, "started");
     if let Some(warning) = store.warning() {
@@ -93,7 +100,11 @@ async fn run(args: &Args) -> Result<ExitCode> {
         config,
         server,
         store,
-        pages,
+        settings: Settings {
+            pages,
+            takeover_after: Duration::from_secs(args.store_takeover_seconds),
+            keys_secret: args.keys_secret.clone(),
+        },
         ready: ready.clone(),
         metrics,
         concurrency: args.concurrency,
@@ -119,13 +130,21 @@ async fn run(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The flags that single controllers need.
+#[derive(Clone)]
+struct Settings {
+    pages: Option<PageSettings>,
+    takeover_after: Duration,
+    keys_secret: Option<String>,
+}
+
 struct Operator {
     /// For what is no work: checks and the lease.
     client: Client,
     config: Config,
     server: String,
     store: Store,
-    pages: Option<PageSettings>,
+    settings: Settings,
     ready: Readiness,
     metrics: Arc<Metrics>,
     concurrency: u16,
@@ -210,8 +229,12 @@ impl Operator {
         let ctx = ctx.with_clients(bulk, once);
         self.metrics.lease_held.set(1);
         self.ready.set(Stage::Works);
-        let mut rooms =
-            Rooms(tokio::spawn(rooms(ctx, self.store.clone(), self.pages.clone(), down.clone())));
+        let mut rooms = Rooms(tokio::spawn(rooms(
+            ctx,
+            self.store.clone(),
+            self.settings.clone(),
+            down.clone(),
+        )));
         let stopped = async {
             down.clone().wait().await;
             Instant::now() + GRACE - RELEASE
@@ -244,8 +267,13 @@ impl Drop for Rooms {
     }
 }
 
-async fn rooms(ctx: Context, store: Store, pages: Option<PageSettings>, down: Shutdown) {
+async fn rooms(ctx: Context, store: Store, settings: Settings, down: Shutdown) {
+    let Settings { pages, takeover_after, keys_secret } = settings;
+    let mut owner = ownership::Controller::new(&ctx, &store, takeover_after);
+    let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
     spawn_all([
+        owner.run(pause, down.clone()).boxed(),
+        keys_secret::label(ctx.clone(), keys_secret, down.clone()).boxed(),
         site::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         site::recreate::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         deletion::run(ctx.clone(), store.clone(), down.clone()).boxed(),

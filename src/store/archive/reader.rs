@@ -6,10 +6,10 @@ use std::io::Write as _;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use object_store::ObjectStoreExt;
 use object_store::path::Path;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use tokio::sync::Semaphore;
 
 use super::format::{
     Entry, Header, Identity, Line, Manifest, READ, REFERENCE_FORMAT, RawEntry, ReadLine, Reference,
@@ -31,6 +31,10 @@ const PIECE: usize = 256;
 /// ask for 2 MiB.
 const WINDOW: u32 = 23;
 
+/// A line of more bytes needs a permit, so that many readers of large objects cannot fill the memory.
+const LONG_LINE: usize = 256 * 1024;
+static LONG_LINES: Semaphore = Semaphore::const_new(4);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expected {
     pub site: Identity,
@@ -44,6 +48,8 @@ pub struct ArchiveReader {
     expected: Expected,
     stream: BoxStream<'static, Result<Bytes, Fault>>,
     decoder: zstd::stream::write::Decoder<'static, Vec<u8>>,
+    /// Bytes that were received and are not unpacked yet.
+    packed: Bytes,
     lines: VecDeque<Vec<u8>>,
     /// How much of what was unpacked, and is no whole line yet, was looked through.
     looked_at: usize,
@@ -75,7 +81,7 @@ impl ArchiveReader {
         let path = Path::parse(location).map_err(|_| missing())?;
         let mut asked_before = false;
         let raw = loop {
-            match store.objects.get(&path).await {
+            match store.fetch(&path).await {
                 Ok(found) => break found.into_stream(),
                 Err(object_store::Error::NotFound { .. }) => {
                     // A volume that is not mounted is an empty folder: then nothing is known of it. It
@@ -110,6 +116,7 @@ impl ArchiveReader {
             expected,
             stream,
             decoder,
+            packed: Bytes::new(),
             lines: VecDeque::new(),
             looked_at: 0,
             referred: None,
@@ -138,19 +145,25 @@ impl ArchiveReader {
 
     /// The next line. None at the end of the archive.
     async fn line(&mut self) -> Result<Option<Vec<u8>>, StoreError> {
+        let mut permit = None;
         loop {
             if let Some(line) = self.lines.pop_front() {
                 return Ok(Some(line));
             }
+            if permit.is_none() && self.looked_at > LONG_LINE {
+                permit = LONG_LINES.acquire().await.ok();
+            }
+            // One chunk can unpack to hundreds of objects, so unpacking stops at the first line.
+            if !self.packed.is_empty() {
+                let piece = self.packed.split_to(PIECE.min(self.packed.len()));
+                let written = self.decoder.write_all(&piece);
+                written.and_then(|()| self.decoder.flush()).map_err(|e| self.corrupt(e))?;
+                self.split()?;
+                continue;
+            }
             let next = self.stream.try_next().await;
             match next.map_err(|fault| explain(&self.store, &self.location, fault))? {
-                Some(chunk) => {
-                    for piece in chunk.chunks(PIECE) {
-                        let written = self.decoder.write_all(piece);
-                        written.and_then(|()| self.decoder.flush()).map_err(|e| self.corrupt(e))?;
-                        self.split()?;
-                    }
-                }
+                Some(chunk) => self.packed = chunk,
                 None => {
                     let rest = !self.decoder.get_ref().is_empty();
                     if rest || self.decoder.do_finish().is_err() {
@@ -249,7 +262,7 @@ impl ArchiveReader {
                     if self.line().await?.is_some() {
                         return Err(self.damage(Damage::Trailing));
                     }
-                    self.check(&manifest)?;
+                    self.check(&manifest).await?;
                     self.manifest = Some(manifest);
                     return Ok(None);
                 }
@@ -297,7 +310,7 @@ impl ArchiveReader {
         Ok(None)
     }
 
-    fn check(&mut self, manifest: &Manifest) -> Result<(), StoreError> {
+    async fn check(&mut self, manifest: &Manifest) -> Result<(), StoreError> {
         if manifest.count != self.count {
             return Err(self.damage(Damage::Count { expected: manifest.count, found: self.count }));
         }
@@ -309,7 +322,8 @@ impl ArchiveReader {
             return Err(self.damage(Damage::Digest("bytes")));
         }
         let statement = manifest.statement(&self.header);
-        let signed = self.store.keys.check(&statement, manifest.signature.as_ref());
+        let check = |store: &Store| store.keys.check(&statement, manifest.signature.as_ref());
+        let signed = self.store.parse_signed(&self.location, &statement, check).await?;
         signed.map_err(|damage| self.damage(damage))?;
         match &self.expected.digest {
             Some(expected) if *expected != manifest.root_digest => {

@@ -57,7 +57,7 @@ impl ArchiveWriter {
             location: location.to_owned(),
             plain: vec![],
             encoder: None,
-            upload: Upload::new(store.objects.clone(), path, mode),
+            upload: Upload::new(store.destination(location)?, path, mode),
             count: 0,
             bytes: 0,
             content: Sha256::new(),
@@ -129,6 +129,11 @@ impl ArchiveWriter {
     }
 
     async fn end(mut self, count: u64, root_digest: String) -> Result<Written, StoreError> {
+        // The ownership may have ended during the upload.
+        if let Err(error) = self.store.destination(&self.location).map(drop) {
+            self.abort().await;
+            return Err(error);
+        }
         let mut manifest = Manifest {
             count,
             bytes: self.bytes,

@@ -1,5 +1,6 @@
 //! The object store itself: opened, proved, and small objects in it.
 
+pub mod access;
 pub mod connect;
 pub mod options;
 pub mod upload;
@@ -9,14 +10,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::path::Path;
-use object_store::{Error, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{
+    Error, GetResult, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+};
 
+use self::access::Access;
 use self::options::Options;
 use crate::cluster::objects::digest::digest_of;
 use crate::store::crypto::encryption::Encryption;
 use crate::store::crypto::signing::Keys;
 use crate::store::error::StoreError;
 use crate::store::error_hints::describe;
+use crate::store::layout;
 
 /// An object that is written and read back when the store is opened.
 pub(in crate::store) const PROBE: &str = "probe";
@@ -28,6 +33,9 @@ pub struct Store {
     pub(in crate::store) url: String,
     pub(in crate::store) keys: Arc<Keys>,
     pub(in crate::store) encryption: Arc<Encryption>,
+    pub(in crate::store) access: Arc<Access>,
+    /// False for a directory, which looks empty when it is not mounted.
+    pub(in crate::store) is_bucket: bool,
 }
 
 impl Store {
@@ -37,20 +45,57 @@ impl Store {
 
     /// Opens a store, and proves that it can be written and read.
     pub async fn open_with(options: Options) -> Result<Self, StoreError> {
-        let url = connect::parse(&options.url)?;
-        let objects = connect::connect(&url, &options.settings, options.timeout)?;
-        let store = Self {
-            keys: Arc::new(options.keys),
-            encryption: Arc::new(options.encryption),
-            ..Self::over(objects, &options.url)
-        };
+        let store = Self::connect(options)?;
         store.probe().await?;
         Ok(store)
     }
 
+    /// Opens a store without writing to it, now or later. Read-only credentials are enough.
+    pub async fn open_read_only(options: Options) -> Result<Self, StoreError> {
+        let store = Self { access: Arc::new(Access::read_only()), ..Self::connect(options)? };
+        store.is_there().await?;
+        Ok(store)
+    }
+
+    fn connect(options: Options) -> Result<Self, StoreError> {
+        let url = connect::parse(&options.url)?;
+        let objects = connect::connect(&url, &options.settings, options.timeout)?;
+        Ok(Self {
+            keys: Arc::new(options.keys),
+            encryption: Arc::new(options.encryption),
+            is_bucket: url.scheme() != "file",
+            ..Self::over(objects, &options.url)
+        })
+    }
+
     /// A store over this backend; `url` is for messages alone.
     pub(crate) fn over(objects: Arc<dyn ObjectStore>, url: &str) -> Self {
-        Self { objects, url: url.to_owned(), keys: Arc::default(), encryption: Arc::default() }
+        Self {
+            objects,
+            url: url.to_owned(),
+            keys: Arc::default(),
+            encryption: Arc::default(),
+            access: Arc::default(),
+            is_bucket: false,
+        }
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.access.is_read_only()
+    }
+
+    /// Fails with a transient error unless this process may back up, expire and purge now.
+    pub fn check_writable(&self) -> Result<(), StoreError> {
+        self.access.refusal().map_or(Ok(()), |why| Err(self.not_written(why)))
+    }
+
+    /// The backend to write this file to, or the reason why it must not be written.
+    pub(in crate::store) fn destination(
+        &self,
+        place: &str,
+    ) -> Result<Arc<dyn ObjectStore>, StoreError> {
+        let side = self.access.route(place).map_err(|why| self.not_written(why))?;
+        Ok(side.unwrap_or_else(|| self.objects.clone()))
     }
 
     pub fn url(&self) -> &str {
@@ -100,6 +145,7 @@ impl Store {
     /// over, which a bucket may forbid: the answer proves as much.
     pub async fn probe(&self) -> Result<(), StoreError> {
         const CONTENT: &[u8] = b"Reprieve can write here.\n";
+        self.check_writable()?;
         let path = Path::from(PROBE);
         let written = async {
             match upload::put(&*self.objects, &path, CONTENT.into(), PutMode::Create).await {
@@ -116,16 +162,38 @@ impl Store {
         ))
     }
 
-    /// Whether this still is the store that was opened: a folder that is gone, or not mounted, lists
-    /// as one that is empty, and would be made anew by whoever writes into it.
+    /// Checks that the store exists. A directory that is not mounted looks empty, and a write would
+    /// recreate it on the wrong volume.
     pub async fn is_there(&self) -> Result<(), StoreError> {
         match self.objects.head(&Path::from(PROBE)).await {
-            Ok(_) => Ok(()),
-            Err(Error::NotFound { .. }) => Err(self.not_read(
-                "it is empty, without even the probe that an operator leaves there when it starts",
-            )),
-            Err(error) => Err(self.unreadable(error)),
+            Ok(_) => return Ok(()),
+            Err(Error::NotFound { .. }) => {}
+            Err(error) => return Err(self.unreadable(error)),
         }
+        if !self.exists_without_probe().await? {
+            return Err(self.not_read(
+                "it is empty, without even the probe that an operator leaves there when it starts",
+            ));
+        }
+        // A lifecycle rule has removed the probe. A process that cannot write does without it.
+        if let Err(error) = self.probe().await {
+            tracing::debug!(%error, "the probe was not written again");
+        }
+        Ok(())
+    }
+
+    async fn exists_without_probe(&self) -> Result<bool, StoreError> {
+        if self.is_bucket {
+            // A bucket cannot be unmounted, and listing a missing one fails.
+            let listed = self.objects.list_with_delimiter(None).await;
+            return listed.map(|_| true).map_err(|error| self.unreadable(error));
+        }
+        // A late upload can create `sites/` in an unmounted directory, so a writer needs a claim.
+        if self.is_read_only() && !self.list_folder(layout::SITES).await?.common_prefixes.is_empty()
+        {
+            return Ok(true);
+        }
+        Ok(!self.list_folder(layout::CLAIMS).await?.objects.is_empty())
     }
 
     /// Writes a small object that is not there yet; one that is there is left as it is.
@@ -135,30 +203,64 @@ impl Store {
         bytes: Bytes,
     ) -> Result<(), StoreError> {
         self.is_there().await?;
-        match upload::put(&*self.objects, path, bytes, PutMode::Create).await {
+        let objects = self.destination(path.as_ref())?;
+        // A note in the side store must not hide a file of the store itself.
+        if self.access.side_for(path.as_ref()).is_some() && self.get(path).await?.is_some() {
+            return Ok(());
+        }
+        match upload::put(&*objects, path, bytes, PutMode::Create).await {
             Ok(()) | Err(Error::AlreadyExists { .. }) => Ok(()),
             Err(error) => Err(self.unwritable(error)),
         }
     }
 
+    /// Starts to read a file, from the side store if it is there.
+    pub(in crate::store) async fn fetch(&self, path: &Path) -> Result<GetResult, Error> {
+        if let Some(side) = self.access.side_for(path.as_ref()) {
+            match side.get(path).await {
+                Err(Error::NotFound { .. }) => {}
+                found => return found,
+            }
+        }
+        self.objects.get(path).await
+    }
+
     pub(in crate::store) async fn get(&self, path: &Path) -> Result<Option<Bytes>, StoreError> {
-        match self.objects.get(path).await {
+        match self.fetch(path).await {
             Ok(found) => found.bytes().await.map(Some).map_err(|error| self.unreadable(error)),
             Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.unreadable(error)),
         }
     }
 
+    /// Deletes a file and its detached signature.
     pub(in crate::store) async fn delete_if_there(&self, path: &Path) -> Result<(), StoreError> {
-        match self.objects.delete(path).await {
+        self.check_writable()?;
+        let deleted = |result: Result<(), Error>| match result {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.unwritable(error)),
+        };
+        deleted(self.objects.delete(path).await)?;
+        // Deleting a missing key would leave a delete marker in a versioned bucket.
+        let signature = Path::from(layout::signature(path.as_ref()));
+        if matches!(path.extension(), Some("json" | "zst")) && self.get(&signature).await?.is_some()
+        {
+            deleted(self.objects.delete(&signature).await)?;
         }
+        Ok(())
     }
 
     pub(in crate::store) async fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>, StoreError> {
-        let all = self.objects.list(Some(&Path::from(folder))).try_collect().await;
-        all.map_err(|error| self.unreadable(error))
+        let (prefix, mut all) = (Path::from(folder), Vec::<ObjectMeta>::new());
+        // The side store comes first, so that a note that is moved meanwhile is not missed.
+        for objects in [self.access.side_for(folder), Some(self.objects.clone())] {
+            let Some(objects) = objects else { continue };
+            let files: Result<Vec<_>, Error> = objects.list(Some(&prefix)).try_collect().await;
+            all.extend(files.map_err(|error| self.unreadable(error))?);
+        }
+        all.sort_by(|a, b| a.location.cmp(&b.location));
+        all.dedup_by(|a, b| a.location == b.location);
+        Ok(all)
     }
 
     /// What lies in this folder itself: objects and folders.

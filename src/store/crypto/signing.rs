@@ -40,6 +40,8 @@ pub struct Keys {
     signing: Option<Ed25519KeyPair>,
     trusted: Vec<PublicKey>,
     allow_unsigned: bool,
+    /// Accepts a missing signature, but not one of an unknown key.
+    accept_missing: bool,
 }
 
 impl fmt::Debug for Keys {
@@ -99,6 +101,11 @@ impl Keys {
         self.trusted.len()
     }
 
+    /// The trusted keys alone, for checks that `--allow-unsigned-archives` must not weaken.
+    pub(in crate::store) fn verifier(&self, accept_missing: bool) -> Self {
+        Self { signing: None, trusted: self.trusted.clone(), allow_unsigned: false, accept_missing }
+    }
+
     /// Puts the signature of this statement into the field `signature`, if there is a key.
     pub(in crate::store) fn sign_into(&self, object: &mut Value, statement: &[u8]) {
         if let Some(signature) = self.sign(statement) {
@@ -119,7 +126,9 @@ impl Keys {
         signature: Option<&Signature>,
     ) -> Result<(), Damage> {
         let unknown = |damage| if self.takes_any() { Ok(()) } else { Err(damage) };
-        let Some(signature) = signature else { return unknown(Damage::Unsigned) };
+        let Some(signature) = signature else {
+            return if self.accept_missing { Ok(()) } else { unknown(Damage::Unsigned) };
+        };
         let Some(key) = self.trusted.iter().find(|key| key.to_string() == signature.key) else {
             return unknown(Damage::UnknownKey(shortened(&signature.key)));
         };

@@ -17,7 +17,7 @@ use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutPayload};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
@@ -48,26 +48,37 @@ impl Store {
         there.ok_or_else(|| self.not_written(format!("{place} was written, and is not there")))
     }
 
-    async fn put_over<T: Serialize>(&self, place: &str, document: &T) -> Result<(), StoreError> {
+    pub(in crate::store) async fn put_over<T: Serialize>(
+        &self,
+        place: &str,
+        document: &T,
+    ) -> Result<(), StoreError> {
         let payload = PutPayload::from(self.seal_document(place, document)?);
         self.is_there().await?;
-        let put = self.objects.put(&Path::from(place), payload).await;
+        let objects = self.destination(place)?;
+        let put = objects.put(&Path::from(place), payload).await;
         put.map(drop).map_err(|error| self.unwritable(error))
     }
 
     /// The document at this place. None: there is none.
-    async fn document<T: DeserializeOwned>(&self, place: &str) -> Result<Option<T>, StoreError> {
+    pub(in crate::store) async fn document<T: DeserializeOwned>(
+        &self,
+        place: &str,
+    ) -> Result<Option<T>, StoreError> {
         let Some(bytes) = self.get(&Path::from(place)).await? else { return Ok(None) };
         let bad = |damage| StoreError::Document { location: place.to_owned(), damage };
         match self.encryption.unseal(bytes).await {
-            Ok(text) => self.document_in(place, &text).map(Some).map_err(bad),
+            Ok(text) => {
+                let parse = |store: &Self| store.document_in::<T>(place, &text);
+                self.parse_signed(place, &text, parse).await?.map(Some).map_err(bad)
+            }
             Err(Fault::Store(error)) => Err(self.unreadable(error)),
             Err(Fault::Damage(damage)) => Err(bad(damage)),
         }
     }
 
     /// Every document below this folder, whatever else is wrong with one of them.
-    async fn documents<T: DeserializeOwned>(
+    pub(in crate::store) async fn documents<T: DeserializeOwned>(
         &self,
         folder: &str,
     ) -> Result<Documents<T>, StoreError> {
@@ -115,12 +126,17 @@ impl Store {
         sealed.map_err(|error| self.not_written(error))
     }
 
-    fn document_in<T: DeserializeOwned>(&self, place: &str, text: &[u8]) -> Result<T, Damage> {
+    pub(in crate::store) fn document_in<T: DeserializeOwned>(
+        &self,
+        place: &str,
+        text: &[u8],
+    ) -> Result<T, Damage> {
         let corrupt = |error: serde_json::Error| Damage::Corrupt(error.to_string());
-        let mut sealed: Value = serde_json::from_slice(text).map_err(corrupt)?;
+        let mut sealed: Map<String, Value> = serde_json::from_slice(text).map_err(corrupt)?;
+        let mut take = |field: &str| sealed.remove(field).unwrap_or_default();
         let signature: Option<Signature> =
-            serde_json::from_value(sealed["signature"].take()).map_err(corrupt)?;
-        let document = sealed["document"].take();
+            serde_json::from_value(take("signature")).map_err(corrupt)?;
+        let document = take("document");
         self.keys.check(&statement(place, &document), signature.as_ref())?;
         serde_json::from_value(document).map_err(corrupt)
     }

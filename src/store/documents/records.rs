@@ -11,7 +11,7 @@ use crate::cluster::objects::digest::digest_of;
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::crypto::encryption::Fault;
-use crate::store::error::StoreError;
+use crate::store::error::{Damage, StoreError};
 use crate::store::layout;
 
 pub const FORMAT: &str = "reprieve.dev/record/v1";
@@ -71,6 +71,10 @@ fn statement(record: &Value) -> Vec<u8> {
     format!("reprieve.dev/record-signature/v1\n{record}").into_bytes()
 }
 
+fn corrupt(error: serde_json::Error) -> Damage {
+    Damage::Corrupt(error.to_string())
+}
+
 fn closed_statement(uid: &str) -> Vec<u8> {
     format!("reprieve.dev/record-closed-signature/v1\n{uid}").into_bytes()
 }
@@ -89,7 +93,7 @@ impl Store {
         let path = Path::from(layout::record(&record.uid, record.number));
         self.create(&path, self.seal(record)?).await?;
         let there = match self.get(&path).await? {
-            Some(bytes) => self.unseal(bytes).await?.ok(),
+            Some(bytes) => self.unseal(&path, bytes).await?.ok(),
             None => None,
         };
         if there.as_ref() == Some(record) {
@@ -108,29 +112,41 @@ impl Store {
         sealed.map_err(|error| self.not_written(error))
     }
 
-    /// The record in these bytes; or, in words, why there is none: not a record, not as it was
-    /// sealed, signed by nobody who is trusted, or encrypted to others.
-    async fn unseal(&self, bytes: Bytes) -> Result<Result<Record, String>, StoreError> {
+    /// The record in the file at this path, or the reason why it cannot be used.
+    async fn unseal(
+        &self,
+        path: &Path,
+        bytes: Bytes,
+    ) -> Result<Result<Record, Damage>, StoreError> {
         let text = match self.encryption.unseal(bytes).await {
             Ok(text) => text,
             Err(Fault::Store(error)) => return Err(self.unreadable(error)),
-            Err(Fault::Damage(damage)) => return Ok(Err(format!("it {damage}"))),
+            Err(Fault::Damage(damage)) => return Ok(Err(damage)),
         };
-        Ok(self.record_in(&text))
+        self.parse_signed(path.as_ref(), &text, |store| store.record_in(&text)).await
     }
 
-    fn record_in(&self, text: &[u8]) -> Result<Record, String> {
-        let sealed: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
+    pub(in crate::store) fn record_in(&self, text: &[u8]) -> Result<Record, Damage> {
+        let sealed: Value = serde_json::from_slice(text).map_err(corrupt)?;
         self.check_signature(&sealed, &statement(&sealed["record"]))?;
-        Record::unseal(text)
+        Record::unseal(text).map_err(Damage::Corrupt)
     }
 
-    /// Whether the field `signature` fits to this statement; if not, why, in words.
-    fn check_signature(&self, sealed: &Value, statement: &[u8]) -> Result<(), String> {
-        let signature = Option::<Signature>::deserialize(&sealed["signature"]);
-        let signature = signature.map_err(|error| error.to_string())?;
-        let signed = self.keys.check(statement, signature.as_ref());
-        signed.map_err(|damage| format!("it {damage}"))
+    /// Checks the field `signature` against this statement.
+    fn check_signature(&self, sealed: &Value, statement: &[u8]) -> Result<(), Damage> {
+        let signature = Option::<Signature>::deserialize(&sealed["signature"]).map_err(corrupt)?;
+        self.keys.check(statement, signature.as_ref())
+    }
+
+    /// Checks that this text closes the records whose UID is encoded as `segment`.
+    pub(in crate::store) fn check_closing(&self, segment: &str, text: &[u8]) -> Result<(), Damage> {
+        let closed: Value = serde_json::from_slice(text).map_err(corrupt)?;
+        // Those of before they were signed name no UID.
+        let uid = closed["uid"].as_str().unwrap_or(segment);
+        if layout::segment(uid) != segment {
+            return Err(Damage::Misplaced(format!("the records of {uid}")));
+        }
+        self.check_signature(&closed, &closed_statement(uid))
     }
 
     /// Closes the records of this UID: what they tell of lives again.
@@ -145,18 +161,11 @@ impl Store {
     /// write to the store must not be able to make them forgotten.
     async fn closes(&self, path: &Path, segment: &str) -> Result<bool, StoreError> {
         let Some(bytes) = self.get(path).await? else { return Ok(false) };
-        let words = || -> Result<(), String> {
-            let closed: Value = serde_json::from_slice(&bytes).map_err(|e| e.to_string())?;
-            // Those of before they were signed name no UID.
-            let uid = closed["uid"].as_str().unwrap_or(segment);
-            if layout::segment(uid) != segment {
-                return Err(format!("it closes the records of {uid}"));
-            }
-            self.check_signature(&closed, &closed_statement(uid))
-        };
-        match words() {
+        let check = |store: &Self| store.check_closing(segment, &bytes);
+        match self.parse_signed(path.as_ref(), &bytes, check).await? {
             Ok(()) => Ok(true),
-            Err(why) => {
+            Err(damage) => {
+                let why = format!("it {damage}");
                 tracing::error!(file = %path, why, "records are not closed by this file");
                 Ok(false)
             }
@@ -166,7 +175,8 @@ impl Store {
     /// Every open record, and which are closed. A damaged one is told in the log and left out: the
     /// namespaces of a Site have a second copy.
     pub async fn records(&self) -> Result<Records, StoreError> {
-        let files = self.list(layout::RECORDS).await?;
+        let mut files = self.list(layout::RECORDS).await?;
+        files.retain(|file| !file.location.as_ref().ends_with(layout::SIGNATURE_SUFFIX));
         let closed_name =
             |path: &Path| path.filename()?.strip_suffix(layout::CLOSED_SUFFIX).map(str::to_owned);
         let mut closed: Vec<String> = vec![];
@@ -185,13 +195,16 @@ impl Store {
                 continue;
             }
             let Some(bytes) = self.get(&file.location).await? else { continue };
-            match self.unseal(bytes).await? {
+            match self.unseal(&file.location, bytes).await? {
                 Ok(record) => match open.iter_mut().find(|r| r.uid == record.uid) {
                     Some(other) if other.number < record.number => *other = record,
                     Some(_) => {}
                     None => open.push(record),
                 },
-                Err(why) => tracing::error!(file = %file.location, why, "a damaged record"),
+                Err(damage) => {
+                    let why = format!("it {damage}");
+                    tracing::error!(file = %file.location, why, "a damaged record");
+                }
             }
         }
         Ok(Records { open, closed })

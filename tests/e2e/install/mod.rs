@@ -118,6 +118,12 @@ fn are_the_same(sandbox: &Sandbox, store: &str) {
     let told = &with_pages["ConfigMap reprieve"]["data"];
     assert_eq!(told["REPRIEVE_PAGES_ADDRESS"], "https://status.example.com");
 
+    let rehearsal = "--set store.readOnly=true,keys.secretName=vault-keys";
+    let rehearsal = objects(&helm(sandbox, &format!("{args} {rehearsal}")).expect("it renders"));
+    let flags = &rehearsal["ConfigMap reprieve"]["data"];
+    assert_eq!(flags["REPRIEVE_STORE_READ_ONLY"], "true");
+    assert_eq!(flags["REPRIEVE_KEYS_SECRET"], "vault-keys");
+
     let printed = run(Path::new(REPRIEVE), &["manifests", &format!("--store-url={store}")]);
     assert_eq!(printed["ConfigMap reprieve"]["data"], settings["data"]);
 
@@ -385,6 +391,8 @@ fn the_chart_names_flags_and_metrics_that_there_are() {
     // The chart sets these itself, or the Pod has no use for them.
     for own in [
         "REPRIEVE_STORE_URL",
+        "REPRIEVE_STORE_READ_ONLY",
+        "REPRIEVE_KEYS_SECRET",
         "REPRIEVE_PAGES_URL",
         "REPRIEVE_PAGES_ADDRESS",
         "REPRIEVE_LISTEN",

@@ -240,6 +240,12 @@ async fn tells<C: Cloud>(mut server: C) {
     assert!(text.contains("there is no such bucket"), "{text}");
     assert!(text.contains(&C::url("nowhere/x")), "{text}");
 
+    let missing = Store::open_read_only(server.options(&C::url("nowhere/x"))).await;
+    assert!(missing.is_err(), "a missing bucket is an error for a reader too");
+    // A bucket without a probe, as a lifecycle rule leaves it.
+    let reader = Store::open_read_only(server.options(&C::url("backups/no-probe"))).await.unwrap();
+    assert_eq!(reader.all_backups().await.unwrap(), []);
+
     for (key, value) in server.strangers() {
         let mut options = server.options(&C::url("backups"));
         options.settings.push((key.into(), value));

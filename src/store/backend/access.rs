@@ -1,0 +1,133 @@
+//! Whether this process may write to the store, and where the notes of a Restore go when it may not.
+//!
+//! Every write and delete passes `Store::destination` or `Store::check_writable`. A Restore must
+//! work without ownership, so its notes go to a side store: `standby/<cluster>/`, from which they are
+//! moved into place after a takeover, or memory in read-only mode.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Instant, SystemTime};
+
+use object_store::ObjectStore;
+use object_store::memory::InMemory;
+
+use crate::store::layout;
+
+const READ_ONLY: &str = "it was opened in read-only mode (--store-read-only), so this cluster \
+                             restores but does not back up, expire or purge";
+const UNCONFIRMED: &str = "this cluster has not been able to confirm that it owns the store; \
+                           writes resume when it can (docs/runbooks/store-ownership.md)";
+
+#[derive(Debug, Default)]
+pub enum Permit {
+    /// Ownership is not tracked.
+    #[default]
+    Always,
+    /// Ownership is tracked, and the owner is not known yet.
+    Unconfirmed,
+    /// Valid by both clocks, because the monotonic one stops while a machine is suspended.
+    Until(Instant, SystemTime),
+    /// Another cluster owns the store. The text names it and the takeover command.
+    Refused(String),
+}
+
+#[derive(Debug, Default)]
+pub struct Access {
+    read_only: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    permit: Permit,
+    side: Option<Arc<dyn ObjectStore>>,
+    /// Whether the side store may contain notes.
+    has_notes: bool,
+}
+
+impl Access {
+    pub fn read_only() -> Self {
+        let side: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+        let state = State { side: Some(side), ..State::default() };
+        Self { read_only: true, state: Mutex::new(state) }
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.read_only
+    }
+
+    pub fn set_permit(&self, permit: Permit) {
+        self.state().permit = permit;
+    }
+
+    /// Sets the side store, which may contain notes of an earlier process. Read-only mode keeps its own.
+    pub fn set_side(&self, side: Arc<dyn ObjectStore>) {
+        if !self.read_only {
+            let mut state = self.state();
+            (state.side, state.has_notes) = (Some(side), true);
+        }
+    }
+
+    pub fn set_has_notes(&self, has_notes: bool) {
+        self.state().has_notes = has_notes;
+    }
+
+    pub fn side(&self) -> Option<Arc<dyn ObjectStore>> {
+        self.state().side.clone()
+    }
+
+    /// The side store, if it may contain this file or files in this directory.
+    pub fn side_for(&self, place: &str) -> Option<Arc<dyn ObjectStore>> {
+        let state = self.state();
+        state
+            .side
+            .clone()
+            .filter(|_| state.has_notes && (is_note(place) || place == layout::RECORDS))
+    }
+
+    /// Why writes are refused now, if they are.
+    pub fn refusal(&self) -> Option<String> {
+        if self.read_only {
+            return Some(READ_ONLY.to_owned());
+        }
+        match &self.state().permit {
+            Permit::Always => None,
+            Permit::Until(monotonic, wall)
+                if Instant::now() < *monotonic && SystemTime::now() < *wall =>
+            {
+                None
+            }
+            Permit::Until(..) | Permit::Unconfirmed => Some(UNCONFIRMED.to_owned()),
+            Permit::Refused(why) => Some(why.clone()),
+        }
+    }
+
+    /// Where a write of this file goes: the side store, or `None` for the store itself.
+    pub fn route(&self, place: &str) -> Result<Option<Arc<dyn ObjectStore>>, String> {
+        let Some(refusal) = self.refusal() else { return Ok(None) };
+        if !self.read_only && is_cluster_local(place) {
+            return Ok(None);
+        }
+        let mut state = self.state();
+        let side = state.side.clone().filter(|_| is_note(place)).ok_or(refusal)?;
+        state.has_notes = true;
+        Ok(Some(side))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether the file is named after the UID of a Restore or a namespace, so that no other cluster reads it.
+fn is_cluster_local(place: &str) -> bool {
+    let parts: Vec<&str> = place.split('/').collect();
+    matches!(parts[..], [layout::RESTORES, _] | [layout::SITES, _, layout::LATE, _])
+}
+
+/// Whether a Restore, or a notification about it, writes this file.
+fn is_note(place: &str) -> bool {
+    [layout::RESTORED, layout::TIMINGS, layout::TOLD].iter().any(|folder| place.starts_with(folder))
+        || place == layout::PAGE_KEY
+        || (place.starts_with(layout::RECORDS) && place.ends_with(layout::CLOSED_SUFFIX))
+        || is_cluster_local(place)
+}

@@ -1,0 +1,221 @@
+//! Several clusters on one store.
+
+use super::*;
+use crate::store::backend::access::Access;
+use crate::store::fixtures::{
+    LOCATION, entry, expected, header, listed, memory, purge, signed_by, unmounted, written,
+};
+use crate::store::{Restored, ledger};
+
+const TAKEOVER: Duration = Duration::from_secs(20);
+
+/// A new operator process of this cluster.
+fn start(shared: &Store, cluster: &str, seen: Option<SeenOwner>) -> (Store, Ownership) {
+    let store = Store { access: Arc::default(), ..shared.clone() };
+    let ownership = Ownership::new(&store, cluster, TAKEOVER, seen);
+    (store, ownership)
+}
+
+async fn owner(shared: &Store, cluster: &str) -> (Store, Ownership) {
+    let (store, mut ownership) = start(shared, cluster, None);
+    assert!(store.check_writable().is_err(), "nothing is written before the first check");
+    assert_eq!(ownership.reconcile(None).await.unwrap(), Role::Owner);
+    (store, ownership)
+}
+
+/// Reconciles as if the takeover time had passed since the last check.
+async fn after_silence(ownership: &mut Ownership) -> Role {
+    ownership.reconcile(None).await.unwrap();
+    ownership.silent_since = ownership.silent_since.map(|since| since - TAKEOVER);
+    ownership.reconcile(None).await.unwrap()
+}
+
+fn standby(owner: &str) -> Role {
+    Role::Standby { owner: owner.to_owned() }
+}
+
+async fn files(store: &Store) -> Vec<(String, Option<String>)> {
+    let files = store.objects.list(None).map_ok(|file| (file.location.to_string(), file.e_tag));
+    files.try_collect().await.unwrap()
+}
+
+async fn delete(store: &Store, place: &str) {
+    store.objects.delete(&Path::from(place)).await.unwrap();
+}
+
+fn restored() -> Restored {
+    Restored {
+        format: ledger::FORMAT.into(),
+        id: "s-1".into(),
+        time: header().time,
+        restore: "back".into(),
+        restore_uid: "r-1".into(),
+    }
+}
+
+#[tokio::test]
+async fn a_second_cluster_with_other_keys_changes_nothing_of_the_owner() {
+    let shared = memory();
+    let (first, _) = owner(&signed_by("signing", &shared), "a").await;
+    let backup = listed(&written(&first, 2).await);
+    let (second, mut b) = start(&signed_by("other", &shared), "b", None);
+    assert!(matches!(b.reconcile(None).await.unwrap(), Role::Waiting { .. }));
+    let before = files(&shared).await;
+    for refused in [
+        second.write("sites/site-1/c.u.jsonl.zst", &header()).map(drop),
+        second.enter(&backup).await,
+        second.take_away(LOCATION).await,
+        second.take_marked_away(LOCATION).await,
+        second.note_purge(&purge("u-1", "rehearsal")).await,
+        second.put_over("policies/p/u.json", &1).await,
+    ] {
+        let error = refused.unwrap_err();
+        assert!(error.may_pass(), "{error}");
+        assert!(error.to_string().contains("reprieve.dev/take-over-store=a"), "{error}");
+    }
+    assert_eq!(files(&shared).await, before);
+}
+
+#[tokio::test]
+async fn a_recovering_cluster_takes_over_and_keeps_its_notes_across_a_restart() {
+    let shared = memory();
+    let key = owner(&shared, "a").await.0.page_key().await.unwrap();
+    let (second, mut b) = start(&shared, "b", None);
+    b.reconcile(None).await.unwrap();
+    assert_eq!(second.choose("r-1", &7).await.unwrap(), 7);
+    assert_eq!(second.page_key().await.unwrap(), key);
+    second.note_restored(&restored()).await.unwrap();
+    assert_eq!(second.restored().await.unwrap().good, [restored()]);
+    assert!(shared.restored().await.unwrap().good.is_empty(), "the ledger is the owner's");
+
+    let (second, mut b) = start(&shared, "b", b.seen().cloned());
+    assert_eq!(after_silence(&mut b).await, Role::Owner);
+    b.publish_notes().await.unwrap();
+    assert_eq!(shared.restored().await.unwrap().good, [restored()]);
+    assert!(shared.list(&layout::standby("b")).await.unwrap().is_empty());
+    written(&second, 1).await;
+}
+
+#[tokio::test]
+async fn a_running_owner_is_replaced_only_on_command() {
+    let shared = memory();
+    let (first, mut a) = owner(&shared, "a").await;
+    let (_, mut b) = start(&shared, "b", None);
+    b.reconcile(None).await.unwrap();
+    a.reconcile(None).await.unwrap();
+    assert_eq!(after_silence(&mut b).await, standby("a"));
+
+    let (second, mut b) = start(&shared, "b", b.seen().cloned());
+    assert_eq!(after_silence(&mut b).await, standby("a"), "it remembers across a restart");
+    assert_eq!(b.reconcile(Some("c")).await.unwrap(), standby("a"));
+    let mut upload = first.write(LOCATION, &header()).unwrap();
+    upload.add(&entry(0)).await.unwrap();
+    assert_eq!(b.reconcile(Some("a")).await.unwrap(), Role::Owner);
+    second.check_writable().unwrap();
+
+    assert_eq!(after_silence(&mut a).await, standby("b"), "a former owner does not come back");
+    assert!(upload.finish().await.is_err(), "an upload that began earlier does not finish");
+}
+
+#[tokio::test]
+async fn removed_owner_files_do_not_change_the_owner() {
+    let shared = memory();
+    let (first, mut a) = owner(&shared, "a").await;
+    delete(&shared, &layout::claim(1)).await;
+    let (_, mut b) = start(&shared, "b", None);
+    assert!(matches!(b.reconcile(None).await.unwrap(), Role::Waiting { .. }));
+    assert_eq!(a.reconcile(None).await.unwrap(), Role::Owner);
+    assert_eq!(b.reconcile(None).await.unwrap(), standby("a"));
+
+    delete(&shared, &layout::claim(1)).await;
+    delete(&shared, layout::HEARTBEAT).await;
+    assert_eq!(b.reconcile(None).await.unwrap(), standby("a"));
+    assert_eq!(a.reconcile(None).await.unwrap(), Role::Owner);
+    first.check_writable().unwrap();
+
+    // Another store is another matter.
+    let other = Store { url: "memory:///other".into(), ..memory() };
+    let (_, mut b) = start(&other, "b", b.seen().cloned());
+    assert_eq!(b.reconcile(None).await.unwrap(), Role::Owner);
+}
+
+#[tokio::test]
+async fn heartbeats_are_seen_where_a_file_cannot_be_overwritten() {
+    let folder = tempfile::tempdir().unwrap();
+    // A directory in its place makes every write of the heartbeat fail.
+    std::fs::create_dir_all(folder.path().join(layout::HEARTBEAT)).unwrap();
+    let shared = Store::open(&format!("file://{}", folder.path().display())).await.unwrap();
+    let (_, mut a) = owner(&shared, "a").await;
+    let (_, mut b) = start(&shared, "b", None);
+    b.reconcile(None).await.unwrap();
+    a.reconcile(None).await.unwrap();
+    assert_eq!(b.reconcile(None).await.unwrap(), standby("a"));
+}
+
+#[tokio::test]
+async fn an_outage_stops_the_owner_and_does_not_count_as_silence() {
+    let shared = memory();
+    let (first, mut a) = start(&shared, "a", None);
+    a.takeover_after = Duration::from_millis(100);
+    a.reconcile(None).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(60)).await;
+    assert!(first.check_writable().unwrap_err().may_pass());
+
+    let (second, mut b) = start(&shared, "b", None);
+    b.reconcile(None).await.unwrap();
+    b.silent_since = b.silent_since.map(|since| since - TAKEOVER);
+    b.store = Store { objects: unmounted().objects, ..second.clone() };
+    assert!(b.reconcile(None).await.is_err());
+    assert!(files(&b.store).await.is_empty(), "an unmounted directory is not claimed");
+    b.store = second;
+    assert!(matches!(b.reconcile(None).await.unwrap(), Role::Waiting { .. }));
+}
+
+#[tokio::test]
+async fn a_shorter_takeover_time_than_the_owner_s_does_not_apply() {
+    let shared = memory();
+    owner(&shared, "a").await;
+    let (_, mut b) = start(&shared, "b", None);
+    b.takeover_after = Duration::ZERO;
+    let waiting = Role::Waiting { owner: "a".into(), silence: TAKEOVER };
+    assert_eq!(b.reconcile(None).await.unwrap(), waiting);
+}
+
+#[tokio::test]
+async fn read_only_mode_writes_nothing_and_serves_a_restore() {
+    let shared = memory();
+    written(&owner(&shared, "a").await.0, 2).await;
+    let before = files(&shared).await;
+    let store = Store { access: Arc::new(Access::read_only()), ..shared.clone() };
+    let mut ownership = Ownership::new(&store, "b", TAKEOVER, None);
+    after_silence(&mut ownership).await;
+    ownership.reconcile(Some("a")).await.unwrap();
+    assert!(store.check_writable().is_err());
+
+    store.verify(LOCATION, expected()).await.unwrap();
+    assert_eq!(store.choose("r-1", &7).await.unwrap(), 7);
+    assert_eq!(store.choose("r-1", &8).await.unwrap(), 7);
+    store.note_restored(&restored()).await.unwrap();
+    store.close_record("u-1").await.unwrap();
+    assert_eq!(store.records().await.unwrap().closed, ["u-1"]);
+    let late = layout::late("site-1", "n-1");
+    store.rewrite(&late, &header()).unwrap().finish().await.unwrap();
+    store.verify(&late, expected()).await.unwrap();
+    ownership.publish_notes().await.unwrap();
+    assert_eq!(files(&shared).await, before);
+}
+
+#[tokio::test]
+async fn a_removed_probe_stops_nothing() {
+    let bucket = Store { is_bucket: true, ..unmounted() };
+    let reader = Store { access: Arc::new(Access::read_only()), ..bucket.clone() };
+    assert!(reader.newest_backups().await.unwrap().entries.is_empty());
+    assert!(files(&bucket).await.is_empty());
+    bucket.note_purge(&purge("u-1", "r")).await.unwrap();
+    assert!(bucket.get(&Path::from("probe")).await.unwrap().is_some(), "it is written again");
+
+    // A directory with a claim in it is mounted.
+    let (directory, _) = owner(&memory(), "a").await;
+    delete(&directory, "probe").await;
+    directory.note_purge(&purge("u-1", "r")).await.unwrap();
+}
