@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 use chrono::{DateTime, Utc};
 use serde_json::Value;
 
-use super::{digest, text, time};
+use super::{text, time};
+use crate::checks::{self, archive};
 
 /// A backup that the store has, by its catalogue entry.
 pub struct Archive {
     pub entry: Value,
     /// When the entry was written, which comes once the archive was read back.
     pub entered: DateTime<Utc>,
-    file: PathBuf,
+    store: PathBuf,
 }
 
 impl Archive {
@@ -31,8 +32,7 @@ impl Archive {
     fn of(store: &Path, entry: &Path) -> Option<Self> {
         let entered = fs::metadata(entry).and_then(|file| file.modified()).ok()?.into();
         let entry: Value = serde_json::from_slice(&fs::read(entry).ok()?).ok()?;
-        let file = store.join(text(&entry["location"]));
-        Some(Self { entry, entered, file })
+        Some(Self { entry, entered, store: store.to_owned() })
     }
 
     /// Until when the store alone says that it is kept.
@@ -40,46 +40,15 @@ impl Archive {
         time(&self.entry["keepUntilTime"])
     }
 
-    /// Reads all of it.
+    /// Reads all of it, with the age identities of the running operator.
     ///
     /// # Errors
     /// What is wrong with it, in words.
     pub fn check(&self) -> Result<(), String> {
-        let file = fs::File::open(&self.file).map_err(|error| error.to_string())?;
-        let all = zstd::decode_all(file).map_err(|error| error.to_string())?;
-        let all = String::from_utf8(all).map_err(|error| error.to_string())?;
-        let lines: Vec<Value> = all
-            .lines()
-            .map(serde_json::from_str)
-            .collect::<Result<_, _>>()
-            .map_err(|_| "no JSON")?;
-        let [header, objects @ .., last] = lines.as_slice() else {
-            return Err("it is empty".into());
-        };
-        let manifest = &last["manifest"];
-        // What controllers derive is in it, and is not the site's own.
-        let own = objects.iter().filter(|line| line["object"]["derived"] != true).count();
-        let mut leaves = vec![];
-        for object in objects.iter().map(|line| &line["object"]) {
-            if object["derived"] != true {
-                let digest = digest(&object["object"].to_string());
-                leaves.push(format!("{} {digest}\n", text(&object["key"])));
-            }
-        }
-        leaves.sort();
-        let root = digest(&leaves.concat());
-        let before = all.trim_end().rfind('\n').map_or(0, |end| end + 1);
-        for (what, expected, found) in [
-            ("site", &self.entry["site"], &header["header"]["site"]),
-            ("root digest", &root.clone().into(), &self.entry["digest"]),
-            ("root digest of the manifest", &root.into(), &manifest["rootDigest"]),
-            ("number of objects", &own.into(), &manifest["count"]),
-            ("digest of all", &digest(&all[..before]).into(), &manifest["contentDigest"]),
-        ] {
-            if expected != found {
-                return Err(format!("its {what} is {found}, expected {expected}"));
-            }
-        }
-        Ok(())
+        let keys = checks::identities(&self.store);
+        let read = archive::Archive::read(&self.store, text(&self.entry["location"]), &keys);
+        let read = read.map_err(|error| error.to_string())?;
+        archive::compare("site", &read.header["site"], &self.entry["site"])?;
+        archive::compare("root digest", &read.manifest["rootDigest"], &self.entry["digest"])
     }
 }

@@ -19,6 +19,8 @@ use tokio::runtime::Runtime;
 /// As kubectl has it in these tests.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+const METADATA: &str =
+    "application/json;g=meta.k8s.io;v=v1;as=PartialObjectMetadataList,application/json";
 
 /// Tests block while they wait, as they do for a kubectl: the requests run elsewhere.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
@@ -45,6 +47,13 @@ struct Kind {
     namespaced: bool,
     /// Every name that kubectl takes for it.
     names: Vec<String>,
+}
+
+/// How much of each object a list returns.
+#[derive(Clone, Copy)]
+pub enum Detail {
+    Full,
+    Metadata,
 }
 
 /// What `kubectl get` is asked for, where it is plain.
@@ -117,13 +126,62 @@ impl Session {
         Ok(session)
     }
 
+    fn refresh_kinds(&mut self, kubeconfig: &Path) -> Result<(), String> {
+        self.kinds = wait(discover(self.client.clone())).map_err(|error| words(&error))?;
+        let mut all = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(kubeconfig.to_owned(), self.clone());
+        Ok(())
+    }
+
+    /// Lists a kind in the version that is served now. A kind that is not served has no objects. The
+    /// namespace is ignored for a cluster-scoped kind.
+    pub fn list(
+        &mut self,
+        kubeconfig: &Path,
+        group: &str,
+        kind: &str,
+        namespace: Option<&str>,
+        detail: Detail,
+    ) -> Result<Vec<Value>, String> {
+        if let Some(Ok(all)) = self.list_known(group, kind, namespace, detail) {
+            return Ok(all);
+        }
+        // The test may have added, changed or deleted the CRD since the last discovery.
+        self.refresh_kinds(kubeconfig)?;
+        self.list_known(group, kind, namespace, detail).unwrap_or_else(|| Ok(vec![]))
+    }
+
+    fn list_known(
+        &self,
+        group: &str,
+        kind: &str,
+        namespace: Option<&str>,
+        detail: Detail,
+    ) -> Option<Result<Vec<Value>, String>> {
+        let found = self.kinds.iter().find(|known| {
+            let its_group = known.api_version.split_once('/').map_or("", |(group, _)| group);
+            known.kind == kind && its_group == group
+        })?;
+        let path = match namespace.filter(|_| found.namespaced) {
+            Some(namespace) => format!("{}/namespaces/{namespace}/{}", found.path, found.plural),
+            None => format!("{}/{}", found.path, found.plural),
+        };
+        let accept = match detail {
+            Detail::Full => "application/json",
+            Detail::Metadata => METADATA,
+        };
+        let request = Request::get(path).header("Accept", accept).body(vec![]);
+        Some(self.execute(request.expect("a request")).map(|mut list| {
+            let mut all = list["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
+            all.iter_mut().for_each(|item| item["kind"] = json!(kind));
+            all
+        }))
+    }
+
     /// The path of what is asked for, and what it is. None: kubectl is to say what is wrong.
     fn find(&mut self, kubeconfig: &Path, what: &What) -> Option<(String, Kind)> {
         if !self.kinds.iter().any(|kind| kind.names.contains(&what.kind)) {
-            let client = self.client.clone();
-            self.kinds = wait(discover(client)).ok()?;
-            let mut all = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
-            all.insert(kubeconfig.to_owned(), self.clone());
+            self.refresh_kinds(kubeconfig).ok()?;
         }
         let kind = self.kinds.iter().find(|kind| kind.names.contains(&what.kind))?.clone();
         let namespace = what.namespace.as_deref().unwrap_or("default");
@@ -161,7 +219,10 @@ impl Session {
         body: String,
     ) -> Result<Value, String> {
         let request = Request::builder().method(method).uri(path).header("Content-Type", type_);
-        let request = request.body(body.into_bytes()).expect("a request");
+        self.execute(request.body(body.into_bytes()).expect("a request"))
+    }
+
+    fn execute(&self, request: Request<Vec<u8>>) -> Result<Value, String> {
         let client = self.client.clone();
         wait(async move {
             match tokio::time::timeout(TIMEOUT, client.request_text(request)).await {

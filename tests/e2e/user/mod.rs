@@ -1,5 +1,5 @@
 //! What a user has: kubectl, a kubeconfig, and eyes. Shared by the tests that see the operator
-//! only from outside.
+//! only from outside. Helpers that see an ended Restore or request run [`crate::checks`].
 #![allow(dead_code, reason = "each test file uses a part of it")]
 
 use std::fmt::Write as _;
@@ -21,7 +21,8 @@ use serde_json::{Value, json};
 mod api;
 mod watch;
 
-use api::{Session, What};
+use api::What;
+pub use api::{Detail, Session};
 
 /// Whether the long steps are taken as well, which `cargo test-all` asks for.
 pub fn all_steps() -> bool {
@@ -114,6 +115,9 @@ impl User {
         let mut child = self.command(args).stdin(Stdio::piped()).spawn().expect("kubectl runs");
         child.stdin.take().expect("an input").write_all(input.as_bytes()).expect("it reads");
         let output = child.wait_with_output().expect("kubectl ends");
+        if output.status.success() && waits_for_operation(args) {
+            crate::checks::after_command(&self.mark);
+        }
         Said {
             ok: output.status.success(),
             out: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -140,7 +144,10 @@ impl User {
     #[track_caller]
     pub fn get(&self, what: &str) -> Value {
         let seen = self.look(what);
-        seen.unwrap_or_else(|error| panic!("get {what}: expected to work; seen: {error}"))
+        let seen =
+            seen.unwrap_or_else(|error| panic!("get {what}: expected to work; seen: {error}"));
+        crate::checks::after(&self.mark, &seen);
+        seen
     }
 
     /// Applies these objects, as `kubectl apply --server-side -f -` does.
@@ -215,6 +222,30 @@ impl User {
         expect(&format!("state of dreq {request}"), state, &live["status"]["state"], &live);
         live
     }
+
+    /// Asks the operator to read a Backup's archive again, and waits until it has done so. A Backup that the
+    /// operator deletes as surplus in the meantime is not an error.
+    #[track_caller]
+    pub fn verify_backup(&self, name: &str) {
+        const VERIFY: &str = "reprieve.dev/verify";
+        let path = format!("/apis/reprieve.dev/v1alpha1/backups/{name}");
+        let patch = json!({"metadata": {"annotations": {VERIFY: "now"}}});
+        let said = self.send(Method::PATCH, &path, "application/merge-patch+json", &patch);
+        if !said.err.contains("(NotFound)") {
+            said.worked();
+        }
+        self.until(&format!("bkp {name}"), "the annotation removed", |live| {
+            live["metadata"]["annotations"][VERIFY].is_null()
+        });
+    }
+}
+
+/// Whether these kubectl arguments wait for a Restore or a DeletionRequest.
+fn waits_for_operation(args: &[&str]) -> bool {
+    const KINDS: [&str; 6] =
+        ["rst", "restore", "restores", "dreq", "deletionrequest", "deletionrequests"];
+    let mut kinds = args.iter().filter_map(|arg| arg.split(['/', '.']).next());
+    args.contains(&"wait") && kinds.any(|kind| KINDS.contains(&kind))
 }
 
 /// Binds a user, or a service account by its user name, to a ClusterRole.

@@ -33,6 +33,7 @@ impl User {
                 Err(error) => (Value::Null, error),
             };
             if holds(&live) {
+                crate::checks::after(&self.mark, &live);
                 return live;
             }
             assert!(
@@ -44,6 +45,7 @@ impl User {
             let left = limit.saturating_sub(begun.elapsed());
             if live["metadata"]["name"].is_string() {
                 if let Some(seen) = self.watch(what, &live, left.min(AGAIN), &holds) {
+                    crate::checks::after(&self.mark, &seen);
                     return seen;
                 }
             } else {
