@@ -1,0 +1,159 @@
+//! Mixes ordinary actions and mistakes at random on a few sites, under [`crate::checks`]. The test keeps its
+//! own model of each tenant's objects and compares the cluster and the archives with it.
+//!
+//! `REPRIEVE_TEST_SEED=7 cargo test --test e2e -- --ignored --nocapture mistakes` runs another sequence.
+
+use reprieve::sandbox::Sandbox;
+
+use crate::checks;
+use crate::people::People;
+use crate::user::{PEOPLE, REPRIEVE, User};
+
+mod deletions;
+mod keyring;
+mod model;
+mod random;
+mod restores;
+mod world;
+
+use deletions::DuringHold;
+use keyring::Keyring;
+use model::State;
+use random::Random;
+use world::World;
+
+const SEED_VARIABLE: &str = "REPRIEVE_TEST_SEED";
+const DEFAULT_SEED: u64 = 2022;
+
+#[derive(Clone, Copy, Debug)]
+enum Action {
+    Edit,
+    Prune,
+    BackUp,
+    LoseNamespace,
+    RestoreNewest,
+    RestoreByTime,
+    RestoreObject,
+    Cancel(DuringHold),
+    Purge(DuringHold),
+    ChangeKey,
+    DamageArchive,
+    Repair,
+}
+
+/// How often each action occurs. The seed decides the order, the sites and the details, so that every run
+/// covers every action.
+const ACTIONS: [(Action, usize); 16] = [
+    (Action::Edit, 7),
+    (Action::Prune, 5),
+    (Action::BackUp, 8),
+    (Action::LoseNamespace, 3),
+    (Action::RestoreNewest, 3),
+    (Action::RestoreByTime, 3),
+    (Action::RestoreObject, 3),
+    (Action::Cancel(DuringHold::Prune), 1),
+    (Action::Cancel(DuringHold::DamageArchive), 1),
+    (Action::Purge(DuringHold::Nothing), 1),
+    (Action::Purge(DuringHold::Prune), 1),
+    (Action::Purge(DuringHold::DamageArchive), 1),
+    (Action::Purge(DuringHold::ReplaceKey), 1),
+    (Action::ChangeKey, 2),
+    (Action::DamageArchive, 3),
+    (Action::Repair, 3),
+];
+
+/// Prints the seed when the test fails.
+struct Seed(u64);
+
+impl Seed {
+    fn from_environment() -> Self {
+        let Ok(given) = std::env::var(SEED_VARIABLE) else { return Self(DEFAULT_SEED) };
+        let seed = given.parse();
+        Self(
+            seed.unwrap_or_else(|_| {
+                panic!("{SEED_VARIABLE} is {given:?}. Set it to a whole number.")
+            }),
+        )
+    }
+}
+
+impl Drop for Seed {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("to repeat this sequence, set {SEED_VARIABLE}={}", self.0);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "of the long tests: cargo test-all"]
+async fn random_actions_and_mistakes_lose_no_data() {
+    let seed = Seed::from_environment();
+    print_uncaptured(&format!("mistakes: {SEED_VARIABLE}={}", seed.0));
+    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    sandbox.install().await.expect("it can be installed");
+    let keyring = Keyring::new(&sandbox.dir().join("keys"));
+    let operator = keyring.start_operator(&sandbox).await;
+    let [alice, bob, carol] = PEOPLE.map(|(name, role)| User::person(&sandbox, name, role));
+    let people = People { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox };
+    let mut world = World::new(people, keyring, Random::new(seed.0));
+
+    let step = crate::user::steps();
+    let repeated =
+        ACTIONS.into_iter().flat_map(|(action, times)| std::iter::repeat_n(action, times));
+    let mut actions: Vec<Action> = repeated.collect();
+    world.random.shuffle(&mut actions);
+    for (number, action) in actions.into_iter().enumerate() {
+        let site = world.random.below(world.tenants.len());
+        let tenant = &world.tenants[site];
+        step(&format!("step {number}: {action:?} on {} ({:?})", tenant.name, tenant.state));
+        perform(&mut world, action, site).await;
+        world.expect_cluster_matches_model();
+    }
+    for site in 0..world.tenants.len() {
+        step(&format!("final backup of {}", world.tenants[site].name));
+        world.recover(site).await;
+        world.back_up(site);
+    }
+    world.repair().await;
+    world.expect_cluster_matches_model();
+    checks::now(world.people.sandbox.dir());
+    world.people.sandbox.stop().expect("nothing is left");
+}
+
+async fn perform(world: &mut World, action: Action, site: usize) {
+    let needs_whole_site = match action {
+        Action::ChangeKey | Action::DamageArchive | Action::Repair => false,
+        // Only the request's own Restore returns what was pruned during its hold.
+        Action::RestoreNewest | Action::RestoreByTime => {
+            matches!(&world.tenants[site].state, State::Purged(purge) if purge.has_pruned_objects())
+        }
+        _ => true,
+    };
+    if needs_whole_site {
+        world.recover(site).await;
+    }
+    match action {
+        Action::Edit => world.edit(site),
+        Action::Prune => world.prune(site),
+        Action::BackUp => world.back_up(site),
+        Action::LoseNamespace => world.lose_namespace(site),
+        Action::RestoreNewest => world.restore_newest(site),
+        Action::RestoreByTime => world.restore_by_time(site),
+        Action::RestoreObject => world.restore_object(site),
+        Action::Cancel(mistake) => world.hold_and_cancel(site, mistake).await,
+        Action::Purge(mistake) => world.hold_and_purge(site, mistake).await,
+        Action::ChangeKey => {
+            let keep_old = world.random.coin();
+            world.change_key(keep_old).await;
+        }
+        Action::DamageArchive => world.damage_any_archive(site),
+        Action::Repair => world.repair().await,
+    }
+}
+
+/// Bypasses the test runner, which shows `eprintln!` only for a failed test.
+fn print_uncaptured(line: &str) {
+    use std::io::Write as _;
+    std::io::stderr().write_all(format!("{line}\n").as_bytes()).expect("standard error is open");
+}
