@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::blank;
 use super::condition::{Condition, ConditionType, Conditions};
 use super::hook::HookStatus;
+use super::reason::Reason;
+use super::restore::restore_site_command;
 use super::time::Time;
 
 /// Which site to back up, and why.
@@ -151,7 +153,8 @@ pub struct BackupStatus {
     /// The conditions, one of each type: `Succeeded` (written), `Verified` (read back, and every
     /// digest and count matched), `Encrypted` (who can read the store cannot read the backup),
     /// `Drilled` (restored into scratch namespaces by a RestoreDrill, read back and equal: since
-    /// when, and by which run), `Reconciling`, `Stalled`.
+    /// when, and by which run), `LossDetected` (it lacks much of what an earlier backup has),
+    /// `Reconciling`, `Stalled`.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -193,6 +196,10 @@ pub struct BackupStatus {
     /// When a RestoreDrill ended that restored it, read it back and found it equal; the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drilled_time: Option<Time>,
+    /// The raised `spec.keepUntilTime`, once it is recorded in the store. From then on it holds even if
+    /// this object is lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recorded_keep_until_time: Option<Time>,
     /// When the backup was verified, or had failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
@@ -242,4 +249,37 @@ pub enum Protection {
     Snapshot,
     /// Not at all: the disk goes with its claim.
     None,
+}
+
+/// A backup that does not expire until a person releases it, because a later backup lacks much of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct HeldBackup {
+    /// The name of the held backup.
+    pub name: String,
+    /// When it was taken. A Restore with this `atTime` uses it.
+    pub time: Time,
+    /// The number of objects in it.
+    pub objects: i64,
+    /// `ObjectsLost`, `VolumeLost` or `RestoreIncomplete`.
+    pub reason: String,
+    /// What the later backup lacks.
+    pub message: String,
+}
+
+impl HeldBackup {
+    /// Describes the loss, with the commands that restore and release the backup.
+    pub fn describe(&self, site_id: &str) -> String {
+        let Self { name, time, message, .. } = self;
+        format!(
+            "{message}. The backup {name} does not expire. To restore from it: {}. To let it expire: kubectl reprieve backup release {name}",
+            restore_site_command(site_id, Some(*time))
+        )
+    }
+
+    /// The reason, as a condition reports it.
+    pub fn reason(&self) -> Reason {
+        let others = [Reason::VolumeLost, Reason::RestoreIncomplete];
+        others.into_iter().find(|it| it.as_str() == self.reason).unwrap_or(Reason::ObjectsLost)
+    }
 }

@@ -55,6 +55,12 @@ pub enum ConditionType {
     HooksValid,
     /// Every contact of a Site's tenant is an address at which somebody can be told.
     ContactsValid,
+    /// A Site has a backup schedule, and its newest verified backup is recent enough.
+    BackupCurrent,
+    /// A backup lacks much of what an earlier one has, and that one is kept (abnormal-true).
+    LossDetected,
+    /// The data of a Site's volumes came back. It is present only while it is `False`.
+    DataRestored,
 }
 
 impl ConditionType {
@@ -78,6 +84,9 @@ impl ConditionType {
             Self::BackupScheduled => "BackupScheduled",
             Self::HooksValid => "HooksValid",
             Self::ContactsValid => "ContactsValid",
+            Self::BackupCurrent => "BackupCurrent",
+            Self::LossDetected => "LossDetected",
+            Self::DataRestored => "DataRestored",
         }
     }
 }

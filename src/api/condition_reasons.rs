@@ -17,14 +17,17 @@ macro_rules! conditions {
 
 conditions! {
     "Site" {
-        Ready: Ready OwnerGone Progressing DuplicateId PolicyNotFound AccountChanged
+        Ready: Ready OwnerGone DiskMissing Progressing DuplicateId PolicyNotFound AccountChanged
             NamespaceNotAdoptable NamespaceTerminating NamespaceLost AwaitingRestore StoreUnavailable
             PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped;
         BackupScheduled: Scheduled Suspended InvalidSchedule EntityNotActive ClocksDisagree BackupFailed;
+        BackupCurrent: BackupCurrent BackupOverdue NoSchedule;
+        LossDetected: ObjectsLost VolumeLost RestoreIncomplete;
+        DataRestored: DiskMissing;
         HooksValid: HooksValid InvalidHook;
         ContactsValid: ContactsValid InvalidContact;
         Reconciling: Progressing StoreUnavailable;
-        Stalled: DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
+        Stalled: DiskMissing DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
             NamespaceLost;
     }
     "App" {
@@ -41,9 +44,10 @@ conditions! {
         WithinBlastRadius: WithinLimits BlastRadiusExceeded OverrideRequired OverrideNotNeeded
             RetentionOutOfBounds RollingLimitReached LedgerUnavailable PolicyNotFound;
         GuardInPlace: GuardInPlace GuardMissing GuardChanged;
-        Approved: QuorumReached AwaitingApprovals;
+        Approved: QuorumReached NotConfirmed AwaitingApprovals;
         BackedUp: BackupsVerified WaitingForEarlierGate BackingUp VolumeNotRetained BackupFailed
-            BackupOutdated ComparisonFailed StoreUnavailable DrillPending DrillFailed DrillOverdue;
+            BackupOutdated ComparisonFailed StoreUnavailable DrillPending DrillFailed DrillOverdue
+            BackupUnreadable ExternalNotRetained;
         RetentionElapsed: WindowPassed WaitingForEarlierGate WindowNotBegun WindowRunning ClocksDisagree;
         AlertsClear: AlertsClear WaitingForEarlierGate NotConfigured UnexpectedAlert AlertSourceDown
             AlertSourceInvalid AlertSourceRestarted WatchdogMissing InvalidMatcher PolicyNotFound;
@@ -63,6 +67,7 @@ conditions! {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable
             DiscoveryFailed SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost;
         Verified: Verified VerifyFailed ArchiveInvalid;
+        LossDetected: ObjectsLost VolumeLost RestoreIncomplete;
         Encrypted: Encrypted NotEncrypted;
         Drilled: Drilled DrillFailed;
         Reconciling: Progressing HookRunning Restoring ClocksDisagree StoreUnavailable DiscoveryFailed

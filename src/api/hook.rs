@@ -10,6 +10,7 @@ use super::reason::Reason;
 use super::references::ObjectRef;
 use super::restore::report::VerifiedSite;
 use super::time::Time;
+use super::volumes::RestoredVolume;
 
 /// Jobs around backups and restores of a site: to dump a database before it is backed up, to
 /// reconnect integrations after a restore. They are run one after the other, in the site's first
@@ -29,7 +30,8 @@ pub struct Hooks {
     pub before_backup: Vec<Hook>,
     /// Run after a restore has brought the site back, every object was read back equal and its
     /// workloads are ready, in this order, at most 8. Only when they ended well is the site Active. A
-    /// restore of single Apps does not run them.
+    /// restore of single Apps does not run them. A restore of single objects runs them only with
+    /// `runHooks: true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 8),
@@ -209,6 +211,9 @@ pub struct RestoreHooks {
     pub restore_uid: String,
     /// What was read back.
     pub verified: VerifiedSite,
+    /// What happened to each volume. The hooks receive this as `REPRIEVE_VOLUMES`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<RestoredVolume>,
     /// The hooks that were begun.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(

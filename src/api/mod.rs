@@ -20,24 +20,25 @@ mod references;
 mod restore;
 mod site;
 mod time;
+mod volumes;
 pub mod words;
 
 pub use app::{App, AppSpec, AppState, AppStatus, AppliedObject, ManifestFailure};
 pub use backup::{
-    Backup, BackupPurpose, BackupSpec, BackupStatus, ChangedObjects, Protection, ReadVersions,
-    SiteRef, VolumeProtection,
+    Backup, BackupPurpose, BackupSpec, BackupStatus, ChangedObjects, HeldBackup, Protection,
+    ReadVersions, SiteRef, VolumeProtection,
 };
 pub use condition::{Condition, ConditionStatus, ConditionType, Conditions};
 pub use condition_reasons::{CONDITIONS, KindConditions, condition_reasons};
 pub(crate) use crds::with_defaults;
 pub use crds::{CRD_FILES, crds};
 pub use deletion::plan::{
-    EntityPhase, Plan, PlanApp, PlanApplied, PlanBackup, PlanEntity, PlanHead, PlanServed,
+    EntityPhase, ExternalResource, Plan, PlanApp, PlanApplied, PlanEntity, PlanHead, PlanServed,
     PlanSite, PlanTotals, Refusal, RefusalCount, TargetKind,
 };
 pub use deletion::policy::{
     Alertmanager, Alerts, BackupRequirement, BlastRadius, DeletionPolicy, DeletionPolicySpec,
-    DeletionPolicyStatus, Environment, Quarantine, Quorum, Retention, Rolling, Waves,
+    DeletionPolicyStatus, Environment, ExternalKind, Quarantine, Quorum, Retention, Rolling, Waves,
 };
 pub use deletion::request::{
     Approval, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Override, Progress,
@@ -54,7 +55,7 @@ pub use notifier::{
     NotifierStatus, QuietTime, Slack, Unreachable,
 };
 pub use reason::Reason;
-pub use references::{NamespaceRef, ObjectRef};
+pub use references::{NamespaceRef, ObjectRef, PlanBackup};
 pub use restore::drill::{
     DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,
     RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
@@ -63,6 +64,7 @@ pub use restore::report::{
     EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
     VerifiedSite,
 };
+pub(crate) use restore::restore_site_command;
 pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
     RestoreSpec, RestoreStatus, RestoreStore,
@@ -73,3 +75,4 @@ pub use site::{
     UnexpectedDelete,
 };
 pub use time::Time;
+pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};

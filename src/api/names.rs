@@ -68,6 +68,15 @@ pub const ANNOTATION_RECREATE: &str = "reprieve.dev/recreate";
 /// Annotation on a Site that was lost, or has lost a namespace: `true` says that it shall go on without
 /// what it had, instead of waiting for its restore. It counts once: for a later loss, set it again.
 pub const ANNOTATION_START_EMPTY: &str = "reprieve.dev/start-empty";
+/// Annotation on a PVC: the name of the PersistentVolume whose data its current volume has taken over.
+/// A restore accepts such a PVC in place of the one in the backup.
+pub const ANNOTATION_REPLACES_VOLUME: &str = "reprieve.dev/replaces-volume";
+/// Annotation on a Backup that releases held backups of the same site: their names, separated by
+/// commas. The operator removes it afterwards.
+pub const ANNOTATION_RELEASE: &str = "reprieve.dev/release";
+/// Annotation on a Backup, with any value: read the archives of the site's Backups again, and update
+/// `Verified`. The operator removes it afterwards.
+pub const ANNOTATION_VERIFY: &str = "reprieve.dev/verify";
 /// Annotation on a Notifier that asks for a test message, by any value that it did not have last. Where
 /// tenants are told, the value is the address, or the webhook, to which it goes.
 pub const ANNOTATION_TEST: &str = "reprieve.dev/test";
@@ -91,7 +100,24 @@ pub const OPERATOR_ACCOUNT: &str = "reprieve";
 pub const OPERATOR_USER: &str = "system:serviceaccount:reprieve-system:reprieve";
 /// The Lease in the operator's namespace that the one operator which works holds.
 pub const LEASE: &str = "reprieve";
-/// Label on that Lease: the version of the operator that holds it.
+/// The Lease in the operator's namespace whose annotations show this cluster's role in the store.
+pub const STORE_LEASE: &str = "reprieve-store";
+/// Annotation on [`STORE_LEASE`]: `Owner`, `Waiting`, `Standby` or `ReadOnly`.
+pub const ANNOTATION_STORE_ROLE: &str = "reprieve.dev/store-role";
+/// The role of the cluster that writes to the store.
+pub const STORE_ROLE_OWNER: &str = "Owner";
+/// Annotation on [`STORE_LEASE`]: an explanation of the role, with the takeover command.
+pub const ANNOTATION_STORE_MESSAGE: &str = "reprieve.dev/store-message";
+/// Annotation on [`STORE_LEASE`]: the last cluster that was seen running as the owner of the store.
+pub const ANNOTATION_STORE_SEEN_OWNER: &str = "reprieve.dev/store-seen-owner";
+/// Annotation on [`STORE_LEASE`]: the store in which that owner was seen.
+pub const ANNOTATION_STORE_URL: &str = "reprieve.dev/store-url";
+/// Annotation on [`STORE_LEASE`] that requests a takeover. Its value is the owner to replace.
+pub const ANNOTATION_TAKE_OVER_STORE: &str = "reprieve.dev/take-over-store";
+/// Label on a Secret with keys in the operator's namespace. The guard refuses to delete such a Secret
+/// unless the value is `retired`.
+pub const LABEL_KEYS: &str = "reprieve.dev/keys";
+/// Label on [`LEASE`]: the version of the operator that holds it.
 pub const LABEL_VERSION: &str = "app.kubernetes.io/version";
 /// The ConfigMap in the operator's namespace that tells what was purged lately, over all requests:
 /// the rolling limit goes by it. Only the operator may write it, and nobody delete it.

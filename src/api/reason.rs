@@ -64,6 +64,44 @@ reasons! {
     ),
     /// A namespace of the site was deleted past the gates, and with it what it held.
     NamespaceLost: Some("Run the command in the message: it restores the site."),
+    /// The Site has a backup schedule, and its newest verified backup is recent enough.
+    BackupCurrent: None,
+    /// The Site's newest verified backup is too old, or the Site has none.
+    BackupOverdue: Some(
+        "Read the Site's condition `BackupScheduled`, and its newest Backup. See \
+         docs/runbooks/backups-overdue.md."
+    ),
+    /// The Site has no valid backup schedule.
+    NoSchedule: Some("Set `spec.backup.schedule` of the Site, for example to `0 3 * * *`."),
+    /// A backup lacks more than a quarter of the objects of an earlier one. That one is held: it does not expire.
+    ObjectsLost: Some(
+        "If the loss was an accident, restore from the held backup. Then, or if it was intended, release it: \
+         `kubectl reprieve backup release NAME`."
+    ),
+    /// A backup lacks a PVC of the previous one, or the PVC has another volume. The previous backup is held.
+    VolumeLost: Some(
+        "Check whether the old PersistentVolume still exists and is needed. See \
+         docs/runbooks/loss-detected.md."
+    ),
+    /// A backup was taken after an incomplete restore. The backup that the restore used is held.
+    RestoreIncomplete: Some(
+        "Fix what the Restore reported, and restore again. Then release the held backup: \
+         `kubectl reprieve backup release NAME`."
+    ),
+    /// A person released a held backup. It expires like any other.
+    BackupReleased: None,
+    /// An older backup of the site has more than the one that the Restore used.
+    FullerBackup: Some("If you need what it has, run the command in the message."),
+    /// The object is missing from the newest backup, and was taken from an earlier one.
+    FromEarlierBackup: Some("Delete the object if it was removed on purpose."),
+    /// The restored object manages data outside the cluster, which no backup contains.
+    ExternalData: Some("Check that the external resource still exists, and that its controller has adopted it."),
+    /// The content of a VolumeSnapshot is gone or unusable, so the VolumeSnapshot was not restored.
+    SnapshotMissing: Some("Take a new snapshot under another name."),
+    /// The object is a controller's to create, and no controller re-created it.
+    NotRecreated: Some(
+        "Nothing, if it is history such as an old revision. Otherwise check that its controller is running."
+    ),
     /// The account for Apps, or its binding, was removed and made again.
     AccountRestored: Some(
         "Nothing, once. If it comes again, the API server's audit log says who removes the account."
@@ -190,8 +228,8 @@ reasons! {
         "Split the request. If only its own `spec.maxEntities` is in the way, make it again with a larger \
          one."
     ),
-    /// More entities than the default limit, a disk that nothing protects, or a server that the whole
-    /// cluster needs, and no `override`.
+    /// More entities than the default limit, a disk that nothing protects, external data that cannot be
+    /// retained, or a server that the whole cluster needs, and no `override`.
     OverrideRequired: Some(
         "Split the request, or protect what the message names; or make it again with \
          `spec.override.justification`, which more people must approve."
@@ -229,6 +267,10 @@ reasons! {
     // Gate 4, approval.
     /// Enough people approved the digest.
     QuorumReached: None,
+    /// The request is a draft and cannot be approved yet.
+    NotConfirmed: Some(
+        "If you are the requester, read the plan and set `spec.draft` to false. Otherwise the draft expires."
+    ),
     /// Not enough people approved the digest yet.
     AwaitingApprovals: Some(
         "Read the plan. Who agrees, and may approve, runs the command in the message."
@@ -267,6 +309,16 @@ reasons! {
     ComparisonFailed: Some(
         "Bring back what the message names: a kind that is no longer served, the server behind an API, or \
          the store."
+    ),
+    /// The archive of the request's backup cannot be restored, so a new backup is created.
+    BackupUnreadable: Some(
+        "Wait for the new backup. Then find out why the archive was lost: a lifecycle rule, another store, \
+         or a changed key. Other backups may be affected too."
+    ),
+    /// A custom resource that owns data outside the cluster is not marked to be retained yet.
+    ExternalNotRetained: Some(
+        "Wait for the operator to set the mark. If that fails, the condition `Stalled` or \
+         `WithinBlastRadius` gives the cause."
     ),
     /// A volume would go with its claim.
     VolumeNotRetained: Some(
@@ -445,6 +497,13 @@ reasons! {
     /// There is no such Site, or it is another one.
     SiteNotFound: Some(
         "Name a Site that lives. To restore an App, or a part of a site, restore the site first."
+    ),
+    /// This cluster has become the owner of the store.
+    StoreOwned: None,
+    /// Another cluster owns the store, or it is read-only. This cluster only restores.
+    StoreNotOwned: Some(
+        "Give this cluster its own store, or take over with the command in the message: \
+         docs/runbooks/store-ownership.md."
     ),
     /// The object store cannot be written or read.
     StoreUnavailable: Some(

@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::time::Time;
+
 /// A reference to a cluster-scoped object by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -21,4 +23,21 @@ pub struct NamespaceRef {
     pub name: String,
     /// UID of the namespace.
     pub uid: String,
+}
+
+/// The backup of an entity, recorded so that it outlives the Backup object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PlanBackup {
+    /// Name of the Backup.
+    pub name: String,
+    /// Where the archive lies, relative to the operator's store.
+    pub location: String,
+    /// The root digest over its objects.
+    pub digest: String,
+    /// Number of objects in it.
+    pub objects: i64,
+    /// Until when it is kept at least.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_until_time: Option<Time>,
 }

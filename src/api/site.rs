@@ -4,15 +4,18 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::backup::HeldBackup;
 use super::blank;
 use super::condition::Condition;
+
 use super::hook::{Hooks, RestoreHooks};
 use super::names;
 use super::notifier::contact;
-use super::references::{NamespaceRef, ObjectRef};
+use super::references::{NamespaceRef, ObjectRef, PlanBackup};
 use super::restore::drill::DrillOutcome;
 use super::restore::report::{EstimateBasis, StageEstimate, is_none};
 use super::time::Time;
+use super::volumes::{ClaimRule, RestoredVolume};
 
 /// What a Site should be.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -89,6 +92,16 @@ pub struct SiteSpec {
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["group", "kind"])
     )]
     pub restore_status: Vec<StatusRule>,
+    /// Declares which PVCs may come back empty in a restore. The first matching rule applies. A PVC
+    /// without a rule is `Data`. If the list is empty and the Site has an `afterRestore` hook, every PVC
+    /// is `FilledByHook`. Example: `[{"name": "cache-*", "content": "Scratch"}]`.
+    #[serde(
+        default,
+        deserialize_with = "blank::or_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
+    pub claims: Vec<ClaimRule>,
 }
 
 /// Whether the status of a kind comes back with its objects.
@@ -106,8 +119,8 @@ pub struct StatusRule {
     pub restore: bool,
 }
 
-/// When a site is backed up, in CronJob's words. Backups pause while the Site is not Active. Missed
-/// ones are made up for by one.
+/// When a site is backed up, in CronJob syntax. Backups pause while the Site is held, is being restored
+/// or has lost a namespace. One backup makes up for all missed ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSchedule {
@@ -189,7 +202,8 @@ pub struct SiteStatus {
     /// The state in one word, for people; programs read the conditions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<SiteState>,
-    /// The conditions, one of each type: `Ready`, `Reconciling`, `Stalled`; `BackupScheduled`, where
+    /// The conditions, one of each type: `Ready`, `Reconciling`, `Stalled`, `BackupCurrent`;
+    /// `LossDetected`, while a backup is held; `DataRestored`, while volume data is missing; `BackupScheduled`, where
     /// the Site has a schedule; `HooksValid` (the Jobs of its hooks can be created), where it has
     /// hooks.
     #[serde(default)]
@@ -212,6 +226,13 @@ pub struct SiteStatus {
     /// The restore that brought the site back last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_restore: Option<LastRestore>,
+    /// The PVCs whose data a restore could not bring back, at most 100. An entry stays until a Restore
+    /// finds the data or accepts its loss.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_volumes: Vec<RestoredVolume>,
+    /// The backups that do not expire until a person releases them: the newest 20.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_backups: Vec<HeldBackup>,
     /// The hooks of the restore that is under way, or was the last to run some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_hooks: Option<RestoreHooks>,
@@ -350,6 +371,9 @@ pub struct LastRestore {
     /// Objects that could not come back: the Restore names them. Absent: none.
     #[serde(default, skip_serializing_if = "is_none")]
     pub left_out: i64,
+    /// The backup that was restored. If objects were left out, the next Restore takes them from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<PlanBackup>,
     /// When.
     pub verified_time: Time,
 }

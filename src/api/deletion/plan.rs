@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::DeletionPolicySpec;
 use crate::api::backup::VolumeProtection;
-use crate::api::references::NamespaceRef;
+use crate::api::references::{NamespaceRef, PlanBackup};
 use crate::api::site::{LastBackup, LastDrill};
 use crate::api::time::Time;
 
@@ -272,23 +272,6 @@ pub enum EntityPhase {
     Purged,
     /// Released, as it was.
     Released,
-}
-
-/// The backup of an entity, recorded so that it outlives the Backup object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct PlanBackup {
-    /// Name of the Backup.
-    pub name: String,
-    /// Where the archive lies, relative to the operator's store.
-    pub location: String,
-    /// The root digest over its objects.
-    pub digest: String,
-    /// Number of objects in it.
-    pub objects: i64,
-    /// Until when it is kept at least.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keep_until_time: Option<Time>,
 }
 
 /// The sums of a plan.

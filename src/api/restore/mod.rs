@@ -108,7 +108,8 @@ pub struct RestoreSpec {
     #[serde(default, deserialize_with = "blank::or_default")]
     pub on_conflict: OnConflict,
     /// Only these objects of the backups, into sites that live: a Secret that was deleted, say. What
-    /// lives is not touched. Default: everything. Example: `[{"kind": "Secret", "name": "payment"}]`.
+    /// lives is not touched. Without `atTime`, the newest backup that has the objects is used.
+    /// Default: everything. Example: `[{"kind": "Secret", "name": "payment"}]`.
     #[serde(default, deserialize_with = "blank::given", skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     pub include: Option<Vec<ObjectSelector>>,
@@ -126,6 +127,18 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub include_purged: bool,
+    /// Restores a site even though the data of a PVC is lost. A missing PVC is created empty, and a PVC
+    /// that has another volume is left as it is. Default false: the site fails, and its workloads are
+    /// not created.
+    #[serde(
+        default,
+        deserialize_with = "blank::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub accept_data_loss: bool,
+    /// Whether the `afterRestore` hooks of the sites run. If unset, they run unless `include` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_hooks: Option<bool>,
     /// Stops the Restore between two objects. What is back stays; sites that are not whole say so,
     /// and another Restore goes on with them. It cannot be taken back.
     #[serde(default, deserialize_with = "blank::or_default")]
@@ -385,4 +398,12 @@ pub struct RestoreStatus {
     /// When the work ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
+}
+
+/// Returns the plugin command that restores a site, optionally as of a time.
+pub(crate) fn restore_site_command(id: &str, at: Option<Time>) -> String {
+    let is_plain = id.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c));
+    let id = if is_plain { id.to_owned() } else { format!("'{}'", id.replace('\'', r"'\''")) };
+    let at = at.map(|at| format!(" --at {at}")).unwrap_or_default();
+    format!("kubectl reprieve restore site {id}{at}")
 }

@@ -1,0 +1,77 @@
+//! What a Site declares about its PVCs, and what a restore reports about their data.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Declares what some PVCs of a Site contain.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ClaimRule {
+    /// The name of a PVC. A trailing `*` matches any suffix. Example: `cache-redis-*`.
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[-.a-z0-9]*\*?$"))]
+    pub name: String,
+    /// The namespace of the PVC. If unset, the rule applies to every namespace of the Site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub namespace: Option<String>,
+    /// `Data`: a restore stops if the volume is lost. `Scratch`: it may come back empty.
+    /// `FilledByHook`: it may come back empty if the `afterRestore` hooks succeed.
+    pub content: ClaimContent,
+}
+
+/// What a PVC contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ClaimContent {
+    /// Data that exists nowhere else.
+    Data,
+    /// Nothing that is worth keeping, such as a cache.
+    Scratch,
+    /// Data that an `afterRestore` hook loads.
+    FilledByHook,
+}
+
+impl ClaimRule {
+    /// Returns what the first matching rule declares for a PVC.
+    pub fn content_of(rules: &[Self], namespace: &str, name: &str) -> Option<ClaimContent> {
+        let matches = |rule: &&Self| {
+            let prefix = rule.name.strip_suffix('*');
+            prefix.map_or(rule.name == name, |prefix| name.starts_with(prefix))
+                && rule.namespace.as_ref().is_none_or(|own| own == namespace)
+        };
+        rules.iter().find(matches).map(|rule| rule.content)
+    }
+}
+
+/// A PVC of a backup, and where its data comes from after a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoredVolume {
+    /// The PVC, as `namespace/name`.
+    pub claim: String,
+    /// The PersistentVolume that the PVC had in the backup.
+    pub volume: String,
+    /// `Original`, `Snapshot`, `Supplied`, `Empty` or `Unknown`.
+    pub source: VolumeSource,
+}
+
+/// Where the data of a restored PVC comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum VolumeSource {
+    /// The PVC has the volume that it had in the backup.
+    Original,
+    /// The PVC was provisioned from a snapshot.
+    Snapshot,
+    /// A person provided another volume with the data.
+    Supplied,
+    /// The restore created the PVC with a new volume, or could not create it.
+    Empty,
+    /// The PVC already existed with another volume, whose content is unknown.
+    Unknown,
+}
+
+impl VolumeSource {
+    /// Whether the volume is known to contain the tenant's data.
+    pub fn has_data(self) -> bool {
+        matches!(self, Self::Original | Self::Snapshot | Self::Supplied)
+    }
+}
