@@ -223,6 +223,7 @@ async fn write_new_ones() {
             location: written.location.clone(),
             objects_location: None,
             keys_digest: None,
+            summary: None,
             digest: written.manifest.root_digest.clone(),
             objects: written.manifest.count,
             bytes: written.size,

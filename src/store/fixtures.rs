@@ -100,6 +100,7 @@ pub fn catalogued(site: Identity, backup: &str, time: Time, location: &str) -> C
         bytes: 7,
         objects_location: None,
         keys_digest: None,
+        summary: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,
@@ -133,6 +134,8 @@ pub fn purge(uid: &str, request: &str) -> Purge {
         approved_by: vec![],
         backup: None,
         site: None,
+        external: vec![],
+        external_count: None,
     }
 }
 

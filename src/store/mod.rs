@@ -54,8 +54,9 @@ pub use backend::Store;
 pub use backend::options::Options;
 pub use catalogue::Listing;
 pub use catalogue::entry::{
-    CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedTenant, Contents,
+    CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedTenant, Contents, Summary,
 };
+pub use catalogue::retention::{ExtraRetention, Hold};
 pub use catalogue::site_archives::{ArchiveFile, SiteArchives};
 pub use crypto::encryption::Encryption;
 pub use crypto::signing::Keys;

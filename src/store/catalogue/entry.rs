@@ -1,9 +1,11 @@
 //! What the catalogue says of a backup.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::api::{BackupPurpose, ChangedObjects, ReadVersions, Tenant, Time};
+use crate::api::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
@@ -45,6 +47,24 @@ pub struct CatalogueEntry {
     /// What must be known of it without reading it. Absent: an older operator made the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<Contents>,
+    /// What the next backup is compared with. If unset, an older operator wrote the entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<Summary>,
+}
+
+/// The part of a backup's content by which a later backup notices a loss.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Summary {
+    /// The number of objects of each `Kind.group`.
+    pub kinds: BTreeMap<String, u64>,
+    /// The volume of each bound PVC, by `namespace/name`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, String>,
+    /// The location of a recent backup with more objects. It reveals a loss that is spread over
+    /// several backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak: Option<String>,
 }
 
 /// The tenant, as hard to read as the archive.
@@ -87,6 +107,17 @@ pub struct CataloguedKind {
 }
 
 impl CatalogueEntry {
+    /// The backup, as a status refers to it.
+    pub fn as_backup(&self) -> PlanBackup {
+        PlanBackup {
+            name: self.backup.clone(),
+            location: self.location.clone(),
+            digest: self.digest.clone(),
+            objects: self.objects.try_into().unwrap_or(i64::MAX),
+            keep_until_time: self.keep_until_time,
+        }
+    }
+
     /// Where the archive lies that has the objects.
     pub fn objects_lie_at(&self) -> &str {
         self.objects_location.as_ref().unwrap_or(&self.location)

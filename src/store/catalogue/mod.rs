@@ -2,6 +2,7 @@
 //! which backups of which sites there are.
 
 pub(super) mod entry;
+pub(super) mod retention;
 pub(super) mod site_archives;
 pub(super) mod tenant;
 
@@ -140,7 +141,8 @@ impl Store {
         }
         let Some(bytes) = self.get(&path).await? else { return Ok(None) };
         let bad = |damage| StoreError::Entry { location: location.to_owned(), damage };
-        Ok(Some(self.entry(location, &bytes).map_err(bad)))
+        let parse = |store: &Self| store.entry(location, &bytes);
+        Ok(Some(self.parse_signed(location, &bytes, parse).await?.map_err(bad)))
     }
 
     /// The catalogue entry of the archive at this place. None: there is none.
@@ -149,7 +151,11 @@ impl Store {
         self.entry_at(path).await?.transpose()
     }
 
-    fn entry(&self, location: &str, bytes: &[u8]) -> Result<CatalogueEntry, Damage> {
+    pub(in crate::store) fn entry(
+        &self,
+        location: &str,
+        bytes: &[u8],
+    ) -> Result<CatalogueEntry, Damage> {
         let corrupt = |error: serde_json::Error| Damage::Corrupt(error.to_string());
         let mut value: Value = serde_json::from_slice(bytes).map_err(corrupt)?;
         let format = value["format"].as_str().unwrap_or_default();

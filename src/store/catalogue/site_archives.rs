@@ -1,7 +1,7 @@
 //! One site's part of the store as it lies there, and taking away what has expired.
 
-use object_store::PutMode;
 use object_store::path::Path;
+use object_store::{ObjectStoreExt, PutMode};
 
 use super::Listing;
 use crate::api::Time;
@@ -73,6 +73,11 @@ impl Store {
         Ok(archives)
     }
 
+    /// The size of a file in bytes, if it exists and the store answers.
+    pub async fn size_of(&self, location: &str) -> Option<u64> {
+        self.objects.head(&Path::from(location)).await.ok().map(|file| file.size)
+    }
+
     /// What is recorded of Apps of this site's lost namespaces.
     pub async fn newer_apps(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         let found = self.list_folder(&format!("{folder}/{}", layout::LATE)).await?;
@@ -86,6 +91,7 @@ impl Store {
     }
 
     pub async fn mark_expired(&self, archive: &str) -> Result<(), StoreError> {
+        self.check_writable()?;
         let mark = expired_mark(archive);
         let write = upload::put(&*self.objects, &mark, "{}\n".into(), PutMode::Overwrite);
         write.await.map(drop).map_err(|error| self.unwritable(error))
@@ -99,6 +105,7 @@ impl Store {
     pub async fn take_marked_away(&self, archive: &str) -> Result<(), StoreError> {
         self.delete_if_there(&Path::from(layout::catalogue_entry(archive))).await?;
         self.delete_if_there(&Path::from(archive)).await?;
+        self.delete_retention(archive).await?;
         self.unmark_expired(archive).await
     }
 }

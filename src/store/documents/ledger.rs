@@ -90,4 +90,14 @@ impl Store {
     pub async fn restored(&self) -> Result<Documents<Restored>, StoreError> {
         self.documents(layout::RESTORED).await
     }
+
+    /// Returns the purge of the entity with this ID and UID, unless a Restore has undone it.
+    pub async fn purge_in_force(&self, id: &str, uid: &str) -> Result<Option<Purge>, StoreError> {
+        let purges = self.purges_of(id).await?;
+        let Some(purge) = purges.good.into_iter().find(|purge| purge.uid == uid) else {
+            return Ok(None);
+        };
+        let restored = self.restored_of(id).await?;
+        Ok(restored.good.iter().all(|restored| restored.time < purge.time).then_some(purge))
+    }
 }

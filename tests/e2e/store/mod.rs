@@ -91,6 +91,7 @@ fn listed(backup: &str, written: &Written) -> CatalogueEntry {
         bytes: written.size,
         objects_location: None,
         keys_digest: None,
+        summary: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -1,0 +1,116 @@
+//! Documents that keep an archive for longer than its catalogue entry says: a raised `keepUntilTime`,
+//! and a hold. They are in the store, so that they outlast the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use object_store::path::Path;
+use serde::{Deserialize, Serialize};
+
+use crate::api::{HeldBackup, Time};
+use crate::store::backend::Store;
+use crate::store::error::StoreError;
+use crate::store::layout::{self, ARCHIVE_SUFFIX};
+
+const FORMAT: &str = "reprieve.dev/retention/v1";
+const ROOT: &str = "retention";
+const KEEP: &str = ".keep.json";
+const HOLD: &str = ".hold.json";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Keep {
+    format: String,
+    keep_until_time: Time,
+}
+
+/// A hold on an archive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Hold {
+    format: String,
+    pub site_id: String,
+    pub location: String,
+    pub backup: HeldBackup,
+}
+
+impl Hold {
+    pub fn new(site_id: &str, location: &str, backup: HeldBackup) -> Self {
+        let (format, site_id, location) = (FORMAT.into(), site_id.into(), location.into());
+        Self { format, site_id, location, backup }
+    }
+}
+
+/// The retention documents of some archives.
+#[derive(Clone, Debug, Default)]
+pub struct ExtraRetention {
+    /// Raised times, by the location of the archive.
+    pub keep_until: BTreeMap<String, Time>,
+    /// Oldest first.
+    pub holds: Vec<Hold>,
+    /// Archives with a document that the current keys cannot read. They must be kept.
+    pub unreadable: BTreeSet<String>,
+}
+
+/// Maps a path below `sites/` to the same path below `retention/`.
+fn mirrored(path: &str) -> String {
+    format!("{ROOT}{}", path.strip_prefix(layout::SITES).unwrap_or(path))
+}
+
+fn place(archive: &str, suffix: &str) -> String {
+    mirrored(archive.strip_suffix(ARCHIVE_SUFFIX).unwrap_or(archive)) + suffix
+}
+
+fn archive_at(place: &str, suffix: &str) -> Option<String> {
+    let base = place.strip_prefix(ROOT)?.strip_suffix(suffix)?;
+    Some(format!("{}{base}{ARCHIVE_SUFFIX}", layout::SITES))
+}
+
+impl Store {
+    /// Records that an archive must be kept until this time.
+    pub async fn keep_until(&self, archive: &str, time: Time) -> Result<(), StoreError> {
+        let keep = Keep { format: FORMAT.to_owned(), keep_until_time: time };
+        self.put_over(&place(archive, KEEP), &keep).await
+    }
+
+    pub async fn hold(&self, hold: &Hold) -> Result<(), StoreError> {
+        self.put_over(&place(&hold.location, HOLD), hold).await
+    }
+
+    pub async fn release(&self, archive: &str) -> Result<(), StoreError> {
+        self.delete_if_there(&Path::from(place(archive, HOLD))).await
+    }
+
+    /// Reads the documents of the archives below a directory: that of one site, or `sites` for all.
+    pub async fn extra_retention(&self, folder: &str) -> Result<ExtraRetention, StoreError> {
+        let mut found = ExtraRetention::default();
+        for file in self.list(&mirrored(folder)).await? {
+            let place = file.location.as_ref();
+            let (archive, read) = if let Some(archive) = archive_at(place, KEEP) {
+                let read = self.document::<Keep>(place).await;
+                let time = |keep: Keep| (archive.clone(), keep.keep_until_time);
+                let read = read.map(|keep| found.keep_until.extend(keep.map(time)));
+                (archive, read)
+            } else if let Some(archive) = archive_at(place, HOLD) {
+                (archive, self.document::<Hold>(place).await.map(|hold| found.holds.extend(hold)))
+            } else {
+                continue;
+            };
+            match read {
+                Ok(()) => {}
+                Err(error) if error.may_pass() => return Err(error),
+                Err(error) => {
+                    tracing::warn!("{archive} is kept, because {error}");
+                    found.unreadable.insert(archive);
+                }
+            }
+        }
+        found.holds.sort_by_key(|hold| hold.backup.time);
+        Ok(found)
+    }
+
+    /// Deletes the documents of an archive that has expired.
+    pub(super) async fn delete_retention(&self, archive: &str) -> Result<(), StoreError> {
+        self.delete_if_there(&Path::from(place(archive, KEEP))).await?;
+        self.release(archive).await
+    }
+}
