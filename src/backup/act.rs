@@ -6,11 +6,12 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::batch::View;
-use super::claims::{self, Claim};
 use super::decide::replaced_namespace;
 use super::decision::{ForSite, Job};
 use super::facts::{Facts, MadeBackup, Outcome};
+use super::loss::{self, Tally};
 use super::unchanged::{self, ReadBack, Unchanged};
+use super::{claims, retention};
 use crate::api::{ChangedObjects, ReadVersions, Reason, Time, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Freshness;
@@ -40,6 +41,7 @@ async fn try_back_up(
     survey: Option<Arc<Survey>>,
 ) -> Result<Outcome, Outcome> {
     // Before the work, not after it: a store that is away costs one small request.
+    store.check_writable().map_err(unavailable)?;
     store.is_there().await.map_err(unavailable)?;
     let view = View::now(ctx, survey).await.map_err(unseen)?;
     let same = unchanged::find(ctx, store, job, &view).await;
@@ -51,8 +53,11 @@ async fn try_back_up(
         }
         None => write_objects(store, job, &view).await?,
     };
-    let (volumes, lost_disks) = claims::protection(ctx, read.claims).await.map_err(unseen)?;
-    let result = MadeBackup {
+    let (volumes, lost_disks) =
+        claims::protection(ctx, &read.tally.claims).await.map_err(unseen)?;
+    let mut result = MadeBackup {
+        loss: None,
+        held: vec![],
         location: written.location.clone(),
         digest: written.manifest.root_digest.clone(),
         objects: clamp(written.manifest.count),
@@ -74,7 +79,7 @@ async fn try_back_up(
         Err(error) if error.may_pass() => return Err(unavailable(error)),
         Err(error) => return Ok(Outcome::NotVerified(result, error.to_string())),
     }
-    let entry = CatalogueEntry {
+    let mut entry = CatalogueEntry {
         digest: result.digest.clone(),
         objects: written.manifest.count,
         resource_versions: Some(result.versions.clone()),
@@ -83,6 +88,11 @@ async fn try_back_up(
         keys_digest: Some(store.keys_digest()),
         ..entry
     };
+    let (summary, loss) =
+        loss::compare(store, job, &entry, &read.tally).await.map_err(unavailable)?;
+    entry.summary = Some(summary);
+    result.loss = loss;
+    result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
     store.enter(&entry).await.map_err(unavailable)?;
     if result.same_as.is_some() {
         ctx.metrics.unchanged_backups.inc();
@@ -97,9 +107,9 @@ async fn refer(
     same: Unchanged,
     seen: Time,
 ) -> Result<(CatalogueEntry, Written, Read), StoreError> {
-    let Unchanged { entry: last, archive: ReadBack { manifest, claims, .. }, versions } = same;
+    let Unchanged { entry: last, archive: ReadBack { manifest, tally, .. }, versions } = same;
     // It must not pass for newer than a backup that has seen the site later.
-    let time = seen.min(job.header.time).max(last.time);
+    let time = seen.min(job.header.time).max(last.time.plus_seconds(1).min(job.header.time));
     let header =
         Header { format: archive::REFERENCE_FORMAT.to_owned(), time, ..job.header.clone() };
     let writer = store.write(&job.entry.location, &header)?;
@@ -112,7 +122,7 @@ async fn refer(
         ..job.entry.clone()
     };
     let changed = ChangedObjects::default();
-    Ok((entry, written, Read { claims, versions, changed, contents: last.contents }))
+    Ok((entry, written, Read { tally, versions, changed, contents: last.contents }))
 }
 
 async fn write_objects(
@@ -194,7 +204,7 @@ async fn begin(job: &Job, view: &View) -> Result<Walk> {
 }
 
 struct Read {
-    claims: Vec<Claim>,
+    tally: Tally,
     versions: ReadVersions,
     changed: ChangedObjects,
     contents: Option<Contents>,
@@ -202,14 +212,12 @@ struct Read {
 
 /// Writes all of a site, and looks what changed meanwhile.
 async fn write(writer: &mut ArchiveWriter, mut walk: Walk, view: &View) -> Result<Read, Outcome> {
-    let mut claims = vec![];
+    let mut tally = Tally::default();
     let mut inventory = Inventory::default();
     while let Some(Whole { object, live, derived }) = walk.next_whole().await.map_err(unseen)? {
         if !derived {
             inventory.add(&object, &view.kinds);
-        }
-        if !derived && Claim::is(&object.key) {
-            claims.push(Claim::of(&object.key, &object.form, object.state));
+            tally.add(&object.key, object.state, Some(&live), || object.form.clone());
         }
         let entry = Entry {
             key: object.key,
@@ -224,7 +232,7 @@ async fn write(writer: &mut ArchiveWriter, mut walk: Walk, view: &View) -> Resul
     }
     let (versions, changed) = walk.changes(view.survey.as_deref()).await.map_err(unseen)?;
     let contents = Contents { apps: inventory.apps, kinds: inventory.kinds.into_iter().collect() };
-    Ok(Read { claims, versions, changed, contents: Some(contents) })
+    Ok(Read { tally, versions, changed, contents: Some(contents) })
 }
 
 /// Tells the Site of its newest backup: these fields alone, and only if it is still that Site.
@@ -234,6 +242,9 @@ pub async fn record_last_backup(ctx: &Context, facts: &Facts, told: &ForSite) ->
         return Ok(());
     };
     let mut status = json!({ "lastBackup": told.last_backup });
+    if site.status.as_ref().is_none_or(|status| status.held_backups != told.held) {
+        status["heldBackups"] = json!(told.held);
+    }
     if let Some((slot, next)) = told.slot {
         status["lastScheduleTime"] = json!(slot);
         status["nextBackupTime"] = json!(next);

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
 use serde_json::Value;
 
-use crate::api::{Protection, VolumeProtection};
+use crate::api::{Protection, VolumeProtection, names};
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::disks::volumes::not_its_own;
@@ -17,6 +17,8 @@ pub struct Claim {
     name: String,
     volume: Option<String>,
     bound: bool,
+    /// The volume whose data this PVC has taken over.
+    replaces: Option<String>,
 }
 
 impl Claim {
@@ -29,7 +31,20 @@ impl Claim {
             name: format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name),
             volume: object["spec"]["volumeName"].as_str().map(str::to_owned),
             bound: state == ObjectState::Ready,
+            replaces: object["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME]
+                .as_str()
+                .map(str::to_owned),
         }
+    }
+
+    /// The PVC and its volume, if it is bound.
+    pub fn bound_volume(&self) -> Option<(String, String)> {
+        Some((self.name.clone(), self.volume.clone().filter(|_| self.bound)?))
+    }
+
+    /// The PVC and the volume that it replaces, if there is one.
+    pub fn replaced_volume(&self) -> Option<(String, String)> {
+        Some((self.name.clone(), self.replaces.clone()?))
     }
 }
 
@@ -38,13 +53,13 @@ impl Claim {
 /// another claim's, with what is so with each.
 pub async fn protection(
     ctx: &Context,
-    claims: Vec<Claim>,
+    claims: &[Claim],
 ) -> Result<(Vec<VolumeProtection>, Vec<String>)> {
     let api: Api<PersistentVolume> = Api::all(ctx.client.clone());
     let (mut all, mut lost) = (vec![], vec![]);
-    for Claim { name: claim, volume, bound } in claims {
+    for &Claim { name: ref claim, ref volume, bound, .. } in claims {
         // One that was never bound has none.
-        let Some(volume) = &volume else { continue };
+        let Some(volume) = volume else { continue };
         let mut protection = Protection::None;
         let live = api.get_opt(volume).await.during(format!("read the volume {volume}"))?;
         let (namespace, name) = claim.split_once('/').unwrap_or_default();
@@ -60,7 +75,7 @@ pub async fn protection(
                 }
             }
         }
-        all.push(VolumeProtection { claim, protection, snapshot: None });
+        all.push(VolumeProtection { claim: claim.clone(), protection, snapshot: None });
     }
     by_snapshots(ctx, &mut all).await?;
     Ok((all, lost))

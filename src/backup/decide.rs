@@ -26,6 +26,8 @@ const MARGIN_SECONDS: i64 = 86_400;
 const RESTORING: Duration = Duration::from_secs(10);
 
 const CLOCKS: Duration = Duration::from_secs(30);
+/// How long to wait for the Site controller to record a new namespace.
+const NAMESPACES: Duration = Duration::from_secs(1);
 
 /// Between two looks at a hook that is under way: at first, and at most.
 const HOOK_LOOKS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
@@ -83,13 +85,37 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
         let next = Next::Wait(CLOCKS);
         return Step::Report(not_made(facts, Reason::ClocksDisagree, message, next, now));
     }
-    Step::BackUp(job(facts, identity, site, now))
+    let job = job(facts, identity, site, now);
+    let ready = site.status.as_ref().and_then(|status| status.conditions.get(ConditionType::Ready));
+    let is_settled = ready.is_some_and(|ready| {
+        ready.observed_generation == site.metadata.generation
+            && ready.reason != Reason::Progressing.as_str()
+    });
+    if job.namespaces != site.namespace_names() && !is_settled {
+        let status =
+            unknown_yet(facts, Reason::Progressing, "waiting for the Site's namespaces", now);
+        return Step::Report(Decision {
+            status,
+            for_site: None,
+            notes: vec![],
+            next: Next::Wait(NAMESPACES),
+        });
+    }
+    if job.namespaces.is_empty() {
+        let why = ready.map_or("", |ready| &ready.message);
+        return refuse(
+            Reason::EntityNotActive,
+            format!("the Site {} owns no namespace: {why}", reference.name),
+        );
+    }
+    Step::BackUp(job)
 }
 
 fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
     let backup = &facts.backup;
     let (name, uid) = (backup.name_any(), backup.uid().unwrap_or_default());
     let location = layout::archive(&site.id, &name, &uid, &facts.attempt);
+    let status = live.status.as_ref();
     Job {
         header: Header {
             format: archive::FORMAT.to_owned(),
@@ -99,8 +125,11 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             resource_version: None,
         },
         site_object: facts.site_object.clone(),
-        namespaces: live.namespace_names(),
-        recorded: live.status.iter().flat_map(|status| status.namespaces.clone()).collect(),
+        namespaces: facts.owned.clone(),
+        recorded: status.map(|status| status.namespaces.clone()).unwrap_or_default(),
+        predecessor: facts.last.as_ref().and_then(|last| last.status.as_ref()?.location.clone()),
+        last_restore: status.and_then(|status| status.last_restore.clone()).map(Box::new),
+        claim_rules: live.spec.claims.clone(),
         entry: CatalogueEntry {
             format: catalogue::FORMAT.to_owned(),
             backup: name,
@@ -118,11 +147,13 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             changed_objects: None,
             keep_until_time: backup.spec.keep_until_time,
             contents: None,
+            summary: None,
         },
         // What a deletion rests on is that request's alone.
         last: facts
             .last
             .as_ref()
+            .filter(|_| backup.spec.purpose == BackupPurpose::Scheduled)
             .filter(|last| last.spec.purpose != BackupPurpose::BeforeDeletion)
             .and_then(|last| {
                 let status = last.status.clone()?;
@@ -212,24 +243,41 @@ fn verified(facts: &Facts, result: &MadeBackup, now: Time) -> Decision {
     let last_backup = LastBackup { name, verified_time: now, objects };
     let slot = facts.site.as_ref().and_then(|site| unnoted_slot(site, &last_backup));
     let verified = EventRecord::normal(Reason::Verified, message);
+    let loss = result.loss.as_ref().zip(facts.site.as_ref()).map(|(held, site)| {
+        let message = held.describe(&site.spec.id);
+        set(&mut status, ConditionType::LossDetected, true, held.reason(), &message, now);
+        EventRecord::warning(held.reason(), message)
+    });
     Decision {
         status,
-        for_site: Some(ForSite { last_backup, slot }),
-        notes: lost_disks(result).into_iter().chain([verified]).collect(),
+        for_site: Some(ForSite { last_backup, held: result.held.clone(), slot }),
+        notes: lost_disks(result).into_iter().chain(loss).chain([verified]).collect(),
         next: Next::Done,
     }
 }
 
-/// What a Backup says that was verified, once the archive with its objects is found damaged. It stays ended: made
-/// again, it would be of another time.
-pub fn revoked(old: &BackupStatus, damage: &StoreError, now: Time) -> (BackupStatus, EventRecord) {
-    let (mut status, reason) = (old.clone(), Reason::ArchiveInvalid);
-    let message = format!(
-        "{damage}: this backup cannot be restored; the next one of the site has an archive of its own"
-    );
+/// Updates `Verified` of a completed Backup after its archive was read again. Returns `None` if
+/// nothing changes. The Backup stays completed: a new attempt would capture another moment.
+pub fn reverified(
+    old: &BackupStatus,
+    damage: Option<&StoreError>,
+    now: Time,
+) -> Option<(BackupStatus, EventRecord)> {
+    if old.conditions.is_true(ConditionType::Verified) == damage.is_none() {
+        return None;
+    }
+    let mut status = old.clone();
+    let Some(damage) = damage else {
+        let message = "the archive is readable again";
+        status.conditions.unset(ConditionType::Stalled);
+        set(&mut status, ConditionType::Verified, true, Reason::Verified, message, now);
+        return Some((status, EventRecord::normal(Reason::Verified, message.to_owned())));
+    };
+    let (reason, message) =
+        (Reason::ArchiveInvalid, format!("this backup cannot be restored: {damage}"));
     set(&mut status, ConditionType::Verified, false, reason, &message, now);
     set(&mut status, ConditionType::Stalled, true, reason, &message, now);
-    (status, EventRecord::warning(reason, message))
+    Some((status, EventRecord::warning(reason, message)))
 }
 
 /// What is told of claims without their disks: a backup cannot give them back what was on them.
@@ -238,7 +286,7 @@ fn lost_disks(result: &MadeBackup) -> Option<EventRecord> {
         return None;
     }
     let text = format!(
-        "{}. No backup holds what was on a disk, and a restore gives these claims new, empty ones: bring the data back from a copy of the storage system, or delete the claims if nobody needs it",
+        "{}. No backup holds what was on a disk, and a restore stops at these claims: bring the data back from a copy of the storage system, or delete the claims if nobody needs it",
         result.lost_disks.iter().take(5).cloned().collect::<Vec<_>>().join("; ")
     );
     Some(EventRecord::warning(Reason::DiskMissing, text))

@@ -19,6 +19,7 @@ fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         site_object: json!(site).into(),
         site: site.map(|site| serde_json::from_value(site).unwrap()),
         follows: false,
+        owned: vec!["acme".to_owned()],
         held_apps: vec![],
         last: None,
         attempt: "0f".to_owned(),
@@ -122,6 +123,8 @@ fn made_once_and_never_again() {
     let Step::BackUp(job) = decide(&facts, now()) else { panic!("not made") };
     assert_eq!(job.entry.location, "sites/site-1/b.bu.0f.jsonl.zst");
     let result = MadeBackup {
+        loss: None,
+        held: vec![],
         location: job.entry.location,
         digest: "sha256:00".into(),
         objects: 3,
@@ -218,4 +221,22 @@ fn a_backup_says_how_its_hooks_stand() {
     assert_eq!(decision.status.hooks.len(), 1);
     let said = &decision.status.conditions.get(ConditionType::Succeeded).unwrap().message;
     assert!(said.ends_with("then make another Backup"), "{said}");
+}
+
+#[test]
+fn only_namespaces_that_the_site_owns_are_backed_up() {
+    let step = |wanted: &[&str], reason: &str| {
+        let ready = json!({"type": "Ready", "status": "False", "reason": reason, "lastTransitionTime": now()});
+        let mut site = site(json!({}), json!({"conditions": [ready]}));
+        site["spec"]["namespaces"] = json!(wanted);
+        let mut facts = facts(json!({"name": "acme"}), Some(site));
+        facts.owned.retain(|name| wanted.contains(&name.as_str()));
+        decide(&facts, now())
+    };
+    let Step::BackUp(job) = step(&["globex", "acme"], "NamespaceNotAdoptable") else {
+        panic!("not made")
+    };
+    assert_eq!(job.namespaces, ["acme"]);
+    assert_eq!(reported(step(&["acme", "new"], "Progressing")).next, Next::Wait(NAMESPACES));
+    assert!(reported(step(&["globex"], "NamespaceNotAdoptable")).status.has_ended());
 }

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::api::{BackupStatus, LastBackup, NamespaceRef, Time};
+use crate::api::{
+    BackupStatus, ClaimRule, HeldBackup, LastBackup, LastRestore, NamespaceRef, Time,
+};
 use crate::cluster::EventRecord;
 use crate::store::{CatalogueEntry, Header};
 
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "one exists per reconcile")]
 pub enum Step {
     Report(Decision),
     BackUp(Job),
@@ -26,6 +29,10 @@ pub struct Job {
     pub entry: CatalogueEntry,
     /// The archive to which this backup may refer, if the site has not changed since.
     pub last: Option<Box<LastArchive>>,
+    /// The location of the previous backup, if the cluster knows it.
+    pub predecessor: Option<String>,
+    pub last_restore: Option<Box<LastRestore>>,
+    pub claim_rules: Vec<ClaimRule>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +55,7 @@ pub struct Decision {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ForSite {
     pub last_backup: LastBackup,
+    pub held: Vec<HeldBackup>,
     /// Its slot and when the next one begins, where the schedule has left these to it.
     pub slot: Option<(Time, Option<Time>)>,
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::api::{
-    Backup, ChangedObjects, Deletion, ReadVersions, Reason, Site, Time, VolumeProtection,
+    Backup, ChangedObjects, Deletion, HeldBackup, ReadVersions, Reason, Site, Time,
+    VolumeProtection,
 };
 
 #[derive(Clone, Debug)]
@@ -16,9 +17,11 @@ pub struct Facts {
     pub site_object: Arc<Value>,
     /// Whether another Backup of the Site was made for the same DeletionRequest before.
     pub follows: bool,
+    /// The namespaces in the Site's spec that it owns. The spec can name another tenant's by mistake.
+    pub owned: Vec<String>,
     /// For what Apps of the Site are held. Asked only where the Site has hooks.
     pub held_apps: Vec<Deletion>,
-    /// The last verified backup of the Site, for one on schedule.
+    /// The last verified backup of the Site.
     pub last: Option<Backup>,
     /// What tells this attempt from every other.
     pub attempt: String,
@@ -36,6 +39,10 @@ pub enum Outcome {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct MadeBackup {
+    /// The earlier backup that is held because this one lacks much of it.
+    pub loss: Option<HeldBackup>,
+    /// All held backups of the site.
+    pub held: Vec<HeldBackup>,
     pub location: String,
     pub digest: String,
     pub objects: i64,

@@ -21,7 +21,7 @@ pub async fn before(ctx: &Context, store: &Store, facts: &mut Facts) -> Result<O
         return Ok(None);
     }
     if records.is_empty()
-        && let Err(error) = store.is_there().await
+        && let Err(error) = store.is_there().await.and_then(|()| store.check_writable())
     {
         // They are run once: not for a backup that cannot be made now.
         let failed = Outcome::Failed(Reason::StoreUnavailable, error.to_string());
@@ -39,6 +39,10 @@ pub async fn before(ctx: &Context, store: &Store, facts: &mut Facts) -> Result<O
         owner: (names::LABEL_SITE, &name),
         of: &of,
         hooks: &hooks,
+        env: &[
+            ("REPRIEVE_SITE_ID", site.spec.id.clone()),
+            ("REPRIEVE_BACKUP_NAME", facts.backup.name_any()),
+        ],
     };
     let rest = decide::why_hooks_are_skipped(facts);
     loop {

@@ -18,9 +18,12 @@ mod hooks;
 pub mod housekeeping;
 mod kept_disks;
 mod lists;
+mod loss;
 mod observe;
+mod retention;
 mod schedule;
 mod unchanged;
+
 mod watch;
 
 use std::sync::Arc;
@@ -71,6 +74,15 @@ async fn reconcile(
     let Some(mut facts) = observe::observe(&ctx, &backup.name_any()).await? else {
         return Ok(Action::await_change());
     };
+    if facts.backup.has_ended() && retention::is_pending(&facts.backup) {
+        retention::reconcile(&ctx, &store, &facts.backup).await?;
+        return Ok(Action::await_change());
+    }
+    // A Restore selects backups by their time, which has whole seconds. No two may share one.
+    let last = facts.site.as_ref().and_then(|site| site.status.as_ref()?.last_backup.as_ref());
+    if !facts.backup.has_ended() && last.is_some_and(|last| last.verified_time == ctx.now()) {
+        return Ok(Action::requeue(Duration::from_millis(250)));
+    }
     let decision = match decide::decide(&facts, ctx.now()) {
         Step::Report(decision) => decision,
         Step::BackUp(job) => match hooks::before(&ctx, &store, &mut facts).await? {

@@ -1,6 +1,7 @@
 //! What is read, live, before a backup is decided on.
 
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
+use k8s_openapi::api::core::v1::Namespace;
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Resource, ResourceExt};
@@ -8,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::facts::Facts;
-use crate::api::{App, Backup, BackupPurpose, Deletion, Site, names};
+use crate::api::{App, Backup, Deletion, Site, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::{Context, During, Error, Result, get_cached};
@@ -27,17 +28,29 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         None => (false, vec![]),
     };
     let last = match &site {
-        Some(site) if backup.spec.purpose == BackupPurpose::Scheduled && !backup.has_ended() => {
-            last_verified(&backups, site).await?
-        }
+        Some(site) if !backup.has_ended() => last_verified(&backups, site).await?,
         _ => None,
+    };
+    let owned = match &site {
+        Some(site) if !backup.has_ended() => owned_namespaces(ctx, site).await?,
+        _ => vec![],
     };
     let api_time = match backup.has_ended() {
         true => None,
         false => Some(ctx.recent_api_time().await?),
     };
     let (site_object, attempt) = (site_object.unwrap_or_default().into(), attempt()?);
-    Ok(Some(Facts { backup, site, site_object, follows, held_apps, last, attempt, api_time }))
+    Ok(Some(Facts {
+        backup,
+        site,
+        site_object,
+        follows,
+        owned,
+        held_apps,
+        last,
+        attempt,
+        api_time,
+    }))
 }
 
 async fn read_site(ctx: &Context, name: &str) -> Result<Option<(Site, Value)>> {
@@ -47,6 +60,26 @@ async fn read_site(ctx: &Context, name: &str) -> Result<Option<(Site, Value)>> {
     let Some(object) = object else { return Ok(None) };
     let site = Site::deserialize(&object).map_err(kube::Error::SerdeError).during(doing)?;
     Ok(Some((site, object)))
+}
+
+/// The namespaces that the Site has recorded, or that carry its label. Only the operator writes either.
+async fn owned_namespaces(ctx: &Context, site: &Site) -> Result<Vec<String>> {
+    let api: Api<Namespace> = Api::all(ctx.client.clone());
+    let mut owned = vec![];
+    for name in site.namespace_names() {
+        let is_recorded =
+            site.status.iter().flat_map(|status| &status.namespaces).any(|it| it.name == name);
+        if is_recorded || {
+            let live =
+                api.get_metadata_opt(&name).await.during(format!("read the namespace {name}"))?;
+            live.is_some_and(|live| {
+                live.labels().get(names::LABEL_SITE) == site.metadata.name.as_ref()
+            })
+        } {
+            owned.push(name);
+        }
+    }
+    Ok(owned)
 }
 
 async fn last_verified(backups: &Api<Backup>, site: &Site) -> Result<Option<Backup>> {

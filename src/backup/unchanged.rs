@@ -1,16 +1,14 @@
 //! The last backup of a site, where an archive that is made now would hold the same: it is read to its end, as if it
 //! had just been written, and the site is asked what has changed since.
 
-use kube::{Api, ResourceExt};
-
 use super::batch::View;
-use super::claims::Claim;
-use super::decide::{may_serve_again, revoked};
+use super::decide::may_serve_again;
 use super::decision::Job;
-use super::lists::backups_of;
-use crate::api::{Backup, ReadVersions};
+use super::loss::Tally;
+use super::retention::verify;
+use crate::api::ReadVersions;
+use crate::cluster::Context;
 use crate::cluster::objects::site_objects::Archived;
-use crate::cluster::{Context, Error, Result, write_status};
 use crate::store::{CatalogueEntry, Damage, Expected, Header, Manifest, Store, StoreError};
 
 pub struct Unchanged {
@@ -24,7 +22,7 @@ pub struct Unchanged {
 pub struct ReadBack {
     pub header: Header,
     pub manifest: Manifest,
-    pub claims: Vec<Claim>,
+    pub tally: Tally,
 }
 
 /// None: something has changed, or nobody can tell. What fails here is met again by whoever writes an archive, and
@@ -44,7 +42,7 @@ pub async fn find(ctx: &Context, store: &Store, job: &Job, view: &View) -> Optio
         // A newer release wrote it.
         Err(StoreError::Archive { damage: Damage::Format(_), .. }) => return None,
         Err(damage) => {
-            if let Err(error) = revoke(ctx, store, &site.id, location, &damage).await {
+            if let Err(error) = verify::site(ctx, store, &site.id).await {
                 tracing::error!("{damage}, and its Backups cannot say so: {error}");
             }
             return None;
@@ -66,39 +64,12 @@ async fn read_back(
 ) -> Result<(ReadBack, Archived), StoreError> {
     let mut reader = store.read(location, expected).await?;
     let header = reader.header().clone();
-    let (mut objects, mut claims) = (Archived::default(), vec![]);
+    let (mut objects, mut tally) = (Archived::default(), Tally::default());
     while let Some(entry) = reader.next_raw().await? {
-        if !entry.derived && Claim::is(&entry.key) {
-            claims.push(Claim::of(&entry.key, &entry.object(), entry.state));
+        if !entry.derived {
+            tally.add(&entry.key, entry.state, entry.live.as_ref(), || entry.object());
         }
         objects.add(&entry.key, entry.live.as_ref());
     }
-    Ok((ReadBack { header, manifest: reader.into_manifest()?, claims }, objects))
-}
-
-/// Takes `Verified` back from every Backup whose objects lie in this archive.
-async fn revoke(
-    ctx: &Context,
-    store: &Store,
-    id: &str,
-    location: &str,
-    damage: &StoreError,
-) -> Result<()> {
-    let entries = store.backups_of(id).await;
-    let mut entries = entries.map_err(|error| Error::answer("read the catalogue", error))?;
-    entries.retain(|entry| entry.objects_lie_at() == location);
-    let mut backups: Vec<Backup> =
-        backups_of(ctx, id).await?.into_iter().filter_map(|b| b.0.ok()).collect();
-    // The newest one last: by it the next attempt finds what a crash has left undone.
-    backups.sort_by_key(|backup| (backup.creation_timestamp(), backup.name_any()));
-    let api: Api<Backup> = Api::all(ctx.client.clone());
-    for backup in backups.iter().filter(|backup| backup.is_verified()) {
-        let Some(old) = &backup.status else { continue };
-        if entries.iter().any(|entry| Some(&entry.location) == old.location.as_ref()) {
-            let (status, note) = revoked(old, damage, ctx.now());
-            write_status(&api, backup, Some(old), &status, false).await?;
-            ctx.record_event(backup, &note).await;
-        }
-    }
-    Ok(())
+    Ok((ReadBack { header, manifest: reader.into_manifest()?, tally }, objects))
 }

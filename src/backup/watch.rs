@@ -1,5 +1,5 @@
-//! The watch of Backups. Most have ended, three of each site: they are not reconciled, and a short row is all that
-//! is kept of each.
+//! The watch of Backups. Most have ended, three of each site: they are reconciled only after a person
+//! changes them, and a short row is all that is kept of each.
 
 use std::collections::{HashMap, HashSet};
 use std::future::ready;
@@ -11,6 +11,7 @@ use kube::runtime::watcher::Event;
 use kube::runtime::{Controller, WatchStreamExt, reflector};
 use kube::{Api, Client, ResourceExt};
 
+use super::retention::is_pending;
 use crate::api::{Backup, BackupPurpose, Time};
 use crate::cluster::events;
 
@@ -24,7 +25,6 @@ pub struct Ended {
     pub created: Option<Time>,
     pub verified: bool,
     pub purpose: BackupPurpose,
-    pub keep_until: Option<Time>,
 }
 
 impl Ended {
@@ -35,7 +35,6 @@ impl Ended {
             created: backup.metadata.creation_timestamp.as_ref().map(Time::from),
             verified: backup.is_verified(),
             purpose: backup.spec.purpose,
-            keep_until: backup.spec.keep_until_time,
         })
     }
 }
@@ -64,12 +63,16 @@ impl History {
             Event::Init => rows.sites.clear(),
             Event::InitApply(DeserializeGuard(Ok(backup))) if backup.has_ended() => {
                 rows.set(backup, Ended::of(backup));
-                return None;
+                if !is_pending(backup) {
+                    return None;
+                }
             }
             Event::Apply(DeserializeGuard(Ok(backup))) if backup.has_ended() => {
                 rows.set(backup, Ended::of(backup));
                 rows.grown.insert(backup.spec.site_ref.name.clone());
-                return Some(Event::Delete(DeserializeGuard(Ok(backup.clone()))));
+                if !is_pending(backup) {
+                    return Some(Event::Delete(DeserializeGuard(Ok(backup.clone()))));
+                }
             }
             Event::Delete(DeserializeGuard(Ok(backup))) => rows.set(backup, None),
             _ => {}

@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use super::*;
+use crate::api::HeldBackup;
 use crate::store::fixtures::catalogued;
-use crate::store::{Damage, Identity, Listing, StoreError, layout};
+use crate::store::{Damage, Hold, Identity, Listing, StoreError, Summary, layout};
 
 fn at(seconds: i64) -> Time {
     chrono::DateTime::from_timestamp(1_800_000_000 + seconds, 0).unwrap().into()
@@ -38,7 +39,7 @@ fn archives(entries: Vec<CatalogueEntry>) -> SiteArchives {
 
 fn living(keep_days: Option<i64>) -> Owner {
     let keep = keep_days.map(|days| days * DAY);
-    Owner { lives: Some(("u1".into(), keep)), purged: BTreeSet::new() }
+    Owner { lives: Some(("u1".into(), keep)), ..Owner::default() }
 }
 
 fn gone(archives: &SiteArchives, owner: &Owner, needed: &Needed, day: i64) -> Vec<String> {
@@ -107,7 +108,11 @@ fn before_a_deletion_the_backup_object_says_how_long() {
     let mut before = entry("u1", 0, Some(1));
     before.purpose = BackupPurpose::BeforeDeletion;
     let mut all = archives(vec![before.clone(), entry("u1", 1, Some(99))]);
-    assert_eq!(gone(&all, &living(None), &Needed::default(), 50), [""; 0], "its Backup is gone");
+    assert_eq!(
+        gone(&all, &living(None), &Needed::default(), 50),
+        [""; 0],
+        "no Backup, and no readable ledger"
+    );
     let with = |until: i64| Needed {
         backups: [(before.location.clone(), Some(at(until * DAY)))].into(),
         ..Needed::default()
@@ -124,9 +129,9 @@ fn before_a_deletion_the_backup_object_says_how_long() {
 fn the_last_one_goes_only_of_what_was_purged() {
     let all = || archives(vec![entry("u1", 0, Some(1)), entry("u1", 1, Some(5))]);
     let none = Needed::default();
-    let unknown = Owner { lives: None, purged: BTreeSet::new() };
+    let unknown = Owner { lives: None, ..Owner::default() };
     assert_eq!(gone(&all(), &unknown, &none, 99), ["b0"], "whether it lives is not known");
-    let purged = Owner { lives: None, purged: ["u1".to_owned()].into() };
+    let purged = Owner { lives: None, purged: ["u1".to_owned()].into(), ..Owner::default() };
     assert_eq!(gone(&all(), &purged, &none, 4), ["b0"]);
     assert_eq!(gone(&all(), &purged, &none, 6), ["b0", "b1"]);
     let restored = Owner { lives: Some(("u2".into(), None)), ..purged.clone() };
@@ -152,7 +157,8 @@ fn the_last_one_goes_only_of_what_was_purged() {
 #[test]
 fn the_cluster_is_asked_only_where_something_could_go() {
     let all = archives(vec![entry("u1", 0, Some(5))]);
-    let (nobody, purged) = (BTreeSet::new(), ["u1".to_owned(), "u9".to_owned()].into());
+    let nobody = Purges::default();
+    let purged = Purges { sites: ["u1".to_owned(), "u9".to_owned()].into(), ..Purges::default() };
     assert!(!may_have_expired(&all, &purged, at(4 * DAY)));
     assert!(may_have_expired(&all, &purged, at(6 * DAY)));
     assert!(!may_have_expired(&all, &nobody, at(6 * DAY)), "the last one stays");
@@ -196,4 +202,60 @@ fn only_what_is_known_to_be_no_backup_is_left_over() {
     assert_eq!(left(DAY - 1), [""; 0], "somebody may be at it");
     assert_eq!(left(DAY), [attempt("b0", "2").location, attempt("b8", "1").location]);
     assert_eq!(json!(attempt("b0", "2").backup()), json!("sites/site-1/b0.u"));
+}
+
+fn holding(entry: &CatalogueEntry) -> Needed {
+    let (name, reason, message) = (entry.backup.clone(), String::new(), String::new());
+    let held = HeldBackup { name, time: entry.time, objects: 1, reason, message };
+    let mut needed = Needed::default();
+    needed.extra.holds.push(Hold::new("site-1", &entry.location, held));
+    needed
+}
+
+#[test]
+fn a_held_backup_stays_until_the_backup_of_a_purge_expires() {
+    let mut all: Vec<_> = (0..3).map(|day| entry("u1", day, Some(1))).collect();
+    all.push(entry("u1", 3, Some(30)));
+    all[1].objects_location = Some(all[0].location.clone());
+    let (held, all) = (holding(&all[1]), archives(all));
+    assert_eq!(gone(&all, &living(None), &held, 99), ["b2"], "with the archive that it refers to");
+    assert_eq!(gone(&all, &Owner::default(), &held, 99), ["b2"], "the cluster is lost");
+    let purged = Owner { purged: ["u1".to_owned()].into(), ..Owner::default() };
+    assert_eq!(gone(&all, &purged, &held, 20), ["b2"]);
+    assert_eq!(gone(&all, &purged, &held, 40), ["b1", "b0", "b2", "b3"]);
+    assert_eq!(gone(&all, &Owner { restored: true, ..purged }, &held, 40), ["b2"]);
+}
+
+#[test]
+fn the_store_alone_knows_how_long_to_keep() {
+    let mut before = entry("u1", 0, Some(35));
+    before.purpose = BackupPurpose::BeforeDeletion;
+    let all = archives(vec![before.clone()]);
+    let purges = Purges {
+        sites: ["u1".to_owned()].into(),
+        times: Some([("u1".to_owned(), at(10 * DAY))].into()),
+        ..Purges::default()
+    };
+    let (owner, mut needed) = (Owner::of(&all.listing.entries, None, &purges), Needed::default());
+    assert_eq!(gone(&all, &owner, &needed, 44), [""; 0], "counted from the purge");
+    assert_eq!(gone(&all, &owner, &needed, 45), ["b0"]);
+    needed.extra.keep_until.insert(before.location.clone(), at(90 * DAY));
+    assert_eq!(gone(&all, &owner, &needed, 89), [""; 0]);
+    assert_eq!(gone(&all, &owner, &needed, 90), ["b0"]);
+    needed.extra.unreadable.insert(before.location);
+    assert_eq!(gone(&all, &owner, &needed, 999), [""; 0]);
+}
+
+#[test]
+fn the_last_backup_of_a_lost_site_expires_once_its_successor_has_as_much() {
+    let all = |objects| {
+        let old = CatalogueEntry { objects: 100, ..entry("u0", 0, Some(1)) };
+        let summary = Some(Summary::default());
+        archives(vec![old, CatalogueEntry { objects, summary, ..entry("u1", 1, Some(1)) }])
+    };
+    let none = Needed::default();
+    assert_eq!(gone(&all(75), &living(None), &none, 99), ["b0"]);
+    assert_eq!(gone(&all(74), &living(None), &none, 99), [""; 0]);
+    let purged = Owner { purged: ["u1".to_owned()].into(), ..Owner::default() };
+    assert_eq!(gone(&all(5), &purged, &none, 99), ["b0", "b1"], "a purge erases every earlier UID");
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::{BackupPurpose, Time};
+use crate::api::BackupPurpose;
 use crate::backup::watch::Ended;
 
 /// How many verified Backups of a site stay; and how many of those that have failed for ever.
@@ -11,11 +11,7 @@ const STAY: usize = 3;
 
 /// Which of a site's Backups are too many. `referenced` are those that something names. Whether
 /// anything would be lost with one is to be asked of the catalogue still.
-pub fn too_many<'a>(
-    backups: &'a [Ended],
-    referenced: &BTreeSet<String>,
-    now: Time,
-) -> Vec<&'a Ended> {
+pub fn too_many<'a>(backups: &'a [Ended], referenced: &BTreeSet<String>) -> Vec<&'a Ended> {
     let mut all: Vec<&Ended> = backups.iter().collect();
     all.sort_by_key(|b| std::cmp::Reverse((b.created, &b.name)));
     let (mut verified, mut failed) = (0, 0);
@@ -30,12 +26,8 @@ pub fn too_many<'a>(
             verified >= STAY || failed > STAY
         })
         .filter(|b| !referenced.contains(&b.name))
-        // Its keepUntilTime is what a purge has made of it.
-        .filter(|b| {
-            b.purpose != BackupPurpose::BeforeDeletion
-                || !b.verified
-                || b.keep_until.is_some_and(|until| until < now)
-        })
+        // Only expiry deletes these: the object shows how long a purged site can be restored.
+        .filter(|b| b.purpose != BackupPurpose::BeforeDeletion || !b.verified)
         .collect()
 }
 
@@ -58,7 +50,6 @@ mod tests {
 
     #[test]
     fn the_last_three_stay_and_what_something_needs() {
-        let now: Time = chrono::DateTime::from_timestamp(1_900_000_000, 0).unwrap().into();
         let late = Some("2999-01-01T00:00:00Z");
         let all = [
             backup(1, "Verified", "Scheduled", late),
@@ -75,21 +66,20 @@ mod tests {
         let all: Vec<Ended> = all.iter().filter_map(Ended::of).collect();
         let names = |referenced: &[&str]| {
             let referenced = referenced.iter().map(|name| (*name).to_owned()).collect();
-            let found = too_many(&all, &referenced, now);
+            let found = too_many(&all, &referenced);
             found.iter().map(|b| b.name.clone()).collect::<Vec<_>>()
         };
-        assert_eq!(names(&[]), ["b6", "b5", "b3", "b1"]);
-        assert_eq!(names(&["b6", "b1"]), ["b5", "b3"]);
+        assert_eq!(names(&[]), ["b6", "b5", "b1"]);
+        assert_eq!(names(&["b6", "b1"]), ["b5"]);
     }
 
     /// A hook that fails every hour must not fill etcd.
     #[test]
     fn of_those_that_failed_the_last_three_stay() {
-        let now: Time = chrono::DateTime::from_timestamp(1_900_000_000, 0).unwrap().into();
         let mut all = vec![backup(1, "Verified", "Scheduled", None)];
         all.extend((2..7).map(|n| backup(n, "Stalled", "Scheduled", None)));
         let all: Vec<Ended> = all.iter().filter_map(Ended::of).collect();
-        let found = too_many(&all, &BTreeSet::new(), now);
+        let found = too_many(&all, &BTreeSet::new());
         assert_eq!(found.iter().map(|b| b.name.clone()).collect::<Vec<_>>(), ["b3", "b2"]);
     }
 }

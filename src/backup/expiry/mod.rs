@@ -6,12 +6,10 @@ mod history_limit;
 mod observe;
 pub(super) mod trim;
 
-use std::collections::BTreeSet;
-
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 
-use self::decide::{decide, may_have_expired};
+use self::decide::{Purges, decide, may_have_expired};
 pub use self::observe::time;
 use self::observe::{Open, cannot};
 use crate::api::Time;
@@ -35,7 +33,7 @@ pub struct Swept {
 pub async fn sweep(ctx: &Context, store: &Store) -> Result<Swept> {
     let mut swept = Swept::default();
     // Once for all: a purge stays one, and a Site that is purged meanwhile keeps its last backup until the next sweep.
-    let purged = observe::purged_sites(ctx).await?;
+    let purged = observe::purges(ctx, store).await?;
     for folders in store.site_folders().await.map_err(cannot)?.chunks(TOGETHER) {
         let sweep = Sweep { ctx, store, purged: &purged, now: time(ctx, "expire backups").await? };
         let due: Vec<_> = folders.iter().map(|folder| sweep.due(folder)).collect();
@@ -57,7 +55,7 @@ pub async fn sweep(ctx: &Context, store: &Store) -> Result<Swept> {
 struct Sweep<'a> {
     ctx: &'a Context,
     store: &'a Store,
-    purged: &'a BTreeSet<String>,
+    purged: &'a Purges,
     now: Time,
 }
 
@@ -88,7 +86,10 @@ impl Sweep<'_> {
         let Self { ctx, store, purged, now } = *self;
         let mut swept = Swept::default();
         let expired = async {
-            let facts = observe::site(ctx, &archives.listing.entries, purged, open, now).await?;
+            let mut facts =
+                observe::site(ctx, &archives.listing.entries, purged, open, now).await?;
+            // After the Backups: one is deleted only once its raised time is in the store.
+            facts.needed.extra = store.extra_retention(folder).await.map_err(cannot)?;
             let verdict = decide(archives, &facts.owner, &facts.needed, now);
             for location in verdict.left_over {
                 act::take_left_over(store, &location).await?;

@@ -1,15 +1,15 @@
 //! What is read of the cluster, live, before an archive expires.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
-use super::decide::{self, Needed, Owner};
-use crate::api::{Backup, DeletionRequest, EntityPhase, Site, TargetKind, Time};
+use super::decide::{self, Needed, Owner, Purges};
+use crate::api::{Backup, EntityPhase, Site, TargetKind, Time};
 use crate::backup::lists::{open_requests, requests, running};
 use crate::cluster::{Context, During, Error, Result, api_server_time, by_name, selectable};
-use crate::store::{CatalogueEntry, Identity};
+use crate::store::{CatalogueEntry, Identity, Restored, Store};
 
 pub fn cannot(error: impl ToString) -> Error {
     Error::answer("look for backups that have expired", error)
@@ -20,12 +20,40 @@ pub async fn time(ctx: &Context, doing: &str) -> Result<Time> {
     decide::time(ctx.now(), api_server).map_err(|why| Error::answer(doing, why))
 }
 
-/// The UIDs of the Sites that were purged for requests that have ended.
-pub async fn purged_sites(ctx: &Context) -> Result<BTreeSet<String>> {
-    let ended = requests(ctx).await?.into_iter().filter(DeletionRequest::has_ended);
-    let entities = ended.filter_map(|request| request.status?.plan).flat_map(|plan| plan.entities);
-    let sites = entities.filter(|e| e.phase == EntityPhase::Purged && e.kind == TargetKind::Site);
-    Ok(sites.map(|site| site.uid).collect())
+/// Reads the purges from the ledger, which outlasts the cluster, and from the requests that have ended.
+pub async fn purges(ctx: &Context, store: &Store) -> Result<Purges> {
+    let (mut sites, mut open) = (BTreeSet::new(), BTreeSet::new());
+    let ledger = store.purges().await.map_err(cannot)?;
+    let restores = store.restored().await.map_err(cannot)?;
+    for request in requests(ctx).await? {
+        if !request.has_ended() {
+            open.extend(request.uid());
+            continue;
+        }
+        let entities = request
+            .status
+            .and_then(|status| status.plan)
+            .into_iter()
+            .flat_map(|plan| plan.entities);
+        let purged =
+            entities.filter(|e| e.phase == EntityPhase::Purged && e.kind == TargetKind::Site);
+        sites.extend(purged.map(|site| site.uid));
+    }
+    let is_whole = ledger.refused.is_empty() && restores.refused.is_empty();
+    let (mut times, mut last_of_id) = (BTreeMap::new(), BTreeMap::new());
+    let raise = |all: &mut BTreeMap<String, Time>, key: &String, time: Time| {
+        all.entry(key.clone()).and_modify(|old| *old = time.max(*old)).or_insert(time);
+    };
+    for purge in &ledger.good {
+        raise(&mut times, purge.site.as_ref().map_or(&purge.uid, |site| &site.uid), purge.time);
+        raise(&mut last_of_id, &purge.id, purge.time);
+        if is_whole && purge.kind == TargetKind::Site && !open.contains(&purge.request_uid) {
+            sites.insert(purge.uid.clone());
+        }
+    }
+    let undoes = |it: &Restored| last_of_id.get(&it.id).is_none_or(|purged| *purged <= it.time);
+    let restored = restores.good.into_iter().filter(undoes).map(|it| it.id).collect();
+    Ok(Purges { sites, restored, times: is_whole.then_some(times) })
 }
 
 /// The Restores and DeletionRequests that have not ended.
@@ -44,7 +72,8 @@ pub async fn open(ctx: &Context) -> Result<Open> {
         let plan = request.status.and_then(|status| status.plan);
         for entity in plan.into_iter().flat_map(|plan| plan.entities) {
             needed.ids.insert(entity.id);
-            needed.locations.extend(entity.backup.map(|backup| backup.location));
+            let backups = [entity.backup, entity.initial_backup].into_iter().flatten();
+            needed.locations.extend(backups.map(|backup| backup.location));
         }
     }
     Ok(Open { needed, requests })
@@ -62,7 +91,7 @@ pub struct Facts {
 pub async fn site(
     ctx: &Context,
     entries: &[CatalogueEntry],
-    purged: &BTreeSet<String>,
+    purges: &Purges,
     open: &Open,
     now: Time,
 ) -> Result<Facts> {
@@ -82,7 +111,7 @@ pub async fn site(
         }
         needed.backups.insert(location, backup.spec.keep_until_time);
     }
-    Ok(Facts { owner: Owner::of(entries, lives, purged), needed, site, backups })
+    Ok(Facts { owner: Owner::of(entries, lives, purges), needed, site, backups })
 }
 
 /// The Site with the id of these entries. By name where it has kept that: for an id the API server goes through the

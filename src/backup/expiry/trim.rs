@@ -10,9 +10,10 @@ use super::act::delete;
 use super::history_limit::too_many;
 use crate::api::{Backup, BackupPurpose};
 use crate::backup::lists::{open_requests, open_restores, requests};
+use crate::backup::retention::is_pending;
 use crate::backup::watch::{Ended, History};
 use crate::cluster::{Context, During, Error, Result, Shutdown};
-use crate::store::Store;
+use crate::store::{Store, layout};
 
 const TICK: Duration = Duration::from_secs(1);
 /// For so many sites it is asked once which Backups something names.
@@ -35,9 +36,8 @@ pub async fn run(ctx: Context, store: Store, history: History, down: Shutdown) {
 }
 
 async fn trim(ctx: &Context, store: &Store, sites: &[Vec<Ended>]) -> Result<()> {
-    let now = ctx.now();
     let candidates: Vec<&Ended> =
-        sites.iter().flat_map(|known| too_many(known, &BTreeSet::new(), now)).collect();
+        sites.iter().flat_map(|known| too_many(known, &BTreeSet::new())).collect();
     if candidates.is_empty() {
         return Ok(());
     }
@@ -50,14 +50,15 @@ async fn trim(ctx: &Context, store: &Store, sites: &[Vec<Ended>]) -> Result<()> 
     for request in requests {
         let status = request.status.unwrap_or_default();
         let entities = status.plan.map(|plan| plan.entities).unwrap_or_default();
-        referenced.extend(entities.into_iter().filter_map(|e| Some(e.backup?.name)));
+        let backups = entities.into_iter().flat_map(|e| [e.backup, e.initial_backup]).flatten();
+        referenced.extend(backups.map(|backup| backup.name));
     }
     for restore in open_restores(ctx).await? {
         let Ok(restore) = restore.0 else { return Ok(()) };
         let refs = restore.spec.source.backup_refs.into_iter().flatten();
         referenced.extend(refs.map(|backup| backup.name));
     }
-    let surplus = sites.iter().flat_map(|known| too_many(known, &referenced, now));
+    let surplus = sites.iter().flat_map(|known| too_many(known, &referenced));
     let all: Vec<_> = surplus.map(|backup| take_out(ctx, store, backup)).collect();
     // One that fails stops none of the others.
     stream::iter(all).buffer_unordered(AT_ONCE).collect::<Vec<_>>().await.into_iter().collect()
@@ -68,7 +69,7 @@ async fn take_out(ctx: &Context, store: &Store, Ended { name, uid, .. }: &Ended)
     let api: Api<Backup> = Api::all(ctx.client.clone());
     let live = api.get_opt(name).await.during(format!("read the Backup {name}"))?;
     if let Some(backup) = live.filter(|backup| backup.uid() == *uid)
-        && is_told_by_the_catalogue(store, &backup).await?
+        && may_delete(store, &backup).await?
     {
         delete(ctx, &backup).await?;
         tracing::info!(name, "newer Backups of the site are there; its archive stays");
@@ -76,13 +77,15 @@ async fn take_out(ctx: &Context, store: &Store, Ended { name, uid, .. }: &Ended)
     Ok(())
 }
 
-/// Whether the catalogue knows all that a Backup says: until when it is to be kept may have grown.
-async fn is_told_by_the_catalogue(store: &Store, backup: &Backup) -> Result<bool> {
-    if !backup.is_verified() {
-        return Ok(true);
+/// Whether the store knows all that a Backup says, and the backup is not held. People need to see a held one.
+async fn may_delete(store: &Store, backup: &Backup) -> Result<bool> {
+    let status = backup.status.as_ref();
+    let archive = status.and_then(|s| s.site.as_ref()?.id.as_ref().zip(s.location.as_ref()));
+    let Some((id, location)) = archive else { return Ok(true) };
+    if is_pending(backup) {
+        return Ok(false);
     }
-    let location = backup.status.as_ref().and_then(|s| s.location.clone()).unwrap_or_default();
-    let entry = store.entry_of(&location).await;
-    let entry = entry.map_err(|error| Error::answer("read the catalogue", error))?;
-    Ok(entry.is_none_or(|entry| entry.keep_until_time >= backup.spec.keep_until_time))
+    let retention = store.extra_retention(&layout::site_folder(id)).await;
+    let retention = retention.map_err(|error| Error::answer("read the held backups", error))?;
+    Ok(retention.holds.iter().all(|hold| hold.location != *location))
 }

@@ -169,9 +169,19 @@ fn not_active(site: &Site) -> Option<String> {
     }
     match status.and_then(|s| s.state) {
         Some(SiteState::Active) => None,
+        Some(SiteState::Degraded) if has_its_content(site) => None,
         Some(state) => Some(format!("is {state:?}")),
         None => Some("was not looked at yet".to_owned()),
     }
+}
+
+/// Whether a degraded Site still has the namespaces that it owns, so that a backup is of use.
+fn has_its_content(site: &Site) -> bool {
+    let Some(status) = &site.status else { return false };
+    let unsettled = [Reason::NamespaceLost, Reason::NamespaceTerminating, Reason::Progressing];
+    let ready = status.conditions.get(ConditionType::Ready);
+    !status.namespaces.is_empty()
+        && ready.is_some_and(|ready| unsettled.iter().all(|reason| ready.reason != reason.as_str()))
 }
 
 /// When slots come, and by how much this Site's backups begin later: a fleet must not begin at once.

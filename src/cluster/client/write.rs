@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use crate::api::{Site, names};
+use crate::api::{Backup, Site, names};
 use crate::cluster::client::error::{During, Result, is_conflict, is_not_found};
 use crate::cluster::client::object_version::ObjectVersion;
 
@@ -117,6 +117,16 @@ pub async fn tell_site(client: &Client, name: &str, uid: &str, status: Value) ->
     match api.patch_status(name, &PatchParams::default(), &Patch::Merge(&patch)).await {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         said => said.map(drop).during(format!("write the status of the Site {name}")),
+    }
+}
+
+/// Asks the backup controller to read a Backup's archive again. A failure is only logged, because the
+/// controller also checks all Backups periodically.
+pub async fn request_verification(client: &Client, backup: &str) {
+    let api: Api<Backup> = Api::all(client.clone());
+    let patch = json!({ "metadata": { "annotations": { (names::ANNOTATION_VERIFY): "true" } } });
+    if let Err(error) = api.patch(backup, &PatchParams::default(), &Patch::Merge(&patch)).await {
+        tracing::debug!(backup, %error, "cannot request the verification of a Backup");
     }
 }
 

@@ -29,7 +29,8 @@ const CLUSTER_METADATA: [&str; 8] = [
 ];
 
 /// Annotations that the operator, or a controller, writes anew.
-const DERIVED_ANNOTATIONS: [&str; 11] = [
+const DERIVED_ANNOTATIONS: [&str; 12] = [
+    names::ANNOTATION_REPLACES_VOLUME,
     names::ANNOTATION_PURGE,
     names::ANNOTATION_RESTORE,
     names::ANNOTATION_RECORD,

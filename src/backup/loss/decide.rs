@@ -1,0 +1,153 @@
+//! Compares a backup with an earlier one of the same site. Pure.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde_json::{Value, json};
+
+use crate::api::words::{counted, listed};
+use crate::api::{ClaimContent, ClaimRule, Reason, names};
+use crate::cluster::objects::key::ObjectKey;
+use crate::store::Summary;
+
+/// Kinds whose objects come and go in normal operation.
+const TRANSIENT: [&str; 3] = ["Pod", "Job.batch", "VolumeSnapshot.snapshot.storage.k8s.io"];
+/// The objects of an empty namespace: the Namespace, two ServiceAccounts and a RoleBinding.
+const PER_NAMESPACE: u64 = 4;
+/// The most kinds or PVCs that a message names.
+const NAMED: usize = 5;
+
+fn lasting(summary: &Summary) -> impl Iterator<Item = (&String, u64)> {
+    let all = summary.kinds.iter().map(|(kind, count)| (kind, *count));
+    all.filter(|(kind, _)| !TRANSIENT.contains(&kind.as_str()))
+}
+
+/// Counts the objects that are expected to last.
+pub fn size(summary: &Summary) -> u64 {
+    lasting(summary).map(|(_, count)| count).sum()
+}
+
+fn is_empty(summary: &Summary) -> bool {
+    size(summary) <= 1 + PER_NAMESPACE * summary.kinds.get("Namespace").copied().unwrap_or(0)
+}
+
+/// Reports a loss of more than a quarter of the objects, or of all the tenant's own. Each kind is
+/// counted separately, so that new objects of one kind cannot hide the loss of another.
+pub fn objects_lost(before: &Summary, now: &Summary) -> Option<(Reason, String)> {
+    let fewer = |(kind, count): (&String, u64)| {
+        let lost = count.saturating_sub(now.kinds.get(kind).copied().unwrap_or(0));
+        (lost > 0).then(|| (lost, format!("{lost} {kind}")))
+    };
+    let mut kinds: Vec<(u64, String)> = lasting(before).filter_map(fewer).collect();
+    kinds.sort_by(|a, b| b.cmp(a));
+    let (lost, total) = (kinds.iter().map(|(lost, _)| lost).sum::<u64>(), size(before));
+    let emptied = is_empty(now) && !is_empty(before);
+    let kinds: Vec<String> = kinds.into_iter().map(|(_, text)| text).collect();
+    (lost * 4 > total || emptied).then(|| {
+        let message = format!("lacks {lost} of {total} objects ({})", listed(&kinds, NAMED));
+        (Reason::ObjectsLost, message)
+    })
+}
+
+/// Reports PVCs that are gone or no longer have their volume. `replaced` has, for some PVCs, the
+/// volume whose data they have taken over.
+pub fn volumes_lost(
+    before: &Summary,
+    now: &Summary,
+    replaced: &BTreeMap<String, String>,
+    rules: &[ClaimRule],
+) -> Option<(Reason, String)> {
+    let lost = |(claim, old): (&String, &String)| {
+        let (namespace, name) = claim.split_once('/')?;
+        if ClaimRule::content_of(rules, namespace, name) == Some(ClaimContent::Scratch) {
+            return None;
+        }
+        match now.volumes.get(claim) {
+            Some(new) if new == old => None,
+            _ if replaced.get(claim) == Some(old) => None,
+            Some(new) => Some(format!("PVC {claim} had {old} and now has {new}")),
+            None => Some(format!("PVC {claim} had {old} and is now missing or unbound")),
+        }
+    };
+    let lost: Vec<String> = before.volumes.iter().filter_map(lost).collect();
+    (!lost.is_empty()).then(|| {
+        let message = format!("lacks {} ({})", counted(lost.len(), "volume"), listed(&lost, NAMED));
+        (Reason::VolumeLost, message)
+    })
+}
+
+/// Returns pairs of a whole and its part: an App and each object in its manifests, and each owner and this object.
+pub fn parts(key: &ObjectKey, object: &Value) -> Vec<(ObjectKey, ObjectKey)> {
+    let named = |it: &Value, name: &Value| {
+        let metadata = json!({ "name": name, "namespace": key.namespace });
+        ObjectKey::of(
+            &json!({ "apiVersion": it["apiVersion"], "kind": it["kind"], "metadata": metadata }),
+        )
+    };
+    let manifests = object["spec"]["manifests"].as_array().filter(|_| key.is(names::GROUP, "App"));
+    let manifests =
+        manifests.into_iter().flatten().filter_map(|it| named(it, &it["metadata"]["name"]));
+    let owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+    let owners = owners.filter_map(|it| named(it, &it["name"]));
+    manifests
+        .map(|part| (key.clone(), part))
+        .chain(owners.map(|owner| (owner, key.clone())))
+        .collect()
+}
+
+/// Adds to `all` everything that is a part of something in it.
+pub fn add_parts(all: &mut HashSet<ObjectKey>, parts: &[(ObjectKey, ObjectKey)]) {
+    while let Some((_, part)) =
+        parts.iter().find(|(whole, part)| all.contains(whole) && !all.contains(part))
+    {
+        all.insert(part.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn site(kinds: &[(&str, u64)], volumes: &[(&str, &str)]) -> Summary {
+        let own =
+            [("Site.reprieve.dev", 1), ("Namespace", 1), ("ServiceAccount", 2), ("RoleBinding", 1)];
+        Summary {
+            kinds: own.iter().chain(kinds).map(|(kind, n)| ((*kind).to_owned(), *n)).collect(),
+            volumes: volumes.iter().map(|(c, v)| ((*c).to_owned(), (*v).to_owned())).collect(),
+            peak: None,
+        }
+    }
+
+    #[test]
+    fn a_large_loss_of_objects_is_reported() {
+        let lost = |before: &[(&str, u64)], now: &[(&str, u64)]| {
+            objects_lost(&site(before, &[]), &site(now, &[])).is_some()
+        };
+        assert!(!lost(&[("Secret", 15)], &[("Secret", 10)]), "exactly a quarter");
+        assert!(lost(&[("Secret", 15)], &[("Secret", 9)]));
+        assert!(lost(&[("Secret", 1)], &[]), "the tenant's only object");
+        assert!(lost(&[("Secret", 9)], &[("ConfigMap", 50)]), "hidden by another kind");
+        assert!(!lost(&[("Secret", 1), ("Job.batch", 90)], &[("Secret", 1)]), "finished Jobs");
+        assert!(!lost(&[], &[]));
+    }
+
+    #[test]
+    fn a_lost_volume_is_reported_with_its_name() {
+        let before = site(&[], &[("acme/data-0", "pv-old")]);
+        let (gone, swapped) = (site(&[], &[]), site(&[], &[("acme/data-0", "pv-new")]));
+        let none = BTreeMap::new();
+        assert_eq!(volumes_lost(&before, &before, &none, &[]), None);
+        for now in [&gone, &swapped] {
+            let (reason, message) = volumes_lost(&before, now, &none, &[]).unwrap();
+            assert!(reason == Reason::VolumeLost && message.contains("pv-old"), "{message}");
+        }
+        let replacing = |old: &str| [("acme/data-0".to_owned(), old.to_owned())].into();
+        assert_eq!(volumes_lost(&before, &swapped, &replacing("pv-old"), &[]), None);
+        assert!(volumes_lost(&before, &swapped, &replacing("pv-older"), &[]).is_some());
+        let scratch = |namespace: &str| {
+            let namespace = Some(namespace.to_owned());
+            [ClaimRule { name: "data-*".into(), namespace, content: ClaimContent::Scratch }]
+        };
+        assert_eq!(volumes_lost(&before, &gone, &none, &scratch("acme")), None);
+        assert!(volumes_lost(&before, &gone, &none, &scratch("other")).is_some());
+    }
+}

@@ -1,0 +1,90 @@
+//! What people change on a completed Backup: a raised `keepUntilTime`, the release of a held backup,
+//! and a request to verify it again.
+
+pub mod verify;
+
+use kube::{Api, ResourceExt};
+use serde_json::json;
+
+use crate::api::{Backup, HeldBackup, Reason, TargetKind, Time, names};
+
+use crate::cluster::{
+    Context, Error, EventRecord, ObjectVersion, Result, find_by_id, patch_if_unchanged, tell_site,
+    write_status,
+};
+use crate::store::{Store, StoreError, layout};
+
+/// The most held backups that a Site lists.
+const MAX_LISTED: usize = 20;
+
+/// Whether a completed Backup has a change that the operator has not handled yet.
+pub fn is_pending(backup: &Backup) -> bool {
+    let has = |annotation| backup.annotations().contains_key(annotation);
+    has(names::ANNOTATION_RELEASE) || has(names::ANNOTATION_VERIFY) || unrecorded(backup).is_some()
+}
+
+/// The archive and its raised time, if the store lacks it. The catalogue has the time of generation 1.
+fn unrecorded(backup: &Backup) -> Option<(&str, Time)> {
+    let (status, time) = (backup.status.as_ref()?, backup.spec.keep_until_time?);
+    let is_new =
+        backup.metadata.generation > Some(1) && status.recorded_keep_until_time != Some(time);
+    Some((status.location.as_deref().filter(|_| is_new)?, time))
+}
+
+/// The held backups of a site, as its status lists them.
+pub async fn held(store: &Store, id: &str) -> Result<Vec<HeldBackup>, StoreError> {
+    let holds = store.extra_retention(&layout::site_folder(id)).await?.holds;
+    let older = holds.len().saturating_sub(MAX_LISTED);
+    Ok(holds.into_iter().skip(older).map(|hold| hold.backup).collect())
+}
+
+/// Handles one pending change. The write that ends it triggers the next reconcile.
+pub async fn reconcile(ctx: &Context, store: &Store, backup: &Backup) -> Result<()> {
+    let api: Api<Backup> = Api::all(ctx.client.clone());
+    let old = backup.status.clone().unwrap_or_default();
+    if let Some((location, time)) = unrecorded(backup) {
+        let written = store.keep_until(location, time).await;
+        written.map_err(|error| Error::answer("record keepUntilTime in the store", error))?;
+        let mut status = old.clone();
+        status.recorded_keep_until_time = Some(time);
+        status.observed_generation = backup.metadata.generation;
+        return write_status(&api, backup, Some(&old), &status, false).await.map(drop);
+    }
+    let id = old.site.and_then(|site| site.id);
+    let (annotation, handled) = match (backup.annotations().get(names::ANNOTATION_RELEASE), &id) {
+        (Some(names), Some(id)) => {
+            (names::ANNOTATION_RELEASE, release(ctx, store, backup, id, names).await)
+        }
+        (Some(_), None) => (names::ANNOTATION_RELEASE, Ok(())),
+        (None, Some(id)) => (names::ANNOTATION_VERIFY, verify::site(ctx, store, id).await),
+        (None, None) => (names::ANNOTATION_VERIFY, Ok(())),
+    };
+    handled?;
+    // If the Backup has changed, this conflicts. The retry repeats the work, which is harmless.
+    let patch = json!({ "metadata": { "annotations": { (annotation): null } } });
+    patch_if_unchanged(&api, &ObjectVersion::of(backup), patch).await.map(drop)
+}
+
+async fn release(ctx: &Context, store: &Store, on: &Backup, id: &str, names: &str) -> Result<()> {
+    let failed = |error| Error::answer("release a held backup", error);
+    let retention = store.extra_retention(&layout::site_folder(id)).await.map_err(failed)?;
+    for name in names.split(',').map(str::trim) {
+        let prefix = format!("{}/{}.", layout::site_folder(id), layout::segment(name));
+        let holds = retention.holds.iter().map(|hold| &hold.location);
+        let archives: Vec<_> =
+            holds.chain(&retention.unreadable).filter(|at| at.starts_with(&prefix)).collect();
+        for archive in &archives {
+            store.release(archive).await.map_err(failed)?;
+        }
+        let text = match archives.is_empty() {
+            true => format!("the site {id} has no held backup named {name:?}"),
+            false => format!("the backup {name} was released and expires like any other"),
+        };
+        ctx.record_event(on, &EventRecord::normal(Reason::BackupReleased, text)).await;
+    }
+    let status = json!({ "heldBackups": held(store, id).await.map_err(failed)? });
+    for site in find_by_id(&ctx.client, id).await?.iter().filter(|it| it.kind == TargetKind::Site) {
+        tell_site(&ctx.client, &site.name, &site.uid, status.clone()).await?;
+    }
+    Ok(())
+}

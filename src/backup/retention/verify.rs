@@ -1,0 +1,126 @@
+//! Keeps `Verified` true to the store: it is withdrawn from Backups that the current keys cannot read,
+//! and returned when they are readable again.
+
+use std::collections::BTreeSet;
+
+use futures::{StreamExt, stream};
+use kube::core::DeserializeGuard;
+use kube::{Api, ResourceExt};
+use serde_json::json;
+
+use crate::api::{Backup, ConditionType, Conditions, LastBackup, Reason, Site};
+use crate::backup::decide::reverified;
+use crate::backup::lists::{PAGE, backups_of};
+
+use crate::cluster::{Context, During, Error, Pages, Result, tell_site, write_status};
+use crate::store::{Damage, Expected, Identity, Store, StoreError};
+
+const MAX_IN_FLIGHT: usize = 8;
+
+/// Checks every completed Backup. Archives are read in full only where a quick check has doubts.
+pub async fn all(ctx: &Context, store: &Store) -> Result<()> {
+    let api: Api<DeserializeGuard<Backup>> = Api::all(ctx.client.clone());
+    let (mut pages, mut doubtful) = (Pages::of(PAGE), BTreeSet::new());
+    while let Some(params) = pages.next() {
+        let page = api.list(params).await.during("list the Backups")?;
+        pages.turn(&page.metadata);
+        let backups = page.into_iter().filter_map(|backup| backup.0.ok());
+        let checks = backups.map(|backup| async move {
+            let (location, expected) = archive_of(&backup)?;
+            let id = expected.site.id.clone();
+            let is_sound = backup.is_verified() && seems_sound(store, &location, expected).await;
+            (!is_sound).then_some(id)
+        });
+        let checks: Vec<_> = checks.collect();
+        let found: Vec<_> = stream::iter(checks).buffer_unordered(MAX_IN_FLIGHT).collect().await;
+        doubtful.extend(found.into_iter().flatten());
+    }
+    // One site that fails must not stop the others.
+    let mut result = Ok(());
+    for id in doubtful {
+        result = result.and(site(ctx, store, &id).await);
+    }
+    result
+}
+
+/// Checks what needs no full read: the entry's signature, the archive's key, and its size.
+async fn seems_sound(store: &Store, location: &str, expected: Expected) -> bool {
+    let Ok(Some(entry)) = store.entry_of(location).await else { return false };
+    store.read(location, expected).await.is_ok()
+        && store.size_of(entry.objects_lie_at()).await == Some(entry.bytes)
+}
+
+/// The archive of a Backup that is or once was verified.
+fn archive_of(backup: &Backup) -> Option<(String, Expected)> {
+    let status = backup.status.as_ref()?;
+    let verified = status.conditions.get(ConditionType::Verified)?;
+    if !backup.is_verified() && verified.reason != Reason::ArchiveInvalid.as_str() {
+        return None;
+    }
+    let site = status.site.clone()?;
+    let site = Identity { name: site.name, uid: site.uid?, id: site.id? };
+    Some((status.location.clone()?, Expected { site, digest: status.digest.clone() }))
+}
+
+/// Reads the archives of all Backups of a site to their end. Backups can share an archive, so damage
+/// to one is a reason to read all.
+pub async fn site(ctx: &Context, store: &Store, id: &str) -> Result<()> {
+    let api: Api<Backup> = Api::all(ctx.client.clone());
+    let mut backups: Vec<Backup> =
+        backups_of(ctx, id).await?.into_iter().filter_map(|backup| backup.0.ok()).collect();
+    // Oldest first. After a crash the newest still says Verified, so the next backup finds the damage again.
+    backups.sort_by_key(|backup| {
+        (backup.status.as_ref().and_then(|s| s.completion_time), backup.name_any())
+    });
+    for backup in &mut backups {
+        let (Some((location, expected)), Some(old)) = (archive_of(backup), &backup.status) else {
+            continue;
+        };
+        let read = async {
+            let mut reader = store.read_backup(&location, expected, &backup.name_any()).await?;
+            while reader.next_raw().await?.is_some() {}
+            reader.into_manifest()
+        };
+        let damage = match read.await {
+            Err(error) if error.may_pass() => {
+                return Err(Error::answer(format!("verify the backups of the site {id}"), error));
+            }
+            // A newer release wrote it.
+            Err(StoreError::Archive { damage: Damage::Format(_), .. }) => continue,
+            read => read.err(),
+        };
+        if let Some((status, event)) = reverified(old, damage.as_ref(), ctx.now()) {
+            write_status(&api, backup, Some(old), &status, false).await?;
+            ctx.record_event(backup, &event).await;
+            backup.status = Some(status);
+        }
+    }
+    correct_last_backup(ctx, &backups).await
+}
+
+/// Points the Site's `lastBackup` at the newest Backup that is still verified. `backups` are sorted by time.
+async fn correct_last_backup(ctx: &Context, backups: &[Backup]) -> Result<()> {
+    let Some(newest) = backups.last() else { return Ok(()) };
+    let name = &newest.spec.site_ref.name;
+    let sites: Api<Site> = Api::all(ctx.client.clone());
+    let site = sites.get_opt(name).await.during(format!("read the Site {name}"))?;
+    let id = archive_of(newest).map(|(_, expected)| expected.site.id);
+    let Some(site) = site.filter(|site| id.is_none_or(|id| id == site.spec.id)) else {
+        return Ok(());
+    };
+    let current = site.status.as_ref().and_then(|status| status.last_backup.as_ref());
+    // It was taken just now, or is only in the store.
+    if current.is_some_and(|current| backups.iter().all(|it| it.name_any() != current.name)) {
+        return Ok(());
+    }
+    let good = backups.iter().rfind(|backup| backup.is_verified()).and_then(|backup| {
+        let status = backup.status.as_ref()?;
+        let (verified_time, objects) = (status.completion_time?, status.objects?);
+        Some(LastBackup { name: backup.name_any(), verified_time, objects })
+    });
+    if good.as_ref() == current {
+        return Ok(());
+    }
+    tell_site(&ctx.client, name, &site.uid().unwrap_or_default(), json!({ "lastBackup": good }))
+        .await
+}
