@@ -152,6 +152,8 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
             include: None,
             exclude: None,
             include_purged: false,
+            accept_data_loss: false,
+            run_hooks: None,
             cancel: false,
         },
         status: None,

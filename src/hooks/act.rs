@@ -36,6 +36,8 @@ pub struct Run<'a> {
     /// For what, with a UID: no other backup or restore says the same.
     pub of: &'a str,
     pub hooks: &'a [Hook],
+    /// The environment variables that describe the backup or restore.
+    pub env: &'a [(&'a str, String)],
 }
 
 impl Run<'_> {
@@ -172,7 +174,7 @@ impl One<'_> {
             let why = format!("the namespace {namespace} has not the label {label}={value}");
             return Ok(self.ended(HookState::Refused, why));
         }
-        let job = job::job(self.hook, self.run.namespace, self.run.of);
+        let job = job::job(self.hook, self.run.namespace, self.run.of, self.run.env);
         let path = jobs(self.run.namespace);
         match send(self.run.client, self.run.namespace, Method::POST, &path, &job).await? {
             Sent::Done(live) => Ok(self.begin(job::read(&live).uid)),
@@ -358,7 +360,7 @@ pub async fn check(
     let path = format!("{}?dryRun=All", jobs(namespace));
     let mut wrong = vec![];
     for (when, hook) in hooks {
-        let job = job::job(hook, namespace, "a dry run");
+        let job = job::job(hook, namespace, "a dry run", &[]);
         if let Sent::Refused(why) = send(client, namespace, Method::POST, &path, &job).await? {
             let why = why.chars().take(MESSAGE).collect();
             wrong.push(Checked { hook: format!("{when}/{}", hook.name), why });

@@ -19,8 +19,9 @@ pub fn name(hook: &str, of: &str) -> String {
     format!("hook-{}-{hook}", digest.get(7..17).unwrap_or_default())
 }
 
-/// The Job of a hook, suspended. `of` says for what it is run, with a UID.
-pub fn job(hook: &Hook, namespace: &str, of: &str) -> Value {
+/// The Job of a hook, suspended. `of` says for what it is run, with a UID. Every container gets the
+/// variables in `env`, unless its template sets them.
+pub fn job(hook: &Hook, namespace: &str, of: &str, env: &[(&str, String)]) -> Value {
     let metadata = hook.template.metadata.clone().unwrap_or_default();
     let mut labels = json!(metadata.labels.unwrap_or_default());
     labels[names::LABEL_HOOK] = json!(hook.name);
@@ -39,6 +40,7 @@ pub fn job(hook: &Hook, namespace: &str, of: &str) -> Value {
         if pods.is_object() && pods["serviceAccountName"].is_null() {
             pods["serviceAccountName"] = json!(names::APP_ACCOUNT);
         }
+        add_env(pods, env);
     }
     json!({
         "apiVersion": "batch/v1", "kind": "Job",
@@ -48,6 +50,22 @@ pub fn job(hook: &Hook, namespace: &str, of: &str) -> Value {
         },
         "spec": spec,
     })
+}
+
+fn add_env(pod: &mut Value, env: &[(&str, String)]) {
+    for list in ["initContainers", "containers"] {
+        let containers = pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        // The API server reports what is malformed.
+        let valid =
+            containers.filter(|it| it.is_object() && (it["env"].is_array() || it["env"].is_null()));
+        for container in valid.filter(|_| !env.is_empty()) {
+            let own = container["env"].as_array().cloned().unwrap_or_default();
+            let unset = env.iter().filter(|(name, _)| own.iter().all(|it| it["name"] != *name));
+            // Ours come first, so that the template's variables can refer to them.
+            let ours = unset.map(|(name, value)| json!({ "name": name, "value": value }));
+            container["env"] = ours.chain(own.iter().cloned()).collect();
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

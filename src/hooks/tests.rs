@@ -111,7 +111,7 @@ fn the_job_of_a_hook() {
     let metadata = json!({"labels": {"team": "a"}, "annotations": {"note": "ours"}});
     let mut of = hook("dump", json!({}));
     of.template.metadata = serde_json::from_value(metadata).unwrap();
-    let made = job(&of, "acme", OF);
+    let made = job(&of, "acme", OF, &[]);
     assert_eq!(made["metadata"]["name"], name("dump", OF));
     assert_ne!(name("dump", OF), name("dump", "Backup acme-2 (w)"));
     assert!(name(&"x".repeat(40), OF).len() <= 63);
@@ -137,7 +137,7 @@ fn the_job_of_a_hook() {
     }
     of.template.spec["suspend"] = json!(false);
     of.template.spec["template"]["spec"]["serviceAccountName"] = json!("dumper");
-    let spec = &job(&of, "acme", OF)["spec"];
+    let spec = &job(&of, "acme", OF, &[])["spec"];
     assert_eq!((&spec["backoffLimit"], &spec["activeDeadlineSeconds"]), (&json!(3), &json!(5)));
     assert_eq!(
         (&spec["suspend"], &spec["ttlSecondsAfterFinished"]),
@@ -145,15 +145,15 @@ fn the_job_of_a_hook() {
     );
     assert_eq!(spec["template"]["spec"]["serviceAccountName"], "dumper");
     of.template.spec["activeDeadlineSeconds"] = json!(900);
-    assert_eq!(job(&of, "acme", OF)["spec"]["activeDeadlineSeconds"], 30);
+    assert_eq!(job(&of, "acme", OF, &[])["spec"]["activeDeadlineSeconds"], 30);
     // What is no Job at all goes to the API server as it is, which says so.
     of.template.spec = json!("no");
-    assert_eq!(job(&of, "acme", OF)["spec"], "no");
+    assert_eq!(job(&of, "acme", OF, &[])["spec"], "no");
 }
 
 #[test]
 fn what_a_job_and_its_pods_say() {
-    let made = job(&hook("a", json!({})), "acme", OF);
+    let made = job(&hook("a", json!({})), "acme", OF, &[]);
     let seen = read(&made);
     assert_eq!((seen.of.as_deref(), seen.suspended, seen.end), (Some(OF), true, None));
     let mut ended = made.clone();
@@ -188,4 +188,16 @@ fn what_a_job_and_its_pods_say() {
     assert_eq!(trouble(&[]), None);
     assert!(standing(&[]).contains("no Pod"));
     assert_eq!(standing(&[container(json!({"running": {}}))]), "its Pod p is Running");
+}
+
+#[test]
+fn every_container_gets_the_variables_that_it_does_not_set_itself() {
+    let mut of = hook("a", json!({}));
+    let own = json!({"name": "B", "value": "$(A)"});
+    of.template.spec["template"]["spec"] =
+        json!({"initContainers": [{"name": "i"}], "containers": [{"name": "c", "env": [own]}]});
+    let made = job(&of, "acme", OF, &[("A", "1".to_owned()), ("B", "2".to_owned())]);
+    let (pod, a) = (&made["spec"]["template"]["spec"], json!({"name": "A", "value": "1"}));
+    assert_eq!(pod["containers"][0]["env"], json!([a, own]));
+    assert_eq!(pod["initContainers"][0]["env"], json!([a, {"name": "B", "value": "2"}]));
 }

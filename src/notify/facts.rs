@@ -59,6 +59,8 @@ pub struct SiteRow {
     pub contacts: Arc<[Contact]>,
     pub restore: Option<Box<SiteRestore>>,
     pub last_restore: Option<Box<LastRestore>>,
+    /// Whether a restore could not bring back the data of a PVC.
+    pub lacks_data: bool,
     /// Whether its scheduled backups fail.
     pub unprotected: bool,
     pub backup_problems: Vec<BackupProblem>,
@@ -109,6 +111,7 @@ impl SiteRow {
                 condition.status == ConditionStatus::False
                     && condition.reason == Reason::BackupFailed.as_str()
             }),
+            lacks_data: status.is_some_and(|s| !s.missing_volumes.is_empty()),
             backup_problems: backup_problems(site),
         }
     }

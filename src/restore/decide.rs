@@ -116,11 +116,14 @@ pub fn report(
             }
         }
     }
-    // Nobody remembers after a restart what was told of sites that are done.
-    for told in old.notices.iter().filter(is_disk) {
-        let same = |new: &RestoreFailure| is_disk(&new) && new.object == told.object;
+    // After a restart, only the status still has the notices about objects that are done.
+    for earlier in old.notices.iter().filter(|notice| notice.object.is_some()) {
+        let same = |new: &RestoreFailure| {
+            (&new.site, &new.object) == (&earlier.site, &earlier.object)
+                && is_disk(&new) == is_disk(&earlier)
+        };
         if !status.notices.iter().any(same) {
-            status.notices.push(told.clone());
+            status.notices.push(earlier.clone());
         }
     }
     let notices = status.notices.len();

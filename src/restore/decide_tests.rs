@@ -40,9 +40,8 @@ fn request(state: &str, phases: &[&str]) -> Option<Value> {
     Some(json!({"state": state, "plan": {"entities": entities}}))
 }
 
-/// After a restart nobody remembers what the create of a claim has shown.
 #[test]
-fn disks_that_are_gone_are_told_of_after_a_restart() {
+fn notices_survive_a_restart() {
     let lost = json!({"site": "s0", "object": "v1 PersistentVolumeClaim s0/data", "reason": "DiskMissing", "message": "its disk is gone"});
     let other = json!({"site": "s0", "object": "v1 Service s0/web", "reason": "Reassigned", "message": "another port"});
     let mut facts = facts(request("Completed", &["Purged"]));
@@ -58,7 +57,7 @@ fn disks_that_are_gone_are_told_of_after_a_restart() {
     };
     let decision = report(&facts, &[site_report], None, now());
     let reasons: Vec<&str> = decision.status.notices.iter().map(|n| &*n.reason).collect();
-    assert_eq!(reasons, ["DiskMissing"], "{:?}", decision.status.notices);
+    assert_eq!(reasons, ["DiskMissing", "Reassigned"], "{:?}", decision.status.notices);
     let said = decision.status.conditions.get(ConditionType::Succeeded).unwrap();
     assert!(said.message.contains("1 claim came back without a disk"), "{}", said.message);
 }

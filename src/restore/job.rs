@@ -1,6 +1,8 @@
 //! What is to be restored: a site, one App of a site, or a site in a drill; and how it stands. Pure.
 
-use crate::api::{Hook, PlanBackup, Reason, RestoreFailure, VerifiedSite};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, VerifiedSite};
 use crate::store::{CataloguedApp, Identity};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,9 +11,26 @@ pub struct Job {
     pub name: String,
     pub site: Identity,
     pub backup: PlanBackup,
+    /// Older backups, newest first. They supply the objects that `backup` lacks.
+    pub earlier: Vec<Earlier>,
     /// What was verified before, in this very Restore, and does not say so itself.
     pub verified: Option<VerifiedSite>,
     pub scope: JobScope,
+}
+
+/// An older backup of the same ID. The Site may have had another UID then.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Earlier {
+    pub site: Identity,
+    pub backup: PlanBackup,
+}
+
+impl Earlier {
+    /// The backup from the start of an entity's hold, if the request has a later one too.
+    pub fn of_hold(entity: &PlanEntity, site: &Identity) -> Vec<Self> {
+        let backups = entity.initial_backup.iter().cloned();
+        backups.map(|backup| Self { site: site.clone(), backup }).collect()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +45,7 @@ pub enum JobScope {
 
 impl Job {
     pub fn new(name: String, site: Identity, backup: PlanBackup, scope: JobScope) -> Self {
-        Self { name, site, backup, verified: None, scope }
+        Self { name, site, backup, earlier: vec![], verified: None, scope }
     }
 
     pub fn is_site(&self) -> bool {

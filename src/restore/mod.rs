@@ -28,6 +28,7 @@ use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 use tokio::sync::watch;
 
+use self::objects::ReservedVolumes;
 use crate::api::{ConditionType, Conditions, Restore, RestoreSpec, Time};
 use crate::cluster::{Context, Result, Shutdown, controller, drive, write_status};
 use crate::store::Store;
@@ -144,6 +145,9 @@ impl Reconciler {
             include_purged: restore.spec.include_purged
                 || restore.spec.source.deletion_request_ref.is_some(),
             of_all: restore.spec.source.store.is_some(),
+            accept_data_loss: restore.spec.accept_data_loss,
+            run_hooks: restore.spec.run_hooks.unwrap_or(restore.spec.include.is_none()),
+            reserved: ReservedVolumes::default(),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Sites whose Restore, or whose part of its source, was deleted before it had ended: nobody works on
-//! them any more, and each says how to go on.
+//! Finds Sites that are still marked by a Restore which has ended or was deleted. A Site that existed
+//! before goes back into service. Any other reports how to continue.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -9,17 +9,17 @@ use kube::{Api, ResourceExt};
 
 use super::job::Job;
 use super::registry::Reconciler;
-use super::site::status::give_up;
+use super::site::status::{give_up, unmark};
 use crate::api::{RESTORE_STOPPED, Restore, Site, names};
 use crate::cluster::{Context, During, Pages, Result, Shutdown};
 
 /// How often to look whether a Restore was deleted under way.
 const LOOK: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(10);
+const PERIOD: Duration = Duration::from_secs(600);
 const PAGE: u32 = 500;
 
-/// Looks once at all Sites, for Restores that were deleted while no operator was there; then at
-/// each Restore that is deleted while it is under way. Until shutdown.
+/// Checks all Sites at the start, after a running Restore was deleted, and periodically.
 pub async fn run(reconciler: Reconciler, down: Shutdown) {
     let looking = async {
         reconciler.restores.wait_until_ready().await.ok();
@@ -28,7 +28,7 @@ pub async fn run(reconciler: Reconciler, down: Shutdown) {
                 tracing::warn!("cannot look for Sites whose Restore was deleted: {error}");
                 tokio::time::sleep(RETRY).await;
             }
-            wait_for_loss(&reconciler).await;
+            let _ = tokio::time::timeout(PERIOD, wait_for_loss(&reconciler)).await;
         }
     };
     tokio::select! {
@@ -60,15 +60,15 @@ async fn wait_for_loss(reconciler: &Reconciler) {
 async fn sweep(reconciler: &Reconciler) -> Result<()> {
     let sites: Api<Site> = Api::all(reconciler.ctx.bulk.clone());
     let restores: Api<Restore> = Api::all(reconciler.ctx.client.clone());
-    let mut there: HashMap<String, bool> = HashMap::new();
+    let mut open: HashMap<String, bool> = HashMap::new();
     for (site, by) in marked(&sites).await? {
-        if !there.contains_key(&by) {
-            let found = restores.get_metadata_opt(&by).await;
-            let found = found.during(format!("read the Restore {by}"))?.is_some();
-            there.insert(by.clone(), found);
+        if !open.contains_key(&by) {
+            let found = restores.get_opt(&by).await.during(format!("read the Restore {by}"))?;
+            let found = found.is_some_and(|restore| !restore.has_ended());
+            open.insert(by.clone(), found);
         }
-        if there.get(&by) == Some(&false) {
-            let why = format!("the Restore {by} was deleted before the site was whole");
+        if open.get(&by) == Some(&false) {
+            let why = format!("the Restore {by} was deleted or ended before the site was whole");
             mark_stopped(&sites, &site, &by, &why).await?;
         }
     }
@@ -106,7 +106,16 @@ async fn marked(sites: &Api<Site>) -> Result<Vec<(String, String)>> {
 async fn mark_stopped(sites: &Api<Site>, name: &str, restore: &str, why: &str) -> Result<()> {
     let doing = format!("give up the Site {name}");
     let Some(live) = sites.get_opt(name).await.during(doing.clone())? else { return Ok(()) };
-    let said = live.status.and_then(|status| status.restore).map(|restore| restore.stage);
+    let status = live.status.clone().unwrap_or_default();
+    // The Restore verified it, and stopped before it removed the mark.
+    if status.restore.is_none()
+        && status.last_restore.is_some_and(|last| last.restore_ref.name == restore)
+    {
+        let is_its_mark =
+            live.annotations().get(names::ANNOTATION_RESTORE).is_some_and(|by| by == restore);
+        return if is_its_mark { unmark(sites, &live).await.during(doing) } else { Ok(()) };
+    }
+    let said = status.restore.map(|restore| restore.stage);
     if said.as_deref() == Some(RESTORE_STOPPED) {
         return Ok(());
     }

@@ -30,7 +30,7 @@ pub fn matters(facts: &Facts, now: Time) -> Vec<Matter> {
                 let uid = facts.restores.get(&restore.restore_ref.name)?.clone();
                 (uid, Restore::UnderWay(restore.clone()))
             }
-            (None, Some(last)) if last.verified_time > since => {
+            (None, Some(last)) if last.verified_time > since && !row.lacks_data => {
                 (last.restore_uid.clone(), Restore::Back(last.clone()))
             }
             _ => return None,

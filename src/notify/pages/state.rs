@@ -95,7 +95,8 @@ fn page(site: &str, id: &str, tenant: &str, state: PageState) -> Page {
 
 fn of_site(name: &str, row: &SiteRow) -> Page {
     let Some(restore) = &row.restore else {
-        return page(name, &row.id, &row.tenant, PageState::InService);
+        let state = if row.lacks_data { PageState::Interrupted } else { PageState::InService };
+        return page(name, &row.id, &row.tenant, state);
     };
     if restore.stage == RESTORE_STOPPED {
         return page(name, &row.id, &row.tenant, PageState::Interrupted);

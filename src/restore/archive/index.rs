@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::derived::{Derived, Expectation, owner_among};
 use super::item::Item;
 use super::revisions::Revisions;
 use super::told::{told, why_left_out};
@@ -18,7 +19,7 @@ use crate::cluster::objects::disks::volumes::{claim_templates, is_made_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
-use crate::restore::job::{DrillHooks, failure};
+use crate::restore::job::{DrillHooks, Earlier, failure};
 use crate::store::RawEntry;
 
 /// The objects that the manifests of an App name, whether the archive has them or not. All of them
@@ -55,6 +56,14 @@ pub struct Index {
     pub drill_hooks: Option<DrillHooks>,
     /// When the backup was made.
     pub time: Option<Time>,
+    /// What the restore leaves to controllers.
+    pub derived: HashMap<ObjectKey, Derived>,
+    /// The earlier backups of the job that are readable.
+    pub earlier: Vec<Earlier>,
+    /// The objects that come from an earlier backup, with the time of that backup.
+    pub earlier_times: HashMap<ObjectKey, Time>,
+    /// The earlier backups that are not readable. The site is incomplete without them.
+    pub unreadable: Vec<RestoreFailure>,
 }
 
 impl Index {
@@ -127,6 +136,10 @@ impl Indexing {
             not_proved: vec![],
             drill_hooks: None,
             time: None,
+            derived: HashMap::new(),
+            earlier: vec![],
+            earlier_times: HashMap::new(),
+            unreadable: vec![],
         };
         Self {
             site: site.to_owned(),
@@ -178,6 +191,20 @@ impl Indexing {
         self.index.items.insert(key.clone(), item);
     }
 
+    /// Adds an object that only an earlier backup has.
+    pub fn add_earlier(&mut self, entry: &RawEntry, backup: &str, time: Time) {
+        self.add(entry);
+        if self.index.items.contains_key(&entry.key) {
+            self.index.earlier_times.insert(entry.key.clone(), time);
+            let why = format!(
+                "the newest backup lacks it, so it is taken from the backup {backup} of {time}"
+            );
+            self.tell(entry, Reason::FromEarlierBackup, why);
+        }
+        // What was derived at that earlier time is not expected back.
+        self.index.derived.remove(&entry.key);
+    }
+
     fn tell(&mut self, entry: &RawEntry, reason: Reason, why: impl Into<String>) {
         let told = notice(&self.site, &entry.key, &entry.api_version(), reason, why);
         self.index.notices.push(told);
@@ -186,6 +213,8 @@ impl Indexing {
     /// Takes in what a controller has made of others. Most of it is made anew.
     fn add_derived(&mut self, entry: &RawEntry) {
         let key = &entry.key;
+        let derived = Derived::of(entry, self.api_version(entry.api_version()));
+        self.index.derived.insert(key.clone(), derived);
         let service = match key.kind.as_str() {
             "Endpoints" => Some(key.name.clone()),
             // Those that mirror Endpoints come with these.
@@ -267,7 +296,11 @@ impl Indexing {
         let derived: Vec<ObjectKey> =
             items.iter().filter(derived).map(|(key, _)| key.clone()).collect();
         for key in derived {
-            self.index.items.remove(&key);
+            let Some(Item { api_version, size, owners, .. }) = self.index.items.remove(&key) else {
+                continue;
+            };
+            let (owner, expectation) = (owner_among(&key, &owners), Expectation::Expected);
+            self.index.derived.insert(key, Derived { api_version, size, owner, expectation });
         }
     }
 
@@ -275,6 +308,8 @@ impl Indexing {
     pub fn finish(mut self) -> Option<Index> {
         self.index.items.extend(std::mem::take(&mut self.revisions).of_others());
         self.leave_out_derived();
+        let Index { derived, items, .. } = &mut self.index;
+        derived.retain(|key, _| !items.contains_key(key));
         self.index.site.is_some().then_some(self.index)
     }
 }

@@ -66,6 +66,10 @@ pub struct Item {
     pub fields: Option<Digest>,
     pub id: Option<Box<str>>,
     pub disk: Option<Box<str>>,
+    /// The name of the data source from which a PVC was first provisioned.
+    pub seed: Option<Box<str>>,
+    /// The UID that a VolumeSnapshot had. It proves which contents are this site's.
+    pub snapshot_uid: Option<Box<str>>,
     /// Whether its status comes back.
     pub status: bool,
     /// Whether it had run to its end, as the status of a Job or a custom resource says it.
@@ -93,6 +97,8 @@ impl Item {
                 .map(|fields| digest(&digest_of(json!(fields).to_string().as_bytes()))),
             id: None,
             disk: None,
+            seed: None,
+            snapshot_uid: None,
             status: false,
             ended: false,
             ready_pods: 0,
@@ -108,6 +114,9 @@ impl Item {
             item.id = app_id(&object);
             if entry.key.is("", "PersistentVolumeClaim") {
                 item.disk = object["spec"]["volumeName"].as_str().map(Box::from);
+                item.seed = object["spec"]["dataSource"]["name"].as_str().map(Box::from);
+            } else if entry.key.kind == "VolumeSnapshot" {
+                item.snapshot_uid = Live::of(entry).and_then(|live| live.metadata.uid);
             }
             rules::without_forbidden(&mut object);
             transform::mark_namespace(&mut object, site);

@@ -1,5 +1,7 @@
 //! What an archive holds, and what is to become of it. Pure.
 
+pub mod claims;
+pub mod derived;
 pub mod drill_transform;
 pub mod index;
 mod item;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::claims::ClaimPolicy;
 use super::index::{Index, notice};
 use super::item::{Item, digest_without_owners};
 use super::rules::{self, Live};
@@ -24,6 +25,14 @@ pub struct Selection {
     pub exclude: Vec<ObjectSelector>,
     /// Whether the Restore is of one site alone, so that what matches nothing there is a mistake.
     pub of_one: bool,
+}
+
+/// Whether a selector matches an object. A selector of a Namespace matches everything in it.
+pub fn matches(of: &ObjectSelector, key: &ObjectKey) -> bool {
+    let inside = key.namespace.as_deref().is_some_and(|namespace| {
+        of.kind.as_deref() == Some("Namespace") && of.selects("", "Namespace", None, namespace)
+    });
+    inside || of.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name)
 }
 
 pub struct Plan {
@@ -46,6 +55,8 @@ pub struct Plan {
     pub others: HashMap<ObjectKey, String>,
     /// Whether much else lives in the same places, so that lists would give more than is asked for.
     pub among_others: bool,
+    /// Which PVCs may come back without their data.
+    pub claims: ClaimPolicy,
 }
 
 impl Plan {
@@ -62,6 +73,7 @@ impl Plan {
             changed: HashMap::new(),
             others: HashMap::new(),
             among_others: false,
+            claims: ClaimPolicy::default(),
         }
     }
 
@@ -77,18 +89,11 @@ impl Plan {
         }
         let is_site = |key: &ObjectKey| key.is(names::GROUP, "Site");
         let around = |key: &ObjectKey| is_site(key) || key.is("", "Namespace");
-        let means = |of: &ObjectSelector, key: &ObjectKey| {
-            let inside = key.namespace.as_deref().is_some_and(|namespace| {
-                of.kind.as_deref() == Some("Namespace")
-                    && of.selects("", "Namespace", None, namespace)
-            });
-            inside || of.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name)
-        };
         let keys = || self.index.items.keys().filter(|key| !is_site(key));
         let mut told = vec![];
         for (field, all) in [("include", include), ("exclude", exclude)] {
             for of in all {
-                let objects = keys().filter(|key| means(of, key)).count();
+                let objects = keys().filter(|key| matches(of, key)).count();
                 if objects == 0 && *of_one {
                     told.push(format!("spec.{field} ({of}) means no object of this backup"));
                 } else if objects > 0 && field == "exclude" {
@@ -97,9 +102,9 @@ impl Plan {
             }
         }
         let included = |key: &&ObjectKey| {
-            include.is_empty() || !around(key) && include.iter().any(|of| means(of, key))
+            include.is_empty() || !around(key) && include.iter().any(|of| matches(of, key))
         };
-        let excluded = |key: &&ObjectKey| exclude.iter().any(|of| means(of, key));
+        let excluded = |key: &&ObjectKey| exclude.iter().any(|of| matches(of, key));
         let mut left: HashSet<ObjectKey> =
             keys().filter(included).filter(|key| !excluded(key)).cloned().collect();
         if left.iter().all(around) {
@@ -112,6 +117,13 @@ impl Plan {
         for why in told {
             let site = self.name.clone();
             self.notices.push(failure(&site, None, Reason::Excluded, why));
+        }
+        // Notices about objects that are not asked for would only confuse.
+        if !include.is_empty() {
+            let asked = |key: &ObjectKey| include.iter().any(|of| matches(of, key));
+            let others = self.index.items.iter().filter(|(key, _)| !asked(key));
+            let others: HashSet<_> = others.map(|(key, _)| self.in_words(key)).collect();
+            self.notices.retain(|notice| !others.contains(&notice.object));
         }
         self.only = Some(left);
         Ok(())
@@ -193,8 +205,13 @@ impl Plan {
     /// The snapshots of a claim that the archive holds, and whether they come back as well.
     pub fn snapshots(&self, claim: &ObjectKey) -> Vec<Snapshot> {
         let all = self.index.snapshots.get(claim).into_iter().flatten();
-        all.map(|key| Snapshot { name: key.name.clone(), comes: self.item(key).is_some() })
-            .collect()
+        let uid = |key| self.index.items.get(key).and_then(|item: &Item| item.snapshot_uid.clone());
+        all.map(|key| Snapshot {
+            name: key.name.clone(),
+            uid: uid(key),
+            comes: self.item(key).is_some(),
+        })
+        .collect()
     }
 
     pub fn recorded(&self, namespace: &NamespaceRef) -> bool {
@@ -274,11 +291,13 @@ pub struct DesiredObject<'a> {
     pub owners: Option<Vec<Value>>,
     /// The Pod template with which a workload begins, where that is an older one.
     pub template: Option<Value>,
+    /// Whether a PVC may be created without its data.
+    pub may_be_empty: bool,
 }
 
 impl<'a> DesiredObject<'a> {
     pub fn new(item: &'a Item, entry: RawEntry, site: &'a str) -> Self {
-        Self { item, entry, site, owners: None, template: None }
+        Self { item, entry, site, owners: None, template: None, may_be_empty: false }
     }
 }
 
@@ -316,6 +335,8 @@ impl DesiredObject<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub name: String,
+    /// The UID that it had when it was archived.
+    pub uid: Option<Box<str>>,
     pub comes: bool,
 }
 

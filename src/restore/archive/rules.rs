@@ -102,6 +102,7 @@ pub struct Live {
 pub struct LiveMetadata {
     pub deletion_timestamp: Option<String>,
     pub generation: Option<i64>,
+    pub uid: Option<Box<str>>,
 }
 
 impl Live {

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::rules::{self, Live};
 use crate::api::Reason;
+use crate::cluster::objects::external::owns_external_data;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, readiness};
 use crate::store::RawEntry;
@@ -40,6 +41,10 @@ pub fn told(entry: &RawEntry) -> Vec<(Reason, String)> {
     if was_being_deleted(entry) {
         let why = "it was being deleted when the backup was made, and lives again: delete it if it is to go";
         told.push((Reason::WasBeingDeleted, why.to_owned()));
+    }
+    if owns_external_data(&key.group, &key.kind) {
+        let why = "it manages data outside the cluster, which the backup does not contain: check that the data still exists";
+        told.push((Reason::ExternalData, why.to_owned()));
     }
     if rules::may_be_forbidden(key, entry.object.get()) {
         let without = rules::without_forbidden(&mut entry.object());

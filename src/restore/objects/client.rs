@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::outcome::{Answer, WriteError};
+use super::reserved_volumes::ReservedVolumes;
 use super::snapshot_contents::Contents;
 use crate::api::{Reason, names};
 use crate::cluster::client::request;
@@ -25,6 +26,7 @@ pub struct ObjectWriter<'a> {
     /// The namespaces in which everything came after the loss; true: this restore has created it.
     own: Mutex<HashMap<String, bool>>,
     pub contents: Contents,
+    pub reserved: ReservedVolumes,
 }
 
 impl<'a> ObjectWriter<'a> {
@@ -36,7 +38,16 @@ impl<'a> ObjectWriter<'a> {
         since: &'a str,
     ) -> Self {
         let (own, contents) = (Mutex::default(), Contents::default());
-        Self { client, kinds, restore, site_id, since, own, contents }
+        Self {
+            client,
+            kinds,
+            restore,
+            site_id,
+            since,
+            own,
+            contents,
+            reserved: ReservedVolumes::default(),
+        }
     }
 }
 

@@ -5,6 +5,7 @@ pub mod diff;
 pub mod outcome;
 pub mod owners;
 pub mod pending_claims;
+pub mod reserved_volumes;
 pub mod revisions;
 pub mod snapshot_contents;
 pub mod snapshots;
@@ -16,6 +17,7 @@ pub use diff::is_unfinished;
 pub use diff::{Cause, Difference, as_it_lives, created_by_us, differences, is_default_object};
 pub use outcome::{LiveObject, WriteError, WriteOutcome, Written};
 pub use owners::Added;
+pub use reserved_volumes::ReservedVolumes;
 pub use snapshot_contents::Contents;
 pub use volumes::{lacked_disk, other_disk};
 
@@ -93,32 +95,40 @@ impl ObjectWriter<'_> {
         }
         let (mut notice, mut disk, mut two_steps) = (None, None, false);
         let other_version = *kind.resource.api_version != *item.api_version;
-        let mut body =
-            if item.rewritten || item.status || other_version || desired.template.is_some() {
-                let mut body = desired.body(self.restore);
-                body["apiVersion"] = json!(kind.resource.api_version);
-                if key.is("", "PersistentVolumeClaim") {
-                    disk = self.find_disk(desired, snapshots, &mut body, &mut notice).await?;
-                }
-                if key.is(GROUP, SNAPSHOT) {
-                    self.bind_snapshot(key, &mut body, &mut notice).await?;
-                }
-                if let Some(template) = &desired.template {
-                    two_steps::serve_first(&mut body, item, template, self.restore);
-                }
-                if own_status {
-                    two_steps::pause_controller(key, &mut body, self.restore);
-                } else if let Some(status) = desired.status(1) {
-                    body["status"] = status;
-                }
-                two_steps = is_unfinished(&body);
-                if let Some(owners) = &desired.owners {
-                    body["metadata"]["ownerReferences"] = json!(owners);
-                }
-                body.to_string().into_bytes()
-            } else {
-                desired.entry.object.get().as_bytes().to_vec()
-            };
+        let mut body = if item.rewritten
+            || item.status
+            || other_version
+            || desired.template.is_some()
+        {
+            let mut body = desired.body(self.restore);
+            body["apiVersion"] = json!(kind.resource.api_version);
+            if key.is("", "PersistentVolumeClaim") {
+                disk = self.find_disk(desired, snapshots, &mut body, &mut notice).await?;
+            }
+            if key.is(GROUP, SNAPSHOT)
+                && !self
+                    .bind_snapshot(key, item.snapshot_uid.as_deref(), &mut body, &mut notice)
+                    .await?
+            {
+                let why = "it is not restored, because its content is gone, was never ready, or is not known to be this site's";
+                return Ok(WriteOutcome::LeftOut(Reason::SnapshotMissing, why.to_owned()));
+            }
+            if let Some(template) = &desired.template {
+                two_steps::serve_first(&mut body, item, template, self.restore);
+            }
+            if own_status {
+                two_steps::pause_controller(key, &mut body, self.restore);
+            } else if let Some(status) = desired.status(1) {
+                body["status"] = status;
+            }
+            two_steps = is_unfinished(&body);
+            if let Some(owners) = &desired.owners {
+                body["metadata"]["ownerReferences"] = json!(owners);
+            }
+            body.to_string().into_bytes()
+        } else {
+            desired.entry.object.get().as_bytes().to_vec()
+        };
         let mut owned = desired.owners.is_some();
         let mut result = self.create(kind, key, body.clone()).await;
         if owned && result.as_ref().is_err_and(owners::may_not_own) {

@@ -81,6 +81,8 @@ pub enum WriteOutcome {
     Differently(LiveObject, Reason, String),
     /// Another one lives in its place, and is not touched: where they differ.
     Conflict(LiveObject, String),
+    /// Another one exists in its place, and is accepted as it is: why.
+    Accepted(LiveObject, Reason, String),
     /// It is not there, and is not to come back: why.
     LeftOut(Reason, String),
 }

@@ -16,6 +16,7 @@ use super::outcome::WriteError;
 use crate::api::{Reason, names};
 use crate::cluster::is_conflict;
 use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::disks::snapshot_lists::snapshot_kind;
 use crate::cluster::objects::disks::snapshots::{
     self, API_VERSION, CONTENT, Content, GROUP, SNAPSHOT,
 };
@@ -30,7 +31,7 @@ const MAX_AGE: Duration = Duration::from_secs(10);
 const NOW: Duration = Duration::from_secs(1);
 
 /// What becomes of a claim of which nothing is left.
-const EMPTY: &str = "The claim comes back without it and gets a new, empty one: bring the data back from a copy of the storage system before the site is used";
+const EMPTY: &str = "The PVC gets a new, empty volume";
 
 /// Whether a Site with this id may be restored from this content: not from what was kept for another one,
 /// which may have had the same name, and another tenant.
@@ -38,17 +39,20 @@ fn may_have(site_id: &str, content: &Content) -> bool {
     content.site_id.as_deref().is_none_or(|of| of == site_id)
 }
 
-/// The content that a VolumeSnapshot of this Site is bound to again, among these: the one that it named, the
-/// newest, one that can be bound as it is. It was kept for this Site, or somebody has made it for a VolumeSnapshot that
-/// is still to come. Any other may be of somebody who had the namespace before.
+/// Finds the content for a VolumeSnapshot of this Site, which had this `uid` in the archive. It prefers
+/// the named content, then the newest. A content qualifies if it refers to that UID, was kept for this
+/// Site, or was prepared without a UID. Any other may belong to an earlier owner of the namespace.
 fn content_for<'a>(
     contents: &'a [Content],
     site_id: &str,
+    uid: Option<&str>,
     key: &ObjectKey,
     named: Option<&str>,
 ) -> Option<&'a Content> {
     let namespace = key.namespace.as_deref().unwrap_or_default();
-    let known = |c: &Content| c.site_id.is_some() || c.snapshot_uid.is_none();
+    let known = |c: &Content| {
+        c.site_id.is_some() || c.snapshot_uid.is_none() || c.snapshot_uid.as_deref() == uid
+    };
     let usable = contents
         .iter()
         .filter(|c| c.ready && c.is_of(namespace, &key.name) && known(c) && may_have(site_id, c));
@@ -79,7 +83,7 @@ fn second(content: &Content) -> Value {
 
 /// Takes out of a claim from what its lost disk was once made: a snapshot or a claim that may be gone, and
 /// never has what was written since. Gives what becomes of it, in words.
-fn without_source(claim: &mut Value) -> String {
+pub(super) fn without_source(claim: &mut Value) -> String {
     let Some(spec) = claim["spec"].as_object_mut() else { return EMPTY.to_owned() };
     for field in ["dataSource", "dataSourceRef"] {
         let kind = spec.get(field).and_then(|source| source["kind"].as_str());
@@ -113,13 +117,26 @@ impl ObjectWriter<'_> {
         let mut best: Option<(i64, &Snapshot)> = None;
         for snapshot in snapshots {
             let of = ObjectKey::new(GROUP, SNAPSHOT, claim.namespace.as_deref(), &snapshot.name);
-            let content = match snapshot.comes {
-                true => content_for(contents, self.site_id, &of, None),
-                // One that does not come back is of use where it lives.
-                false => {
-                    let live = self.bound_snapshot(&of).await?;
-                    let of_live = |c: &&Content| live.is_some() && c.snapshot_uid == live;
-                    contents.iter().filter(of_live).find(|c| c.ready && may_have(self.site_id, c))
+            let proven = content_for(contents, self.site_id, snapshot.uid.as_deref(), &of, None);
+            let content = match self.live_snapshot(&of).await? {
+                None => proven.filter(|_| snapshot.comes),
+                // The PVC will use the VolumeSnapshot that exists, which may have been taken again since.
+                Some(live) => {
+                    let is_usable = live["status"]["readyToUse"] == true
+                        && live["metadata"]["deletionTimestamp"].is_null();
+                    let uid = live["metadata"]["uid"].as_str();
+                    let is_same = |c: &Content| {
+                        snapshot.uid.is_none()
+                            || snapshot.uid.as_deref() == uid
+                            || proven.is_some_and(|it| it.handle == c.handle)
+                    };
+                    contents.iter().find(|c| {
+                        is_usable
+                            && c.snapshot_uid.as_deref() == uid
+                            && c.ready
+                            && may_have(self.site_id, c)
+                            && is_same(c)
+                    })
                 }
             };
             let Some(content) = content else { continue };
@@ -131,18 +148,16 @@ impl ObjectWriter<'_> {
     }
 
     /// Has a claim whose disk is not there made from the newest of its snapshots of which something
-    /// is left. `gone` is what is so with the disk, in words.
+    /// is left. `gone` says what happened to the disk. Returns the notice, or why there is no snapshot.
     pub async fn use_snapshot(
         &self,
         key: &ObjectKey,
         gone: &str,
         snapshots: &[Snapshot],
         body: &mut Value,
-        notice: &mut Option<String>,
-    ) -> Result<(), WriteError> {
+    ) -> Result<Result<String, String>, WriteError> {
         if snapshots.is_empty() {
-            *notice = Some(format!("{gone}. {}", without_source(body)));
-            return Ok(());
+            return Ok(Err(format!("{gone}, and the backup has no snapshot of it")));
         }
         let mut best = None;
         let mut served = false;
@@ -164,12 +179,10 @@ impl ObjectWriter<'_> {
             return Err(WriteError::Failed(Reason::KindMissing, why));
         }
         let Some((time, snapshot)) = best else {
-            *notice = Some(format!(
-                "{gone}, and no content that is ready is there of its snapshots ({}), and known to be this site's. {}",
-                named(snapshots),
-                without_source(body)
-            ));
-            return Ok(());
+            return Ok(Err(format!(
+                "{gone}, and none of its snapshots ({}) has a content that is ready and known to be this site's",
+                named(snapshots)
+            )));
         };
         if let Some(spec) = body["spec"].as_object_mut() {
             spec.remove("dataSourceRef");
@@ -182,53 +195,42 @@ impl ObjectWriter<'_> {
             _ if time == 0 => String::new(),
             at => format!(" of {}", at.format("%FT%TZ")),
         };
-        *notice = Some(format!(
+        Ok(Ok(format!(
             "{gone}: the claim gets a new one, made from the snapshot {}{taken}; what was written since is not on it",
             snapshot.name
-        ));
-        Ok(())
-    }
-
-    async fn bound_snapshot(&self, key: &ObjectKey) -> Result<Option<String>, WriteError> {
-        let live = self.live_snapshot(key).await?.filter(|live| {
-            live["status"]["readyToUse"] == true && live["metadata"]["deletionTimestamp"].is_null()
-        });
-        Ok(live.and_then(|live| live["metadata"]["uid"].as_str().map(str::to_owned)))
+        )))
     }
 
     async fn live_snapshot(&self, key: &ObjectKey) -> Result<Option<Value>, WriteError> {
-        Ok(self.read(self.kind(API_VERSION, key)?, key).await?)
+        Ok(self.read(&snapshot_kind(), key).await?)
     }
 
-    /// Has a VolumeSnapshot that is about to come back bound to the content that was kept of it.
+    /// Binds a VolumeSnapshot that had this `uid` to its content. Returns false if it must not be created:
+    /// that would take a new snapshot, of other data, under the old name.
     pub async fn bind_snapshot(
         &self,
         key: &ObjectKey,
+        uid: Option<&str>,
         body: &mut Value,
         notice: &mut Option<String>,
-    ) -> Result<(), WriteError> {
+    ) -> Result<bool, WriteError> {
         // What lives is bound already, and is left alone.
         if self.live_snapshot(key).await?.is_some() {
-            return Ok(());
+            return Ok(true);
         }
         let source = &body["spec"]["source"];
         let named = source["volumeSnapshotContentName"].as_str().map(str::to_owned);
         let mut found = None;
         for max_age in [MAX_AGE, NOW] {
             let listed = self.contents.list(self.client, max_age).await?.unwrap_or_default();
-            found = content_for(&listed, self.site_id, key, named.as_deref()).cloned();
+            found = content_for(&listed, self.site_id, uid, key, named.as_deref()).cloned();
             if found.is_some() {
                 break;
             }
         }
         let Some(content) = &found else {
-            *notice = Some(match named {
-                Some(content) => format!(
-                    "its content {content} is not there, or is not ready: the snapshot is of no use until it is"
-                ),
-                None => "its content is not there, was never ready, or is not known to be this site's: the snapshot is taken anew, of the claim as it is now".to_owned(),
-            });
-            return Ok(());
+            *notice = named.map(|content| format!("its content {content} is not there, or is not ready: the snapshot is of no use until it is"));
+            return Ok(notice.is_some());
         };
         let name = match content.pre_provisioned {
             true => {
@@ -242,7 +244,7 @@ impl ObjectWriter<'_> {
             body["metadata"]["annotations"][names::ANNOTATION_SNAPSHOT_OF] = json!(claim);
         }
         body["spec"]["source"] = json!({ "volumeSnapshotContentName": name });
-        Ok(())
+        Ok(true)
     }
 
     /// Makes a second content for the same snapshot in the storage. Gives its name.

@@ -34,14 +34,12 @@ async fn from(
     writer.contents = Contents::known(contents);
     let key: ObjectKey = "PersistentVolumeClaim/a/data".parse().unwrap();
     let mut body = json!({"spec": {"dataSourceRef": {"kind": "Database", "name": "x"}}});
-    let snapshots: Vec<Snapshot> =
-        snapshots.iter().map(|name| Snapshot { name: (*name).to_owned(), comes: true }).collect();
-    let mut notice = None;
-    match writer
-        .use_snapshot(&key, "its disk pv-1 is gone", &snapshots, &mut body, &mut notice)
-        .await
-    {
-        Ok(()) => Ok((body["spec"].take(), notice.unwrap())),
+    let snapshots: Vec<Snapshot> = snapshots
+        .iter()
+        .map(|name| Snapshot { name: (*name).to_owned(), uid: None, comes: true })
+        .collect();
+    match writer.use_snapshot(&key, "its disk pv-1 is gone", &snapshots, &mut body).await {
+        Ok(Ok(notice) | Err(notice)) => Ok((body["spec"].take(), notice)),
         Err(WriteError::Failed(reason, why)) => Err((reason, why)),
         Err(other) => panic!("{other:?}"),
     }
@@ -57,15 +55,9 @@ async fn what_a_claim_comes_back_from_whose_disk_is_gone() {
     let ready = content("c", "volumeHandle", 1_763_632_800_000_000_000);
     let newer = of_snapshot("t", "n", "volumeHandle", 1_763_632_900_000_000_000);
     let others = of_snapshot("x", "n", "volumeHandle", i64::MAX);
-    let empty = "no content that is ready is there of its snapshots (s), and known to be this site's. The claim comes back without it";
+    let empty = "none of its snapshots (s)";
     let rows = [
-        (
-            "none was taken",
-            vec![],
-            vec![],
-            as_it_was.clone(),
-            "gone. The claim comes back without it",
-        ),
+        ("none was taken", vec![], vec![], as_it_was.clone(), "has no snapshot"),
         ("its content is gone", vec![], vec!["s"], as_it_was.clone(), empty),
         ("it was never ready", vec![waits.clone()], vec!["s"], as_it_was.clone(), empty),
         ("it is another claim's", vec![others.clone()], vec!["s"], as_it_was, empty),
@@ -126,7 +118,7 @@ fn the_content_that_a_snapshot_is_bound_to_again() {
     waits.ready = false;
     let all = [old, new, fixed, waits, older, unknown];
     let chosen = |all: &[Content], key: &ObjectKey, named: Option<&str>| {
-        content_for(all, "s-1", key, named).map(|c| c.exact.name.clone())
+        content_for(all, "s-1", Some("another"), key, named).map(|c| c.exact.name.clone())
     };
     assert_eq!(chosen(&all, &key, None).as_deref(), Some("fixed"));
     assert_eq!(chosen(&all[..2], &key, None).as_deref(), Some("new"));
@@ -135,6 +127,10 @@ fn the_content_that_a_snapshot_is_bound_to_again() {
     assert_eq!(chosen(&all[3..4], &key, Some("waits")), None);
     assert_eq!(chosen(&all[4..], &key, None).as_deref(), Some("older"));
     assert_eq!(chosen(&all[5..], &key, None), None, "nobody knows whose it was");
+    assert!(
+        content_for(&all[5..], "s-1", Some("old"), &key, None).is_some(),
+        "the archive proves it"
+    );
     assert_eq!(chosen(&[by_hand], &key, None).as_deref(), Some("unknown"), "made for this");
     assert_eq!(chosen(&all, &other, None), None);
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::client::ObjectWriter;
 use super::outcome::{Answer, WriteError, WriteOutcome, Written};
+use super::snapshots::without_source;
 use crate::api::{Reason, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::SNAPSHOT;
@@ -29,7 +30,7 @@ pub fn other_disk(expected: &Value, live: &Value) -> Option<String> {
         Some(name) if live["spec"]["dataSource"]["kind"] == SNAPSHOT => {
             format!(", made from the snapshot {name}: what was written since is not on it")
         }
-        _ => ": bring the data back from a copy of the storage system before the site is used, if nobody has".to_owned(),
+        _ => String::new(),
     };
     Some(format!("it came back without its disk {own}, and has {has}{from}"))
 }
@@ -104,10 +105,7 @@ impl ObjectWriter<'_> {
         let (Some(volume), Some(reference), None) = (&volume, reference, &another) else {
             let why = another.or_else(|| not_its_own(name, volume.as_ref(), namespace, &key.name));
             let why = why.unwrap_or_default();
-            if let Some(spec) = body["spec"].as_object_mut() {
-                spec.remove("volumeName");
-            }
-            self.use_snapshot(key, &why, snapshots, body, notice).await?;
+            *notice = Some(self.replace_disk(desired, name, &why, snapshots, body).await?);
             return Ok(None);
         };
         // Not by its phase: that the former claim is gone may not have been seen yet.
@@ -128,6 +126,45 @@ impl ObjectWriter<'_> {
         }
         body["metadata"]["annotations"][names::ANNOTATION_RESTORE] = json!(self.restore);
         Ok(Some(name.to_owned()))
+    }
+
+    /// Prepares a PVC whose volume `old` is unavailable for the reason `gone`, and returns the notice
+    /// for it. It fails rather than create an empty PVC that should have data.
+    async fn replace_disk(
+        &self,
+        desired: &DesiredObject<'_>,
+        old: &str,
+        gone: &str,
+        snapshots: &[Snapshot],
+        body: &mut Value,
+    ) -> Result<String, WriteError> {
+        let key = desired.key();
+        if let Some(spec) = body["spec"].as_object_mut() {
+            spec.remove("volumeName");
+        }
+        let found = match self.reserved.find(self.client, key).await? {
+            Some(volume) => {
+                without_source(body);
+                body["spec"]["volumeName"] = json!(volume);
+                Ok(format!("{gone}: the PVC gets the volume {volume}, which was reserved for it"))
+            }
+            None => self.use_snapshot(key, gone, snapshots, body).await?,
+        };
+        match found {
+            Ok(notice) => {
+                body["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] = json!(old);
+                Ok(notice)
+            }
+            Err(why) if desired.may_be_empty => Ok(format!("{why}. {}", without_source(body))),
+            Err(why) => {
+                let claim =
+                    format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name);
+                let why = format!(
+                    "{why}. The PVC would lack its data, so neither it nor the workloads were created. Create a PersistentVolume with the data and with spec.claimRef {claim}, then restore again. To continue without the data, restore with --accept-data-loss"
+                );
+                Err(WriteError::Failed(Reason::DiskMissing, why))
+            }
+        }
     }
 
     /// Gives a claim that a restore has made its old disk: that names the claim by its UID from now on. Until
@@ -232,8 +269,8 @@ mod tests {
         let own = claim(json!("old"), none.clone());
         let rows = [
             (&own, claim(json!("old"), none.clone()), None),
-            (&own, claim(json!("new"), none.clone()), Some("has the disk new: bring")),
-            (&own, claim(none.clone(), none.clone()), Some("has none yet: bring")),
+            (&own, claim(json!("new"), none.clone()), Some("has the disk new")),
+            (&own, claim(none.clone(), none.clone()), Some("has none yet")),
             (&own, claim(json!("new"), snapshot), Some("made from the snapshot data-1")),
             (&claim(none.clone(), none.clone()), claim(json!("new"), none.clone()), None),
         ];

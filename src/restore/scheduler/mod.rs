@@ -85,8 +85,9 @@ impl Scheduler<'_> {
                         cancellable.attempt(job, &prepared, &mut progress, &done).await;
                     let attempt = limit_wait(&mut since, job, attempt, &mut progress.impatient);
                     let objects = (done.load(Ordering::Relaxed), prepared.total);
-                    let backed_up = progress.index.as_ref().and_then(|index| index.time);
-                    let settled = context.settle(job, attempt, objects, backed_up).await;
+
+                    let settled =
+                        context.settle(job, attempt, objects, progress.index.as_deref()).await;
                     if let Attempt::Verified(verified) = &settled {
                         let refused = progress.created.as_ref().map(|made| &*made.refused);
                         let refused = refused.unwrap_or_default();

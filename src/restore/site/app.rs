@@ -13,7 +13,7 @@ use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
 use super::prepare::holder_of_id;
 use super::status::unmark;
-use super::{create, verify};
+use super::{create, recreated, verify, volumes};
 use crate::api::{App, Reason, Site, names};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{ObjectVersion, find_by_id, patch_if_unchanged};
@@ -97,7 +97,7 @@ impl RestoreContext {
         done: &AtomicI64,
         plan: &mut Plan,
     ) -> Result<Attempt, Attempt> {
-        self.site_of(job, app).await?;
+        plan.claims = self.claim_policy(job, &self.site_of(job, app).await?);
         let live = self.live_app(app).await?.filter(|live| self.is_ours(live));
         let Some(live) = live else {
             let why = "the App was deleted, or its mark taken off, while it was being restored";
@@ -116,6 +116,12 @@ impl RestoreContext {
         }
         let made = progress.created.clone().unwrap_or_default();
         let mut verified = verify::verify(self, &writer, job, plan, &made).await?.ready()?;
+        let failures =
+            [plan.index.unreadable.clone(), recreated::check(&writer, plan, &made).await?].concat();
+        if !failures.is_empty() {
+            return Err(Attempt::Failed(failures));
+        }
+        self.settle_volumes(job, plan, &self.volumes(plan).await?).await?;
         verified.uid = live.uid().unwrap_or_default();
         verified.namespaces.clear();
         Ok(Attempt::Verified(verified.into()))
@@ -220,9 +226,8 @@ fn only(job: &Job, app: &CataloguedApp, plan: &mut Plan) -> Result<(), Attempt> 
 /// Leaves those claims out that live: they outlive their App, and what is on their disks went on.
 async fn leave_living_claims(writer: &ObjectWriter<'_>, plan: &mut Plan) -> Result<(), Attempt> {
     let claims = plan.items().filter(|(key, _)| key.is("", "PersistentVolumeClaim"));
-    let claims: Vec<(ObjectKey, Option<Box<str>>)> =
-        claims.map(|(key, item)| (key.clone(), item.disk.clone())).collect();
-    for (key, disk) in claims {
+    let claims: Vec<ObjectKey> = claims.map(|(key, _)| key.clone()).collect();
+    for key in claims {
         let Ok(kind) = writer.kind("v1", &key) else { continue };
         let live = writer.read(kind, &key).await?;
         let Some(live) =
@@ -234,13 +239,13 @@ async fn leave_living_claims(writer: &ObjectWriter<'_>, plan: &mut Plan) -> Resu
             let why = format!("{key} of old is still being deleted");
             return Err(Attempt::Waiting(Reason::StillTerminating, why));
         }
-        let has = live["spec"]["volumeName"].as_str();
-        if let Some(disk) = disk.filter(|disk| has != Some(&**disk)) {
-            let has = has.unwrap_or("none");
-            let why = format!(
-                "the claim lives, and is left as it is; its disk is {has}, and was {disk} in the backup: look whether the data is on it before the App is used"
-            );
-            plan.notices.push(plan.notice(&key, Reason::DiskMissing, why));
+        match volumes::check(plan, &key, &live, writer.since) {
+            Ok(why) => {
+                plan.notices.extend(why.map(|why| plan.notice(&key, Reason::DiskMissing, why)))
+            }
+            Err(why) => {
+                return Err(Attempt::Failed(vec![plan.notice(&key, Reason::DiskMissing, why)]));
+            }
         }
         plan.leave_out(&key);
     }

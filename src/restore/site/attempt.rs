@@ -92,6 +92,13 @@ impl AttemptProgress {
         });
     }
 
+    /// Remembers a site that was read back and is ready, so that a short wait does not read it again.
+    pub fn remember(&mut self, verified: VerifiedSite, notices: Vec<RestoreFailure>) {
+        let took = self.took.map(|took| took.verify).unwrap_or_default();
+        let (refused, starting, at) = (vec![], BTreeMap::new(), Instant::now());
+        self.read_back = Some(ReadBack { verified, notices, refused, starting, at, took });
+    }
+
     pub fn measure_hooks(&mut self) {
         if let (Some(took), Some(begun)) = (&mut self.took, self.hooks_begun) {
             took.hooks = Some(begun.elapsed());
@@ -105,6 +112,8 @@ pub struct Created {
     pub left: HashSet<ObjectKey>,
     /// What is not there, and is not looked for.
     pub left_out: HashSet<ObjectKey>,
+    /// What existed before, in a namespace that was not lost.
+    pub existed: HashSet<ObjectKey>,
     /// What is still to get its second step.
     pub unfinished: HashSet<ObjectKey>,
     pub notices: Vec<RestoreFailure>,
@@ -119,6 +128,8 @@ pub struct Seen {
     pub live: LiveObject,
     /// Whether it is as it is to be, owner references aside.
     pub same: bool,
+    /// Whether this restore has created it.
+    pub is_ours: bool,
 }
 
 /// A site whose objects were all read back, and are as they were but for what is told.

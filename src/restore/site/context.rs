@@ -11,15 +11,15 @@ use kube::{Api, Resource, ResourceExt};
 
 use super::attempt::Attempt;
 use super::namespaces::{self, NamespaceStates};
-use super::reader::JobReader;
-use crate::api::{OnConflict, PlanBackup, Reason, Restore, Site, Time, names};
+use super::reader::{self, JobReader};
+use crate::api::{OnConflict, Reason, Restore, Site, Time, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::{Context, Result};
+use crate::cluster::{Context, Result, request_verification};
 use crate::restore::archive::{Index, Indexing, Plan, Selection};
-use crate::restore::job::{Job, JobScope};
-use crate::restore::objects::{Contents, ObjectWriter};
-use crate::store::{Expected, RawEntry, Store};
+use crate::restore::job::{Job, JobScope, failure};
+use crate::restore::objects::{Contents, ObjectWriter, ReservedVolumes};
+use crate::store::{RawEntry, Store};
 
 /// How long a discovery may be reused within a Restore.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
@@ -43,16 +43,24 @@ pub struct RestoreContext {
     pub include_purged: bool,
     /// Whether it is of the whole store, and so of no site that lives.
     pub of_all: bool,
+    pub accept_data_loss: bool,
+    pub run_hooks: bool,
+    pub reserved: ReservedVolumes,
 }
 
 impl RestoreContext {
-    pub async fn open<'a>(&self, job: &'a Job) -> Result<JobReader<'a>, Attempt> {
-        let expected = Expected { site: job.site.clone(), digest: Some(job.backup.digest.clone()) };
-        let PlanBackup { location, name, .. } = &job.backup;
-        let reader = self.store.read_backup(location, expected, name).await;
-        reader
-            .map(|archive| JobReader::new(archive, job, &self.uid))
-            .map_err(|error| Attempt::unreadable(job, &error))
+    pub async fn open<'a>(&'a self, job: &'a Job, plan: &Plan) -> Result<JobReader<'a>, Attempt> {
+        JobReader::open(&self.store, job, &plan.index.earlier, &self.uid).await
+    }
+
+    /// Whether the Restore is of single objects. It then leaves the Site in service and unmarked.
+    pub fn is_partial(&self) -> bool {
+        !self.selection.include.is_empty()
+    }
+
+    /// Whether the job marks its Site, and reports its progress there.
+    pub fn marks(&self, job: &Job) -> bool {
+        job.is_site() && !self.is_partial()
     }
 
     /// Whether this is still the object that was read, and verified with its whole archive, first.
@@ -86,12 +94,33 @@ impl RestoreContext {
         job: &Job,
         wanted: Option<&ObjectKey>,
     ) -> Result<(Plan, Option<RawEntry>), Attempt> {
-        let mut reader = self.open(job).await?;
+        let (mut earlier, mut unreadable) = (vec![], vec![]);
+        for it in &job.earlier {
+            match reader::verify(&self.store, it).await {
+                Ok(()) => earlier.push(it.clone()),
+                Err(error) if error.may_pass() => return Err(Attempt::unreadable(job, &error)),
+                Err(error) => {
+                    request_verification(&self.cluster.client, &it.backup.name).await;
+                    let why = format!(
+                        "objects that only the earlier backup {} has are not restored: {error}",
+                        it.backup.name
+                    );
+                    unreadable.push(failure(&job.name, None, Reason::ArchiveInvalid, why));
+                }
+            }
+        }
+        let mut reader = JobReader::open(&self.store, job, &earlier, &self.uid).await?;
+        let (_, time) = reader.backup();
         let mut indexing = Indexing::new(&job.site.name);
         let (mut found, mut count) = (None, 0_i64);
         while let Some(entry) = reader.next().await? {
-            indexing.add(&entry);
-            count += i64::from(!entry.derived);
+            match reader.backup() {
+                (name, time) if name != job.backup.name => indexing.add_earlier(&entry, name, time),
+                _ => {
+                    indexing.add(&entry);
+                    count += i64::from(!entry.derived);
+                }
+            }
             if wanted == Some(&entry.key) {
                 found = Some(entry);
             }
@@ -109,7 +138,8 @@ impl RestoreContext {
         };
         index.not_proved = reader.not_proved();
         index.drill_hooks = reader.drill_hooks();
-        index.time = Some(reader.time());
+        index.time = Some(time);
+        (index.earlier, index.unreadable) = (earlier, unreadable);
         Ok((Plan::new(&job.site.name, Arc::new(index)), found))
     }
 
@@ -153,14 +183,8 @@ impl RestoreContext {
     /// That this very site was purged for a DeletionRequest, and not brought back since, if it was.
     pub async fn purged_on_purpose(&self, job: &Job) -> Result<Option<String>, Attempt> {
         let unread = |error| Attempt::waiting(Reason::StoreUnavailable, error);
-        let purges = self.store.purges_of(&job.site.id).await.map_err(unread)?;
-        let Some(purge) = purges.good.into_iter().find(|purge| purge.uid == job.site.uid) else {
-            return Ok(None);
-        };
-        let restored = self.store.restored_of(&job.site.id).await.map_err(unread)?;
-        if restored.good.iter().any(|restored| restored.time >= purge.time) {
-            return Ok(None);
-        }
+        let purge = self.store.purge_in_force(&job.site.id, &job.site.uid).await.map_err(unread)?;
+        let Some(purge) = purge else { return Ok(None) };
         Ok(Some(format!(
             "it was purged on purpose, for the DeletionRequest {} at {}: to bring it back all the same, make a Restore with the source {{\"deletionRequestRef\":{{\"name\":\"{}\"}}}}, or with includePurged: true",
             purge.request, purge.time, purge.request
@@ -195,6 +219,7 @@ impl RestoreContext {
         let (client, restore) = (&self.cluster.client, &self.restore);
         let mut writer = ObjectWriter::new(client, kinds, restore, &job.site.id, since);
         writer.contents = self.contents.clone();
+        writer.reserved = self.reserved.clone();
         writer
     }
 

@@ -11,7 +11,8 @@ use serde_json::Value;
 
 use super::attempt::{Attempt, Created, Seen};
 use super::context::{IN_FLIGHT, RestoreContext};
-use crate::api::{OnConflict, Reason, RestoreFailure, names};
+use super::volumes::{self, claim_name};
+use crate::api::{OnConflict, Reason, RestoreFailure, VolumeSource, names};
 use crate::cluster::objects::apply_order::{APPS, REVISIONS, rank, stage};
 use crate::cluster::objects::key::ObjectKey;
 use crate::restore::archive::transform::{self, owner_keys};
@@ -86,7 +87,16 @@ pub async fn create(
         running: FuturesUnordered::new(),
         uids: plan.others.clone(),
         pending: HashMap::new(),
-        made: Created::default(),
+        made: Created {
+            existed: seen
+                .into_iter()
+                .flat_map(HashMap::keys)
+                .filter(|key| plan.left_alone(key))
+                .cloned()
+                .collect(),
+            refused: plan.index.unreadable.clone(),
+            ..Created::default()
+        },
         failures: vec![],
         templates: HashMap::new(),
         revisions: Orphans::default(),
@@ -106,6 +116,9 @@ pub async fn create(
     for only in passes {
         site.pass(context, only).await?;
     }
+    if site.no_further {
+        return Err(Attempt::Failed(site.failures));
+    }
     for (_, entry) in plan.late() {
         site.begin(entry.clone()).await;
     }
@@ -122,7 +135,7 @@ pub async fn create(
 impl<'a> Creating<'a> {
     /// One pass over the archive, of all places in the order or of one.
     async fn pass(&mut self, context: &RestoreContext, only: Option<u8>) -> Result<(), Attempt> {
-        let mut reader = context.open(self.job).await?;
+        let mut reader = context.open(self.job, self.plan).await?;
         let mut current = None;
         while let Some(entry) = self.beside(reader.next()).await? {
             context.check(self.job, self.plan, &entry)?;
@@ -184,10 +197,21 @@ impl<'a> Creating<'a> {
         self.revisions.note(&entry);
         let mut desired = DesiredObject::new(item, entry, &self.plan.name);
         desired.owners = transform::owner_references(&key, &item.owners, &self.uids);
+        desired.may_be_empty = item.disk.is_some()
+            && plan.claims.allows(&claim_name(&key), VolumeSource::Empty, false);
         let first = item.served_first.as_ref();
         desired.template = first.and_then(|first| self.templates.get(&first.revision).cloned());
         let one = async move {
-            let made = one(writer, plan, &desired, seen).await;
+            let made = match one(writer, plan, &desired, seen).await {
+                Ok(outcome)
+                    if item.disk.is_some()
+                        && (seen.is_some_and(|seen| !seen.same)
+                            || matches!(outcome, WriteOutcome::Conflict(..))) =>
+                {
+                    volumes::check_existing(writer, plan, desired.key(), outcome).await
+                }
+                made => made,
+            };
             drop(permit);
             (desired.entry.key, made)
         };
@@ -200,6 +224,16 @@ impl<'a> Creating<'a> {
         let ended = self.plan.item(key).is_some_and(|item| item.ended);
         if (entry.derived || ended) && self.plan.left_alone(key) {
             self.made.left_out.insert(key.clone());
+            let (reason, why) = match ended {
+                true => (
+                    Reason::NotRunAgain,
+                    "it had finished, and is not created again in a running site",
+                ),
+                false => {
+                    (Reason::NotRecreated, "it is left to the controller of its running owner")
+                }
+            };
+            self.made.notices.push(self.plan.notice(key, reason, why.to_owned()));
             return true;
         }
         let claims = self.made.left_out.iter().filter(|of| of.is("", "PersistentVolumeClaim"));
@@ -302,6 +336,11 @@ impl<'a> Creating<'a> {
                 self.note(&key, live, true);
                 self.made.notices.push(self.plan.notice(&key, reason, why));
             }
+            Ok(WriteOutcome::Accepted(live, reason, why)) => {
+                self.note(&key, live, false);
+                self.made.left.insert(key.clone());
+                self.made.notices.push(self.plan.notice(&key, reason, why));
+            }
             Ok(WriteOutcome::LeftOut(reason, why)) => {
                 self.made.left_out.insert(key.clone());
                 self.made.notices.push(self.plan.notice(&key, reason, why));
@@ -327,7 +366,8 @@ impl<'a> Creating<'a> {
             }
             Err(WriteError::Failed(reason, why)) => {
                 let claim = key.is("", "PersistentVolumeClaim");
-                self.no_further |= claim && reason == Reason::KindMissing;
+                self.no_further |=
+                    claim && matches!(reason, Reason::KindMissing | Reason::DiskMissing);
                 if namespace {
                     self.lost.insert(key.name.clone());
                 }
@@ -359,7 +399,6 @@ impl<'a> Creating<'a> {
         }
     }
 
-    /// Notes an object that is there. With `add`, what it still lacks is added in the second pass.
     /// What is said of a namespace that somebody has made, and that is not touched.
     fn foreign_namespace(&self, name: &str) -> String {
         let holds = self.plan.foreign.get(name);
@@ -371,6 +410,7 @@ impl<'a> Creating<'a> {
         )
     }
 
+    /// Notes an object that is there. With `add`, what it still lacks is added in the second pass.
     fn note(&mut self, key: &ObjectKey, live: LiveObject, add: bool) {
         if self.second {
             return;
@@ -423,7 +463,7 @@ impl<'a> Creating<'a> {
             }
         }
         if !fields.is_empty() {
-            let mut reader = context.open(self.job).await?;
+            let mut reader = context.open(self.job, self.plan).await?;
             while let Some(entry) = self.beside(reader.next()).await? {
                 context.check(self.job, self.plan, &entry)?;
                 if let Some(live) = fields.remove(&entry.key) {

@@ -11,7 +11,8 @@ use serde_json::json;
 use super::attempt::{Attempt, AttemptProgress};
 use super::context::RestoreContext;
 use crate::api::{
-    Hook, NotProved, ObjectRef, Reason, Restore, RestoreHooks, Site, SiteDrill, VerifiedSite, names,
+    Hook, NotProved, ObjectRef, Reason, Restore, RestoreHooks, Site, SiteDrill, Time, VerifiedSite,
+    names,
 };
 use crate::cluster::{ObjectVersion, patch_status_if_unchanged};
 use crate::hooks::{self, Run, in_words, note, step};
@@ -28,6 +29,7 @@ struct HookRun<'a> {
     namespace: &'a str,
     owner: (&'static str, &'a str),
     hooks: &'a [Hook],
+    backup_time: Option<Time>,
 }
 
 impl RestoreContext {
@@ -48,12 +50,20 @@ impl RestoreContext {
         plan: &mut Plan,
         progress: &mut AttemptProgress,
     ) -> Result<Attempt, Attempt> {
-        let hooks: Vec<Hook> = live.hooks().after_restore.into_iter().map(|of| of.hook).collect();
+        let hooks = self.hooks_of(&live);
         if hooks.is_empty() {
+            let has_missing =
+                live.status.as_ref().is_some_and(|status| !status.missing_volumes.is_empty());
+            if self.accept_data_loss || has_missing {
+                self.settle_volumes(job, plan, &self.volumes(plan).await?).await?;
+            }
             return Ok(Attempt::Verified(verified.into()));
         }
         let kept = live.status.as_ref().and_then(|status| status.restore_hooks.clone());
         let mut kept = self.own_hooks(kept, &verified);
+        if kept.hooks.is_empty() {
+            kept.volumes = self.volumes(plan).await?;
+        }
         let name = live.name_any();
         let namespace = live.namespace_names().into_iter().next().unwrap_or_default();
         let wanted = HookRun {
@@ -61,6 +71,7 @@ impl RestoreContext {
             namespace: &namespace,
             owner: (names::LABEL_SITE, &name),
             hooks: &hooks,
+            backup_time: plan.index.time,
         };
         let mut ledger = Ledger::Site(Box::new(live));
         self.run_hooks(job, &mut ledger, &wanted, &mut kept, progress).await?;
@@ -68,7 +79,30 @@ impl RestoreContext {
             let message = format!("{}; its onError is Continue", in_words(record));
             plan.notices.push(failure(&job.name, None, record.state.reason(), message));
         }
+        if kept.hooks.iter().any(|record| record.state.is_error()) {
+            let mut failures = vec![];
+            for it in kept.volumes.iter().filter(|it| plan.claims.lacks_data(&it.claim, it.source))
+            {
+                let mut failure = self.lacks_data(job, it).await?;
+                failure.message.insert_str(0, "a hook failed, so the PVC may still be empty: ");
+                failures.push(failure);
+            }
+            if !failures.is_empty() {
+                return Err(Attempt::Failed(failures));
+            }
+        }
+        self.settle_volumes(job, plan, &kept.volumes).await?;
         Ok(Attempt::Verified(verified.into()))
+    }
+
+    /// The `afterRestore` hooks that this Restore runs for a Site.
+    pub fn hooks_of(&self, site: &Site) -> Vec<Hook> {
+        site.hooks()
+            .after_restore
+            .into_iter()
+            .filter(|_| self.run_hooks)
+            .map(|of| of.hook)
+            .collect()
     }
 
     /// What is written down of the hooks of a site that is drilled.
@@ -107,6 +141,7 @@ impl RestoreContext {
             namespace: &wanted.namespace,
             owner: (names::LABEL_DRILL, drill_uid),
             hooks: &wanted.hooks,
+            backup_time: progress.index.as_ref().and_then(|index| index.time),
         };
         let mut ledger = Ledger::Drill(Box::new(ledger));
         self.run_hooks(job, &mut ledger, &wanted, &mut kept, progress).await?;
@@ -126,6 +161,7 @@ impl RestoreContext {
             restore_ref: ObjectRef { name: self.restore.clone() },
             restore_uid: self.uid.clone(),
             verified: verified.clone(),
+            volumes: vec![],
             hooks: vec![],
         })
     }
@@ -141,7 +177,18 @@ impl RestoreContext {
         self.stages.set(&job.name, "RunningHooks");
         progress.hooks_begun.get_or_insert_with(Instant::now);
         let of = format!("Restore {} ({}), site {}", self.restore, self.uid, job.name);
+        let env = [
+            ("REPRIEVE_SITE_ID", job.site.id.clone()),
+            ("REPRIEVE_RESTORE_NAME", self.restore.clone()),
+            ("REPRIEVE_BACKUP_NAME", job.backup.name.clone()),
+            (
+                "REPRIEVE_BACKUP_TIME",
+                wanted.backup_time.map(|time| time.to_string()).unwrap_or_default(),
+            ),
+            ("REPRIEVE_VOLUMES", json!(kept.volumes).to_string()),
+        ];
         let run = Run {
+            env: &env,
             client: &self.cluster.client,
             metrics: &self.cluster.metrics,
             when: wanted.when,

@@ -13,8 +13,10 @@ pub mod prepare;
 pub mod read_back;
 pub mod reader;
 pub mod readiness;
+pub mod recreated;
 pub mod status;
 pub mod verify;
+pub mod volumes;
 
 use std::collections::HashSet;
 use std::sync::atomic::AtomicI64;
@@ -28,7 +30,7 @@ use crate::cluster::Result;
 use crate::restore::archive::Plan;
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::owners;
-use attempt::{Attempt, AttemptProgress, Prepared};
+use attempt::{Attempt, AttemptProgress, Created, Prepared};
 use context::RestoreContext;
 use namespaces::{NamespaceStates, adopted, terminating};
 
@@ -57,7 +59,18 @@ impl RestoreContext {
                 self.attempt_drill(job, drill_uid, progress, done, &mut plan).await
             }
         };
-        (attempt.unwrap_or_else(|attempt| attempt), plan.notices)
+        let mut attempt = attempt.unwrap_or_else(|attempt| attempt);
+        // After a failed hook, the PVCs that it should have filled are still empty.
+        if let Attempt::Failed(failures) = &attempt
+            && !matches!(job.scope, JobScope::Drill { .. })
+            && (progress.hooks_begun.is_some()
+                || failures.iter().any(|it| it.reason == Reason::DiskMissing.as_str()))
+        {
+            let recorded =
+                async { self.record_volumes(job, &plan, &self.volumes(&plan).await?).await };
+            attempt = recorded.await.err().unwrap_or(attempt);
+        }
+        (attempt, plan.notices)
     }
 
     async fn attempt_site(
@@ -78,7 +91,8 @@ impl RestoreContext {
             return Ok(Attempt::Verified(verified.into()));
         }
         self.may_take(job, &live).await?;
-        if !namespaces::is_marked(&live) {
+        plan.claims = self.claim_policy(job, &live);
+        if self.marks(job) && !namespaces::is_marked(&live) {
             let why = "the mark of this Restore was taken off the Site";
             return Err(Attempt::failed(job, Reason::SiteLives, why));
         }
@@ -86,10 +100,15 @@ impl RestoreContext {
             plan.notices = notices;
             return self.after_restore(job, live, verified, plan, progress).await;
         }
+        let kinds = self.kinds_for(plan).await?;
         if let Some(verified) = self.verified_before_hooks(&live) {
+            // The operator has restarted, possibly before it reported what was not re-created.
+            let writer = self.writer(job, &kinds, "");
+            let missing = recreated::check(&writer, plan, &Created::default()).await?;
+            plan.notices.extend(missing);
+            progress.verified = Some((verified.clone(), plan.notices.clone()));
             return self.after_restore(job, live, verified, plan, progress).await;
         }
-        let kinds = self.kinds_for(plan).await?;
         let mut since =
             json!(live.meta().creation_timestamp).as_str().unwrap_or_default().to_owned();
         let mut places = NamespaceStates::new();
@@ -124,11 +143,18 @@ impl RestoreContext {
                 Some(seen) if lived => self.purged_apps(plan, seen).await?,
                 _ => HashSet::new(),
             };
-            purged.iter().for_each(|key| plan.leave_out(key));
+            let mut notices = vec![];
+            for key in &purged {
+                let why =
+                    "it belongs to an App that was purged after the backup, and is not restored";
+                notices.push(plan.notice(key, Reason::PurgedOnPurpose, why.to_owned()));
+                plan.leave_out(key);
+            }
             let impatient = progress.impatient;
             let mut made =
                 create::create(self, &writer, job, plan, seen.as_ref(), done, impatient).await?;
             made.left_out.extend(purged);
+            made.notices.extend(notices);
             progress.created = Some(made);
             self.stages.set(&job.name, "Verifying");
         }
@@ -137,7 +163,8 @@ impl RestoreContext {
             readiness::finish(self, &writer, job, plan, &mut made, progress.impatient).await;
         progress.created = Some(made.clone());
         finished?;
-        let verified = match readiness::is_back(self, &writer, job, plan, &made, progress).await {
+        let mut verified = match readiness::is_back(self, &writer, job, plan, &made, progress).await
+        {
             Err(Attempt::Waiting(Reason::WaitingForReady, why)) => {
                 self.stages.set(&job.name, "WaitingForReady");
                 let claim = writer.unbound_claim(plan).await;
@@ -146,8 +173,24 @@ impl RestoreContext {
             }
             back => back?,
         };
-        if live.hooks().after_restore.is_empty() {
-            return Ok(Attempt::Verified(verified.into()));
+        // The plan of single objects does not have the Site.
+        verified.uid = live.metadata.uid.clone().unwrap_or_default();
+        let before = plan.notices.clone();
+        match recreated::check(&writer, plan, &made).await {
+            Ok(failures) => {
+                verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
+                progress
+                    .created
+                    .iter_mut()
+                    .for_each(|created| created.refused.extend(failures.clone()));
+            }
+            Err(waits) => {
+                progress.remember(verified, before);
+                return Err(waits);
+            }
+        }
+        if self.hooks_of(&live).is_empty() {
+            return self.after_restore(job, live, verified, plan, progress).await;
         }
         progress.verified = Some((verified.clone(), plan.notices.clone()));
         // It has been written since, with how far it is.

@@ -86,7 +86,9 @@ impl RestoreContext {
         let mut whole = false;
         match &live {
             Some(live) => {
-                if let Some(verified) = self.verified_before(live) {
+                let recorded =
+                    job.verified.clone().filter(|it| Some(&it.uid) == live.metadata.uid.as_ref());
+                if let Some(verified) = self.verified_before(live).or(recorded) {
                     return Ok(Preparation::Verified(verified));
                 }
                 self.may_take(job, live).await?;
@@ -115,16 +117,29 @@ impl RestoreContext {
             return Err(Attempt::failed(job, Reason::SiteNotFound, why));
         }
         if let Some(live) = live {
-            if whole {
-                self.lacks_something(job, &live, &mut plan).await?;
+            plan.claims = self.claim_policy(job, &live);
+            if self.marks(job)
+                && live.status.as_ref().is_some_and(|status| !status.missing_volumes.is_empty())
+            {
+                plan.kept =
+                    Some(namespaces::kept(&self.places(&live, &live.namespace_names()).await?));
+                self.check_recorded(job, &live, &plan).await?;
+            }
+            if whole
+                && !self.lacks_objects(job, &live, &mut plan).await?
+                && let Some(verified) = self.judge_volumes(job, &live, &plan).await?
+            {
+                return Ok(Preparation::Verified(verified));
             }
             // One that is there and empty is taken as it is: its spec is GitOps's.
             if namespaces::lives(&live) || !namespaces::is_marked(&live) {
                 self.can_give(job, &live, &plan).await?;
             }
-            self.mark(&live, job, plan.total()).await?;
+            if self.marks(job) {
+                self.mark(&live, job, plan.total()).await?;
+            }
             let prepared = Prepared::new(live.spec.priority, self.waits_since(&live), &plan);
-            return Ok(Preparation::Ready(Prepared { hooks: has_hooks(&live), ..prepared }));
+            return Ok(Preparation::Ready(Prepared { hooks: self.has_hooks(&live), ..prepared }));
         }
         let Some(desired) = plan.site() else {
             return Err(Attempt::failed(job, Reason::NothingToRestore, "it is not asked for"));
@@ -151,7 +166,11 @@ impl RestoreContext {
             }
         }
         let prepared = Prepared::new(site.spec.priority, self.created, &plan);
-        Ok(Preparation::Ready(Prepared { fresh: true, hooks: has_hooks(&site), ..prepared }))
+        Ok(Preparation::Ready(Prepared { fresh: true, hooks: self.has_hooks(&site), ..prepared }))
+    }
+
+    fn has_hooks(&self, site: &Site) -> bool {
+        !self.hooks_of(site).is_empty()
     }
 
     /// What this very Restore has verified and, perhaps, not yet given back.
@@ -180,7 +199,7 @@ impl RestoreContext {
             since: self.waits_since(live),
             total: noted.objects_total,
             fresh: false,
-            hooks: has_hooks(live),
+            hooks: self.has_hooks(live),
             index: None,
             place: noted.place.zip(noted.places),
         })
@@ -212,30 +231,74 @@ impl RestoreContext {
         Err(Attempt::failed(job, Reason::SiteLives, why))
     }
 
-    /// That a Site which is whole lacks an object of its backup.
-    async fn lacks_something(
+    /// Whether a Site that has all its namespaces lacks an object of its backup.
+    async fn lacks_objects(
         &self,
         job: &Job,
         live: &Site,
         plan: &mut Plan,
-    ) -> Result<(), Attempt> {
+    ) -> Result<bool, Attempt> {
         plan.kept = Some(live.namespace_names().into_iter().collect());
         let kinds = self.kinds_for(plan).await?;
-        let writer = self.writer(job, &kinds, "");
+        let since = self.created.to_string();
+        let writer = self.writer(job, &kinds, &since);
         let seen = verify::seen(&writer, plan).await?;
         let purged = self.purged_apps(plan, &seen).await?;
         let missing = |(key, item): (&ObjectKey, &Item)| {
-            !seen.contains_key(key)
+            // Single objects leave no mark. After a restart, only they show that the work has begun.
+            let is_new = |seen: &Seen| self.is_partial() && self.began.is_some() && seen.is_ours;
+            seen.get(key).is_none_or(is_new)
                 && !purged.contains(key)
                 && !plan.index.is_revision(key)
                 && !item.ended
-                && writer.kind(&item.api_version, key).is_ok()
         };
-        if plan.items().any(missing) {
-            return Ok(());
+        Ok(plan.items().any(missing) || !plan.index.unreadable.is_empty())
+    }
+
+    /// Ends the restore of a Site that lacks no object, by the state of its volumes. `None`: the hooks
+    /// still have to fill a volume that an earlier Restore created empty.
+    async fn judge_volumes(
+        &self,
+        job: &Job,
+        live: &Site,
+        plan: &Plan,
+    ) -> Result<Option<VerifiedSite>, Attempt> {
+        let volumes = self.volumes(plan).await?;
+        let lacking: Vec<_> =
+            volumes.iter().filter(|it| plan.claims.lacks_data(&it.claim, it.source)).collect();
+        if !lacking.is_empty()
+            && lacking.iter().all(|it| plan.claims.hooks_fill(&it.claim, it.source, true))
+        {
+            return Ok(None);
         }
-        let why = "the Site lives and has all its namespaces, and every object of the backup: nothing of it is touched";
-        Err(Attempt::failed(job, Reason::SiteLives, why))
+        self.record_volumes(job, plan, &volumes).await?;
+        let mut failures = vec![];
+        for it in lacking {
+            failures.push(self.lacks_data(job, it).await?);
+        }
+        if !failures.is_empty() {
+            return Err(Attempt::Failed(failures));
+        }
+        if live.status.as_ref().is_none_or(|status| status.missing_volumes.is_empty()) {
+            let why = format!(
+                "the Site lives and has all its namespaces, and every object of the backup {}: nothing of it is touched",
+                job.backup.name
+            );
+            return Err(Attempt::failed(job, Reason::SiteLives, why));
+        }
+        // The data was supplied, or its loss is accepted.
+        if self.marks(job) {
+            self.write_missing(live, &[]).await?;
+        }
+        let (name, uid) = (job.name.clone(), live.uid().unwrap_or_default());
+        Ok(Some(VerifiedSite {
+            name,
+            uid,
+            namespaces: vec![],
+            objects: plan.total(),
+            left_out: 0,
+            drill: None,
+        }))
     }
 
     /// What belongs to Apps that were purged for a DeletionRequest after the backup, and are not there: they
@@ -250,7 +313,8 @@ impl RestoreContext {
             let Some(id) = item.id.as_deref().filter(|_| !seen.contains_key(key)) else { continue };
             let purges = self.store.purges_of(id).await;
             let purges = purges.map_err(|e| Attempt::waiting(Reason::StoreUnavailable, e))?;
-            if purges.good.iter().any(|purge| Some(purge.time) > plan.index.time) {
+            let archived = plan.index.earlier_times.get(key).copied().or(plan.index.time);
+            if purges.good.iter().any(|purge| Some(purge.time) > archived) {
                 purged.extend(plan.index.part_of(key));
             }
         }
@@ -284,10 +348,6 @@ impl RestoreContext {
         }
         Ok(())
     }
-}
-
-fn has_hooks(site: &Site) -> bool {
-    site.spec.hooks.as_ref().is_some_and(|hooks| !hooks.after_restore.is_empty())
 }
 
 /// Who has the id of what is gone, in words. None: nobody. Err: it is itself, made by GitOps between two reads;

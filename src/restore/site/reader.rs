@@ -1,28 +1,76 @@
-//! Reads an archive for a job: as it is, or as a drill takes it.
+//! Reads the objects of a job: those of its backup, and then those that only its earlier backups have.
+//! For a drill, each object is made inert.
+
+use std::collections::HashSet;
 
 use super::attempt::Attempt;
-use crate::api::{NotProved, Time};
+use crate::api::{NotProved, PlanBackup, Time};
+use crate::cluster::objects::key::ObjectKey;
 use crate::restore::archive::drill_transform::DrillTransform;
-use crate::restore::job::{DrillHooks, Job};
-use crate::store::{ArchiveReader, RawEntry};
+use crate::restore::job::{DrillHooks, Earlier, Job};
+use crate::store::{ArchiveReader, Expected, Identity, RawEntry, Store, StoreError};
 
 pub struct JobReader<'a> {
+    store: &'a Store,
     archive: ArchiveReader,
     job: &'a Job,
     drill: Option<DrillTransform>,
+    /// The earlier backups that are still to be read, the next one last.
+    earlier: Vec<Earlier>,
+    /// The objects read so far. Filled only while an earlier backup follows.
+    seen: HashSet<ObjectKey>,
+}
+
+async fn open(
+    store: &Store,
+    site: &Identity,
+    backup: &PlanBackup,
+) -> Result<ArchiveReader, StoreError> {
+    let expected = Expected { site: site.clone(), digest: Some(backup.digest.clone()) };
+    store.read_backup(&backup.location, expected, &backup.name).await
+}
+
+/// Reads an earlier backup to its end.
+pub async fn verify(store: &Store, earlier: &Earlier) -> Result<(), StoreError> {
+    let mut reader = open(store, &earlier.site, &earlier.backup).await?;
+    while reader.next_raw().await?.is_some() {}
+    Ok(())
 }
 
 impl<'a> JobReader<'a> {
-    pub fn new(archive: ArchiveReader, job: &'a Job, restore_uid: &str) -> Self {
-        Self { archive, job, drill: DrillTransform::of(job, restore_uid) }
+    pub async fn open(
+        store: &'a Store,
+        job: &'a Job,
+        earlier: &[Earlier],
+        restore_uid: &str,
+    ) -> Result<Self, Attempt> {
+        let archive = open(store, &job.site, &job.backup).await;
+        Ok(Self {
+            store,
+            archive: archive.map_err(|error| Attempt::unreadable(job, &error))?,
+            job,
+            drill: DrillTransform::of(job, restore_uid),
+            earlier: earlier.iter().rev().cloned().collect(),
+            seen: HashSet::new(),
+        })
     }
 
-    /// The next object. None: the archive was verified to its end.
+    /// The next object. None: every archive was verified to its end.
     pub async fn next(&mut self) -> Result<Option<RawEntry>, Attempt> {
+        let job = self.job;
+        let unreadable = |error| Attempt::unreadable(job, &error);
         loop {
-            let entry = self.archive.next_raw().await;
-            let entry = entry.map_err(|error| Attempt::unreadable(self.job, &error))?;
-            let Some(entry) = entry else { return Ok(None) };
+            let Some(entry) = self.archive.next_raw().await.map_err(unreadable)? else {
+                let Some(Earlier { site, backup }) = self.earlier.pop() else { return Ok(None) };
+                self.archive = open(self.store, &site, &backup).await.map_err(unreadable)?;
+                continue;
+            };
+            if self.seen.contains(&entry.key) {
+                continue;
+            }
+            if !self.earlier.is_empty() {
+                self.seen.insert(entry.key.clone());
+            }
             let Some(drill) = &mut self.drill else { return Ok(Some(entry)) };
             if let Some(entry) = drill.apply(entry) {
                 return Ok(Some(entry));
@@ -30,9 +78,10 @@ impl<'a> JobReader<'a> {
         }
     }
 
-    /// When the backup was made.
-    pub fn time(&self) -> Time {
-        self.archive.header().time
+    /// The name and the time of the backup that is being read.
+    pub fn backup(&self) -> (&str, Time) {
+        let header = self.archive.header();
+        (&header.backup, header.time)
     }
 
     /// The hooks of the site that a drill runs; none is known in any other restore.

@@ -50,7 +50,7 @@ pub async fn finish(
         }
     }
     if !now.is_empty() {
-        let mut reader = context.open(job).await?;
+        let mut reader = context.open(job, plan).await?;
         while let Some(entry) = reader.next().await? {
             context.check(job, plan, &entry)?;
             let Some(live) = now.remove(&entry.key) else { continue };

@@ -13,14 +13,15 @@ use super::attempt::{Attempt, Prepared};
 use super::context::RestoreContext;
 use super::namespaces;
 use crate::api::{
-    ConditionStatus, ConditionType, Conditions, RESTORE_STOPPED, Reason, RestoreFailure, Site,
-    SiteRestore, SiteState, Time, VerifiedSite, names,
+    ConditionStatus, ConditionType, Conditions, PlanBackup, RESTORE_STOPPED, Reason,
+    RestoreFailure, Site, SiteRestore, SiteState, Time, VerifiedSite, names,
 };
 use crate::cluster::client::request::send;
 use crate::cluster::{
     EventRecord, ObjectVersion, Result, api_server_time, clock_skew, describe, patch_if_unchanged,
-    patch_status_if_unchanged,
+    patch_status_if_unchanged, request_verification,
 };
+use crate::restore::archive::index::Index;
 use crate::restore::estimate::SiteEstimate;
 use crate::restore::job::{Job, JobScope};
 use crate::store::{Restored, ledger};
@@ -89,8 +90,8 @@ impl RestoreContext {
         prepared: &Prepared,
         told: Option<SiteEstimate>,
     ) -> kube::Result<()> {
-        // The Site of an App, or of a drill, goes on, and waits for nothing.
-        if !job.is_site() {
+        // In all other restores the Site stays in service.
+        if !self.marks(job) {
             return Ok(());
         }
         let mut restore = self.note(job, prepared.total, prepared.place);
@@ -116,7 +117,7 @@ impl RestoreContext {
     }
 
     async fn tell(&self, job: &Job, told: &[(&str, Value)]) {
-        if !job.is_site() {
+        if !self.marks(job) {
             return;
         }
         // Where no restore is noted any more, this fails, as it must.
@@ -175,7 +176,7 @@ impl RestoreContext {
     /// Notes in the ledger that a Site which was purged is back: until it has a backup of its own, a
     /// restore of the whole store would leave it out.
     async fn note_restored(&self, job: &Job) {
-        if !job.is_site()
+        if !self.marks(job)
             || self.store.purges_of(&job.site.id).await.is_ok_and(|purged| purged.good.is_empty())
         {
             return;
@@ -200,21 +201,26 @@ impl RestoreContext {
     /// Gives back what is verified, and what lived and cannot be restored. Only then it has ended: a
     /// crash in between must find it open.
     ///
-    /// `backed_up`: when what was restored was backed up, where that is known.
+    /// `index`: what the archive holds, if it was read.
     pub async fn settle(
         &self,
         job: &Job,
         attempt: Attempt,
         objects: (i64, i64),
-        backed_up: Option<Time>,
+        index: Option<&Index>,
     ) -> Attempt {
         let written = match &attempt {
             Attempt::Waiting(..) => return attempt,
             Attempt::Verified(verified) => {
                 self.note_restored(job).await;
-                self.release(job, verified, backed_up).await
+                self.release(job, verified, index).await
             }
-            Attempt::Failed(failures) => self.give_up(job, failures, objects).await,
+            Attempt::Failed(failures) => {
+                if failures.iter().any(|it| it.reason == Reason::ArchiveInvalid.as_str()) {
+                    request_verification(&self.cluster.client, &job.backup.name).await;
+                }
+                self.give_up(job, failures, objects).await
+            }
         };
         written.map_or_else(not_released, |()| attempt)
     }
@@ -226,7 +232,7 @@ impl RestoreContext {
         &self,
         job: &Job,
         verified: &VerifiedSite,
-        backed_up: Option<Time>,
+        index: Option<&Index>,
     ) -> kube::Result<()> {
         match &job.scope {
             JobScope::Site => {}
@@ -237,16 +243,19 @@ impl RestoreContext {
             && live.uid().as_ref() == Some(&verified.uid)
         {
             let namespaces = namespaces::recorded_now(&live, &verified.namespaces);
+            // The oldest backup that was used: it has what a later Restore may still need.
+            let oldest =
+                index.and_then(|index| index.earlier.last()).map_or(&job.backup, |it| &it.backup);
             let last = json!({
+                "backup": PlanBackup { keep_until_time: None, ..oldest.clone() },
                 "restoreRef": { "name": self.restore }, "restoreUid": self.uid,
                 "objects": verified.objects, "leftOut": verified.left_out,
                 "verifiedTime": self.cluster.now(),
             });
-            let mut status =
-                json!({ "namespaces": namespaces, "restore": null, "lastRestore": last });
+            let mut status = json!({ "namespaces": namespaces, "restore": null, "lastRestore": last, "missingVolumes": null });
             // Of a Site that was gone, nobody else knows it.
             if live.status.as_ref().is_none_or(|status| status.last_backup.is_none())
-                && let Some(time) = backed_up
+                && let Some(time) = index.and_then(|index| index.time)
             {
                 let (name, objects) = (&job.backup.name, job.backup.objects);
                 status["lastBackup"] =

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 
-use super::selection::{self, Choice, Chosen, Unchosen, of_id};
+use super::fuller;
+use super::selection::{self, Choice, Chosen, Unchosen, of_id, stopped};
 use crate::api::{
     DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, TargetKind, Time,
 };
 use crate::cluster::{Context, lookup};
-use crate::store::{CatalogueEntry, CataloguedApp, Listing, Restored, Store, StoreError};
+use crate::restore::job::Earlier;
+use crate::store::{CatalogueEntry, CataloguedApp, Listing, Restored, Store};
 
 /// How old the list of kinds may be by which missing ones are told.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
@@ -33,14 +35,6 @@ pub async fn chosen(
         return None;
     }
     Some(once(store, restore, choose(ctx, store, restore)).await)
-}
-
-fn stopped(error: &StoreError) -> Unchosen {
-    if error.may_pass() {
-        Unchosen::Waits(Reason::StoreUnavailable, error.to_string())
-    } else {
-        Unchosen::Refused(Reason::ArchiveInvalid, error.to_string())
-    }
 }
 
 /// What was chosen before; or what is chosen now, written down.
@@ -84,7 +78,9 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         let known = |id: &&String| listing.entries.iter().any(|e| e.site.id == **id);
         let unknown: Vec<String> = ids.iter().filter(|id| !known(id)).cloned().collect();
         let really = what_they_are(ctx, store, &unknown, TargetKind::App).await?;
-        selection::sites(ids, *at_time, &listing, &really)
+        let mut choice = selection::sites(ids, *at_time, &listing, &really);
+        fuller::of_sites(ctx, store, restore, &listing, &mut choice).await?;
+        choice
     } else if let Some(RestoreIds { ids, at_time }) = &source.apps {
         let named = |entry: &CatalogueEntry| ids.contains(&entry.site.id) || has_app(entry, ids);
         listing = store.catalogue_of(named).await.map_err(stopped)?;
@@ -104,6 +100,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         let mut choice = selection::all(&listing, &purges.good);
         choice.failures.extend(selection::refused(&purges.refused));
         choice.failures.extend(selection::refused(&restored.refused));
+        fuller::of_all(store, &mut choice).await.map_err(stopped)?;
         choice
     };
     let kinds = ctx.kinds_that_answer(KINDS_MAX_AGE).await;
@@ -196,6 +193,7 @@ async fn of_request(store: &Store, apps: &[&PlanEntity]) -> Result<Choice, Uncho
         };
         match store.entry_of(&backup.location).await {
             Ok(Some(entry)) => choice.chosen.push(Chosen {
+                earlier: Earlier::of_hold(entity, &entry.site),
                 site: entry.site,
                 backup: backup.clone(),
                 time: entry.time,

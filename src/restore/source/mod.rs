@@ -1,8 +1,10 @@
 //! Which sites a Restore is of, and from which archives. Pure, but for the catalogue.
 
 pub mod catalogue;
+mod fuller;
 pub mod selection;
 
+use super::job::Earlier;
 use crate::api::{
     Backup, ConditionType, Conditions, DeletionRequest, DrillSource, DrilledArchive, EntityPhase,
     PlanBackup, Reason, Restore, RestoreFailure, TargetKind, names,
@@ -92,7 +94,8 @@ fn of_choice(choice: &Result<Choice, Unchosen>) -> Result<RestoreScope, Unchosen
     let Choice { chosen, failures, .. } = choice.as_ref().map_err(Clone::clone)?;
     let jobs = chosen.iter().map(|chosen| {
         let scope = chosen.app.clone().map_or(JobScope::Site, JobScope::App);
-        Job::new(chosen.name(), chosen.site.clone(), chosen.backup.clone(), scope)
+        let job = Job::new(chosen.name(), chosen.site.clone(), chosen.backup.clone(), scope);
+        Job { earlier: chosen.earlier.clone(), ..job }
     });
     Ok(RestoreScope {
         jobs: jobs.collect(),
@@ -121,15 +124,17 @@ fn of_request(facts: &Facts, name: &str) -> Result<RestoreScope, Unchosen> {
     }
     let jobs = purged.into_iter().map(|entity| {
         // Without a backup recorded, the archive is looked for where none can be.
-        let backup = entity.backup.unwrap_or_else(|| PlanBackup {
+        let backup = entity.backup.clone().unwrap_or_else(|| PlanBackup {
             name: String::new(),
             location: "none".to_owned(),
             digest: String::new(),
             objects: 0,
             keep_until_time: None,
         });
-        let site = Identity { name: entity.name.clone(), uid: entity.uid, id: entity.id };
-        Job::new(entity.name, site, backup, JobScope::Site)
+        let site =
+            Identity { name: entity.name.clone(), uid: entity.uid.clone(), id: entity.id.clone() };
+        let earlier = Earlier::of_hold(&entity, &site);
+        Job { earlier, ..Job::new(entity.name, site, backup, JobScope::Site) }
     });
     Ok(RestoreScope { jobs: jobs.collect(), failed: vec![] })
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
-use crate::restore::job::failure;
+use crate::restore::job::{Earlier, failure};
 use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Purge, StoreError, layout};
 
 const NAMED: usize = 50;
@@ -28,19 +28,17 @@ pub struct Chosen {
     pub time: Time,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<CataloguedApp>,
+    /// Older backups that supply the objects which `backup` lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Earlier>,
 }
 
 impl Chosen {
-    fn of(entry: &CatalogueEntry, app: Option<&CataloguedApp>) -> Self {
+    pub fn of(entry: &CatalogueEntry, app: Option<&CataloguedApp>) -> Self {
         Self {
             site: entry.site.clone(),
-            backup: PlanBackup {
-                name: entry.backup.clone(),
-                location: entry.location.clone(),
-                digest: entry.digest.clone(),
-                objects: entry.objects.try_into().unwrap_or(i64::MAX),
-                keep_until_time: entry.keep_until_time,
-            },
+            backup: entry.as_backup(),
+            earlier: vec![],
             time: entry.time,
             app: app.cloned(),
         }
@@ -347,6 +345,14 @@ impl Choice {
 pub enum Unchosen {
     Refused(Reason, String),
     Waits(Reason, String),
+}
+
+pub fn stopped(error: &StoreError) -> Unchosen {
+    if error.may_pass() {
+        Unchosen::Waits(Reason::StoreUnavailable, error.to_string())
+    } else {
+        Unchosen::Refused(Reason::ArchiveInvalid, error.to_string())
+    }
 }
 
 #[cfg(test)]

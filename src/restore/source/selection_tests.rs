@@ -33,6 +33,7 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         bytes: 1,
         objects_location: None,
         keys_digest: None,
+        summary: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,
@@ -140,6 +141,8 @@ fn purge(id: &str, uid: &str) -> Purge {
         approved_by: vec!["bob".into()],
         backup: None,
         site: None,
+        external: vec![],
+        external_count: None,
     }
 }
 

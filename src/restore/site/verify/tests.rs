@@ -43,6 +43,9 @@ async fn served(server: &Server) -> (kube::Client, Kinds) {
 
 fn context(client: &kube::Client) -> (RestoreContext, Job) {
     let context = RestoreContext {
+        accept_data_loss: false,
+        run_hooks: true,
+        reserved: Default::default(),
         cluster: Context::new(client.clone()),
         store: Store::over(Arc::new(InMemory::new()), "memory:///"),
         restore: "r".to_owned(),

@@ -16,7 +16,8 @@ use crate::restore::archive::{DesiredObject, Item, Plan, ready_pods};
 use crate::restore::job::Job;
 use crate::restore::memory_budget;
 use crate::restore::objects::{
-    Cause, Difference, LiveObject, ObjectWriter, as_it_lives, differences, lacked_disk, other_disk,
+    Cause, Difference, LiveObject, ObjectWriter, as_it_lives, created_by_us, differences,
+    lacked_disk, other_disk,
 };
 
 /// What of the plan is there already, and whether it is as it is to be.
@@ -33,9 +34,12 @@ pub async fn seen(
         // The mark of what is not finished is in no archived form, nor is a status.
         let no_status = live["status"].as_object().is_none_or(serde_json::Map::is_empty);
         let waits_for_status = item.status && !owners && no_status;
-        let open = going || is.unfinished || waits_for_status || lacked_disk(&live).is_some();
+        let is_lost = item.disk.is_some() && live["status"]["phase"] == "Lost";
+        let open =
+            going || is_lost || is.unfinished || waits_for_status || lacked_disk(&live).is_some();
+        let is_ours = created_by_us(&live, writer.since);
         let same = !open && plan.is_equal(&key, live, owners);
-        seen.insert(key, Seen { live: is, same });
+        seen.insert(key, Seen { live: is, same, is_ours });
     };
     read_back(writer, reads(writer, plan, |_, _| true), &mut take).await?;
     Ok(seen)
@@ -183,7 +187,7 @@ async fn compare(
     different: &HashSet<ObjectKey>,
 ) -> Result<Compared, Attempt> {
     let mut compared = Compared::default();
-    let mut reader = context.open(job).await?;
+    let mut reader = context.open(job, plan).await?;
     let mut late: Vec<_> = plan.late().map(|(_, entry)| entry.clone()).collect();
     loop {
         let next = reader.next().await?;
@@ -233,5 +237,4 @@ async fn compare(
 }
 
 #[cfg(test)]
-#[path = "verify_tests.rs"]
 mod tests;

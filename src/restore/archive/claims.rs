@@ -1,0 +1,155 @@
+//! Decides whether a PVC has the tenant's data, and whether it may come back without. Pure.
+
+use serde_json::Value;
+
+use crate::api::{ClaimContent, ClaimRule, RestoredVolume, Site, VolumeSource, names};
+use crate::cluster::objects::disks::snapshots::SNAPSHOT;
+
+/// What a Site and a Restore allow for PVCs whose data is lost.
+#[derive(Clone, Debug, Default)]
+pub struct ClaimPolicy {
+    rules: Vec<ClaimRule>,
+    /// Whether `afterRestore` hooks will run.
+    runs_hooks: bool,
+    accepts_loss: bool,
+    /// What earlier Restores reported as missing.
+    missing: Vec<RestoredVolume>,
+}
+
+impl ClaimPolicy {
+    pub fn new(site: &Site, runs_hooks: bool, accepts_loss: bool) -> Self {
+        Self {
+            rules: site.spec.claims.clone(),
+            runs_hooks: runs_hooks && !site.hooks().after_restore.is_empty(),
+            accepts_loss,
+            missing: site.status.iter().flat_map(|status| status.missing_volumes.clone()).collect(),
+        }
+    }
+
+    /// The content of a PVC, given as `namespace/name`. A Site with hooks and without rules predates
+    /// the rules, and may rely on its hooks.
+    pub fn content(&self, claim: &str) -> ClaimContent {
+        let (namespace, name) = claim.split_once('/').unwrap_or_default();
+        match ClaimRule::content_of(&self.rules, namespace, name) {
+            Some(content) => content,
+            None if self.rules.is_empty() && self.runs_hooks => ClaimContent::FilledByHook,
+            None => ClaimContent::Data,
+        }
+    }
+
+    /// Whether the volume lacks data that the tenant needs, and no person has accepted that.
+    pub fn lacks_data(&self, claim: &str, source: VolumeSource) -> bool {
+        !source.has_data() && !self.accepts_loss && self.content(claim) != ClaimContent::Scratch
+    }
+
+    /// Whether an earlier Restore reported this PVC as empty.
+    pub fn was_empty(&self, claim: &str) -> bool {
+        self.missing.iter().any(|it| it.claim == claim && it.source == VolumeSource::Empty)
+    }
+
+    /// Whether the hooks are to fill the volume. They never get one that is `in_use` with unknown
+    /// content: it may have newer data than they would load.
+    pub fn hooks_fill(&self, claim: &str, source: VolumeSource, in_use: bool) -> bool {
+        self.runs_hooks
+            && self.content(claim) == ClaimContent::FilledByHook
+            && (source == VolumeSource::Empty || !in_use)
+    }
+
+    /// Whether a restore may continue with this volume.
+    pub fn allows(&self, claim: &str, source: VolumeSource, in_use: bool) -> bool {
+        !self.lacks_data(claim, source) || self.hooks_fill(claim, source, in_use)
+    }
+}
+
+/// Finds where the data of a live PVC comes from. In the backup it had the volume `old`, provisioned
+/// from `seed`. `is_ours`: a restore created it, and nothing has filled it since.
+pub fn source_of(live: &Value, old: &str, seed: Option<&str>, is_ours: bool) -> VolumeSource {
+    let (spec, from) = (&live["spec"], &live["spec"]["dataSource"]);
+    let replaces = live["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] == old;
+    if live["status"]["phase"] == "Lost" {
+        VolumeSource::Unknown
+    } else if spec["volumeName"] == old {
+        VolumeSource::Original
+    } else if from["kind"] == SNAPSHOT && (replaces || from["name"].as_str() != seed) {
+        VolumeSource::Snapshot
+    } else if replaces {
+        VolumeSource::Supplied
+    } else if is_ours {
+        VolumeSource::Empty
+    } else {
+        VolumeSource::Unknown
+    }
+}
+
+/// Explains a live PVC that does not have its old volume.
+pub fn describe(live: &Value, old: &str) -> String {
+    match live["spec"]["volumeName"].as_str() {
+        Some(now) if now == old => format!("the PVC has lost its volume {old}"),
+        Some(now) => format!("the PVC had the volume {old} in the backup, and now has {now}"),
+        None => format!("the PVC had the volume {old} in the backup, and now has none"),
+    }
+}
+
+/// The ways to continue with a live PVC whose data is not known to be the tenant's.
+pub fn advice(claim: &str, old: &str) -> String {
+    let (namespace, name) = claim.split_once('/').unwrap_or_default();
+    format!(
+        "If {old} still exists, stop the workload, delete this PVC and restore again from a backup that has {old}. If you have copied the data, run `kubectl annotate pvc {name} -n {namespace} {}={old} --overwrite` and restore again. To continue without the data, restore with --accept-data-loss",
+        names::ANNOTATION_REPLACES_VOLUME
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::VolumeSource::{Empty, Original, Snapshot, Supplied, Unknown};
+    use super::*;
+
+    #[test]
+    fn only_evidence_counts_as_data() {
+        let snapshot =
+            |name| json!({"volumeName": "new", "dataSource": {"kind": SNAPSHOT, "name": name}});
+        let other = json!({"volumeName": "new"});
+        for (spec, replaces, phase, is_ours, expected) in [
+            (json!({"volumeName": "old"}), "", "Bound", false, Original),
+            (json!({"volumeName": "old"}), "", "Lost", false, Unknown),
+            (other.clone(), "", "Bound", false, Unknown),
+            (other.clone(), "", "Bound", true, Empty),
+            (other.clone(), "old", "Bound", false, Supplied),
+            (other, "older", "Bound", false, Unknown),
+            (snapshot("nightly"), "", "Bound", false, Snapshot),
+            (snapshot("seed"), "", "Bound", false, Unknown),
+            (snapshot("seed"), "old", "Bound", true, Snapshot),
+        ] {
+            let annotations = json!({ (names::ANNOTATION_REPLACES_VOLUME): replaces });
+            let live = json!({"metadata": {"annotations": annotations}, "spec": spec, "status": {"phase": phase}});
+            assert_eq!(source_of(&live, "old", Some("seed"), is_ours), expected, "{live}");
+        }
+    }
+
+    #[test]
+    fn a_claim_may_be_empty_only_where_that_is_declared_or_accepted() {
+        let rule = |name: &str, content| ClaimRule { name: name.into(), namespace: None, content };
+        let rules =
+            vec![rule("cache-*", ClaimContent::Scratch), rule("db", ClaimContent::FilledByHook)];
+        let declared = ClaimPolicy { rules, runs_hooks: true, ..ClaimPolicy::default() };
+        assert!(!ClaimPolicy::default().allows("a/db", Empty, false));
+        assert!(
+            declared.allows("a/cache-0", Unknown, true) && declared.allows("a/db", Empty, true)
+        );
+        assert!(
+            !declared.allows("a/uploads", Empty, false),
+            "rules end the assumption about hooks"
+        );
+        assert!(!declared.allows("a/db", Unknown, true), "the hook would overwrite newer data");
+        assert!(!ClaimPolicy { runs_hooks: false, ..declared }.allows("a/db", Empty, false));
+        assert!(
+            ClaimPolicy { runs_hooks: true, ..ClaimPolicy::default() }.allows("a/db", Empty, false)
+        );
+        assert!(
+            ClaimPolicy { accepts_loss: true, ..ClaimPolicy::default() }
+                .allows("a/db", Unknown, true)
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! The archived objects that a restore leaves to controllers, and whether they came back. Pure.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::rules::Live;
+use super::transform::owner_keys;
+use crate::cluster::objects::exclusions::comes_and_goes;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::readiness::ObjectState;
+use crate::store::RawEntry;
+
+/// The longest chain of owners that is followed. It also ends a cycle.
+const MAX_DEPTH: usize = 8;
+
+/// How firmly an object is expected to be re-created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Expectation {
+    /// An old revision or a past run: it is reported, and not waited for.
+    History,
+    Expected,
+    /// A Pod that was ready.
+    Serving,
+}
+
+#[derive(Clone, Debug)]
+pub struct Derived {
+    pub api_version: Arc<str>,
+    pub size: usize,
+    pub owner: Option<ObjectKey>,
+    pub expectation: Expectation,
+}
+
+impl Derived {
+    pub fn of(entry: &RawEntry, api_version: Arc<str>) -> Self {
+        let (key, object) = (&entry.key, entry.object());
+        let owner = owner_of(key, &object);
+        let is_history = entry.state == ObjectState::Finished
+            || comes_and_goes(&object)
+            || key.is("apps", "ControllerRevision")
+            || key.is("apps", "ReplicaSet") && object["spec"]["replicas"] == 0
+            || owner.is_none() && !key.is("", "ConfigMap")
+            || Live::of(entry).is_some_and(|live| live.metadata.deletion_timestamp.is_some());
+        let expectation = match (is_history, key.is("", "Pod") && entry.state == ObjectState::Ready)
+        {
+            (true, _) => Expectation::History,
+            (false, true) => Expectation::Serving,
+            (false, false) => Expectation::Expected,
+        };
+        Self { api_version, size: entry.object.get().len(), owner, expectation }
+    }
+}
+
+/// The object from which a controller derives this one.
+pub fn owner_of(key: &ObjectKey, object: &Value) -> Option<ObjectKey> {
+    if key.is("", "Endpoints") {
+        return Some(ObjectKey::new("", "Service", key.namespace.as_deref(), &key.name));
+    }
+    owner_among(key, object["metadata"]["ownerReferences"].as_array()?)
+}
+
+/// The controller among these owner references, or else the first owner.
+pub fn owner_among(key: &ObjectKey, owners: &[Value]) -> Option<ObjectKey> {
+    let owner = owners.iter().find(|it| it["controller"] == true).or(owners.first())?;
+    owner_keys(key.namespace.as_deref(), owner).into_iter().flatten().next()
+}
+
+/// Follows owners up to the first one that the restore creates itself, or to the last that is known.
+pub fn root_of(
+    owner: Option<&ObjectKey>,
+    is_restored: impl Fn(&ObjectKey) -> bool,
+    owner_of: impl Fn(&ObjectKey) -> Option<ObjectKey>,
+) -> Option<ObjectKey> {
+    let next = |key: &ObjectKey| if is_restored(key) { None } else { owner_of(key) };
+    std::iter::successors(owner.cloned(), next).take(MAX_DEPTH).last()
+}
+
+/// A derived object with its root: the owner that identifies it when its own name changes.
+pub type Rooted = HashMap<ObjectKey, Option<ObjectKey>>;
+
+/// Archived objects of one kind and one root that no live object stands for.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Shortfall {
+    pub root: Option<ObjectKey>,
+    pub missing: Vec<ObjectKey>,
+    /// The firmest expectation among the missing objects.
+    pub expectation: Expectation,
+    /// Whether the root has any live object of this kind.
+    pub has_some: bool,
+}
+
+/// Matches archived objects with live ones: by name, and then by kind and root.
+pub fn shortfalls(
+    archived: &Rooted,
+    all: &HashMap<ObjectKey, Derived>,
+    live: &Rooted,
+) -> Vec<Shortfall> {
+    let group = |key: &ObjectKey, root: &Option<ObjectKey>| {
+        (root.clone(), key.namespace.clone(), key.group.clone(), key.kind.clone())
+    };
+    let mut renamed: HashMap<_, usize> = HashMap::new();
+    for (key, root) in live.iter().filter(|(_, root)| root.is_some()) {
+        *renamed.entry(group(key, root)).or_default() += usize::from(!archived.contains_key(key));
+    }
+    let mut groups: BTreeMap<_, Vec<&ObjectKey>> = BTreeMap::new();
+    for (key, root) in archived.iter().filter(|(key, _)| !live.contains_key(*key)) {
+        groups.entry(group(key, root)).or_default().push(key);
+    }
+    let shortfall = |(group, mut keys): ((Option<ObjectKey>, _, _, _), Vec<&ObjectKey>)| {
+        keys.sort_by_key(|key| (std::cmp::Reverse(all[*key].expectation), *key));
+        let new = renamed.get(&group).copied();
+        let missing: Vec<ObjectKey> = keys.into_iter().skip(new.unwrap_or(0)).cloned().collect();
+        let expectation = all[missing.first()?].expectation;
+        Some(Shortfall { root: group.0, missing, expectation, has_some: new.is_some() })
+    };
+    groups.into_iter().filter_map(shortfall).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rooted(all: &[(&str, &str)]) -> Rooted {
+        all.iter().map(|(key, root)| (key.parse().unwrap(), root.parse().ok())).collect()
+    }
+
+    #[test]
+    fn a_new_name_counts_only_under_the_same_owner() {
+        let (web, db) = ("Deployment.apps/a/web", "Database.example.com/a/db");
+        let archived = rooted(&[("Pod/a/web-1", web), ("Pod/a/web-2", web), ("Pod/a/db-0", db)]);
+        let derived = Derived {
+            api_version: "v1".into(),
+            size: 1,
+            owner: None,
+            expectation: Expectation::Serving,
+        };
+        let all = archived.keys().map(|key| (key.clone(), derived.clone())).collect();
+        let missing = |live: &[(&str, &str)]| -> Vec<(String, bool)> {
+            let found = shortfalls(&archived, &all, &rooted(live));
+            found.iter().map(|it| (it.missing[0].name.clone(), it.has_some)).collect()
+        };
+        assert_eq!(missing(&[("Pod/a/web-x", web), ("Pod/a/web-2", web), ("Pod/a/db-0", db)]), []);
+        let only_web = [("Pod/a/web-x", web), ("Pod/a/web-y", web), ("Pod/a/web-z", web)];
+        assert_eq!(missing(&only_web), [("db-0".to_owned(), false)]);
+        assert_eq!(
+            missing(&[("Pod/a/web-x", web), ("Pod/a/db-7", db)]),
+            [("web-2".to_owned(), true)]
+        );
+        let other_kind = [("Pod/a/web-1", web), ("Pod/a/web-2", web), ("Secret/a/db-0", db)];
+        assert_eq!(missing(&other_kind), [("db-0".to_owned(), false)]);
+    }
+}

@@ -1,0 +1,128 @@
+//! Checks that controllers have re-created the objects that the restore left to them.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::attempt::{Attempt, Created};
+use super::read_back::{Read, read_back};
+use crate::api::words::listed;
+use crate::api::{Reason, RestoreFailure};
+use crate::cluster::objects::key::ObjectKey;
+use crate::restore::archive::derived::{
+    Expectation, Rooted, Shortfall, owner_of, root_of, shortfalls,
+};
+use crate::restore::archive::index::notice;
+use crate::restore::archive::plan::Plan;
+use crate::restore::objects::ObjectWriter;
+
+/// How long controllers have after the last object was created.
+pub const GRACE: Duration = Duration::from_secs(30);
+/// The most objects that one notice names.
+const MAX_NAMED: usize = 50;
+
+/// Adds a notice for every derived object that is not back. Returns the failures: Pods that were
+/// serving, and whose custom controller has created none.
+pub async fn check(
+    writer: &ObjectWriter<'_>,
+    plan: &mut Plan,
+    created: &Created,
+) -> Result<Vec<RestoreFailure>, Attempt> {
+    let archived = expected(plan, created);
+    let live = read_live(writer, plan, &archived).await?;
+    let found = shortfalls(&archived, &plan.index.derived, &live);
+    let is_due = |it: &&Shortfall| {
+        it.expectation == Expectation::Serving
+            || it.expectation == Expectation::Expected && !it.has_some
+    };
+    if let Some(due) =
+        found.iter().find(is_due).filter(|_| created.at.is_some_and(|at| at.elapsed() < GRACE))
+    {
+        let why = format!("{}: its controller has not re-created it yet", due.missing[0]);
+        return Err(Attempt::Waiting(Reason::WaitingForReady, why));
+    }
+    let mut failures = vec![];
+    for Shortfall { root, missing, expectation, has_some } in found {
+        let names: Vec<String> = missing.iter().map(|key| key.name.clone()).collect();
+        let owner = root.as_ref().map(|root| format!(" of {root}")).unwrap_or_default();
+        let cause = match expectation {
+            Expectation::History => "old revisions and past runs are not restored",
+            _ => "check that the controller is running",
+        };
+        let message = format!(
+            "not re-created: {} {}{owner}; {cause}",
+            missing[0].kind,
+            listed(&names, MAX_NAMED)
+        );
+        let api_version = &plan.index.derived[&missing[0]].api_version;
+        let entry = notice(&plan.name, &missing[0], api_version, Reason::NotRecreated, message);
+        // Kubernetes' own workloads are judged by their readiness.
+        let is_custom =
+            root.is_some_and(|root| root.group != "apps" && root.kind != "ReplicationController");
+        match expectation == Expectation::Serving && !has_some && is_custom {
+            true => failures.push(entry),
+            false => plan.notices.push(entry),
+        }
+    }
+    Ok(failures)
+}
+
+/// The derived objects whose owner this restore has created. An owner that existed before has moved
+/// on, and one that was left out is reported itself.
+fn expected(plan: &Plan, created: &Created) -> Rooted {
+    let index = &plan.index;
+    let rooted = index.derived.iter().map(|(key, derived)| {
+        let owner_of = |key: &ObjectKey| index.derived.get(key)?.owner.clone();
+        (
+            key.clone(),
+            root_of(derived.owner.as_ref(), |key| index.items.contains_key(key), owner_of),
+        )
+    });
+    let is_expected = |(key, root): &(ObjectKey, Option<ObjectKey>)| {
+        let namespace =
+            ObjectKey::new("", "Namespace", None, key.namespace.as_deref().unwrap_or_default());
+        let root =
+            root.as_ref().filter(|root| index.items.contains_key(*root)).unwrap_or(&namespace);
+        let others = [&created.existed, &created.left, &created.left_out];
+        plan.item(root).is_some() && !others.iter().any(|keys| keys.contains(root))
+    };
+    rooted.filter(is_expected).collect()
+}
+
+async fn read_live(
+    writer: &ObjectWriter<'_>,
+    plan: &Plan,
+    archived: &Rooted,
+) -> Result<Rooted, Attempt> {
+    let (mut reads, mut lists) = (vec![], HashMap::new());
+    for (key, root) in archived {
+        let derived = &plan.index.derived[key];
+        let Ok(kind) = writer.kind(&derived.api_version, key) else { continue };
+        match (root, &key.namespace) {
+            (Some(_), Some(namespace)) => {
+                let (_, objects, largest) =
+                    lists.entry((namespace, &key.group, &key.kind)).or_insert((kind, 0, 0));
+                (*objects, *largest) = (*objects + 1, derived.size.max(*largest));
+            }
+            _ => reads.push(Read::One { kind, key: key.clone() }),
+        }
+    }
+    reads.extend(lists.into_iter().map(|((namespace, ..), (kind, objects, largest))| Read::Kind {
+        kind,
+        namespace: namespace.clone(),
+        objects,
+        largest,
+    }));
+    let mut owners = HashMap::new();
+    let mut take = |key: ObjectKey, live: Value| {
+        let owner = owner_of(&key, &live);
+        owners.insert(key, owner);
+    };
+    read_back(writer, reads, &mut take).await?;
+    let is_restored = |key: &ObjectKey| plan.index.items.contains_key(key);
+    let rooted = owners.iter().filter(|(key, _)| !is_restored(key)).map(|(key, owner)| {
+        (key.clone(), root_of(owner.as_ref(), is_restored, |key| owners.get(key)?.clone()))
+    });
+    Ok(rooted.collect())
+}

@@ -1,0 +1,224 @@
+//! Checks that the PVCs of a site have their data, and records on the Site which do not.
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use super::attempt::Attempt;
+use super::context::RestoreContext;
+use crate::api::{ClaimContent, Reason, RestoreFailure, RestoredVolume, Site, VolumeSource, names};
+use crate::cluster::client::request;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::{is_not_found, tell_site};
+use crate::restore::archive::claims::{ClaimPolicy, advice, describe, source_of};
+use crate::restore::archive::index::notice;
+use crate::restore::archive::plan::Plan;
+use crate::restore::job::Job;
+use crate::restore::objects::{ObjectWriter, WriteError, WriteOutcome, Written, created_by_us};
+
+/// The most missing volumes that a Site lists.
+const MAX_LISTED: usize = 100;
+
+pub fn claim_name(key: &ObjectKey) -> String {
+    format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name)
+}
+
+fn claim_key(claim: &str) -> ObjectKey {
+    let (namespace, name) = claim.split_once('/').unwrap_or_default();
+    ObjectKey::new("", "PersistentVolumeClaim", Some(namespace), name)
+}
+
+fn recorded(site: &Site) -> &[RestoredVolume] {
+    site.status.as_ref().map_or(&[], |status| &status.missing_volumes)
+}
+
+/// Whether a PVC is in a namespace that was not lost.
+fn is_in_use(plan: &Plan, key: &ObjectKey) -> bool {
+    plan.left_alone(key) || plan.among_others
+}
+
+/// Finds where the data of a live PVC of the plan comes from. `since` is when this Restore began.
+fn source(plan: &Plan, key: &ObjectKey, live: &Value, old: &str, since: &str) -> VolumeSource {
+    // An earlier Restore that did not finish may have created it.
+    let since =
+        if is_in_use(plan, key) && !plan.claims.was_empty(&claim_name(key)) { since } else { "" };
+    let seed = plan.item(key).and_then(|item| item.seed.as_deref());
+    source_of(live, old, seed, created_by_us(live, since))
+}
+
+/// Checks a live PVC against the plan. Returns `None` if it has its original volume, and a notice
+/// if the restore may continue with another one.
+pub fn check(
+    plan: &Plan,
+    key: &ObjectKey,
+    live: &Value,
+    since: &str,
+) -> Result<Option<String>, String> {
+    let Some(old) = plan.item(key).and_then(|item| item.disk.as_deref()) else { return Ok(None) };
+    let (claim, source) = (claim_name(key), source(plan, key, live, old, since));
+    match source {
+        VolumeSource::Original => Ok(None),
+        _ if plan.claims.allows(&claim, source, is_in_use(plan, key)) => {
+            Ok(Some(describe(live, old)))
+        }
+        _ => Err(format!("{}. {}", describe(live, old), advice(&claim, old))),
+    }
+}
+
+/// Checks a PVC that existed before the restore came to it. `outcome` is the result of comparing it.
+pub async fn check_existing(
+    writer: &ObjectWriter<'_>,
+    plan: &Plan,
+    key: &ObjectKey,
+    outcome: WriteOutcome,
+) -> Written {
+    let live =
+        writer.read(writer.kind("v1", key)?, key).await?.ok_or_else(WriteError::just_gone)?;
+    let checked = check(plan, key, &live, writer.since);
+    let Some(why) = checked.map_err(|why| WriteError::Failed(Reason::DiskMissing, why))? else {
+        return Ok(outcome);
+    };
+    Ok(match outcome {
+        WriteOutcome::Conflict(live, _) => WriteOutcome::Accepted(live, Reason::DiskMissing, why),
+        WriteOutcome::There(live) | WriteOutcome::Differently(live, ..) if is_in_use(plan, key) => {
+            WriteOutcome::Accepted(live, Reason::DiskMissing, why)
+        }
+        outcome => outcome,
+    })
+}
+
+impl RestoreContext {
+    pub fn claim_policy(&self, job: &Job, site: &Site) -> ClaimPolicy {
+        ClaimPolicy::new(site, self.run_hooks && job.is_site(), self.accept_data_loss)
+    }
+
+    async fn read_claim(&self, claim: &str) -> Result<Option<Value>, Attempt> {
+        let (namespace, name) = claim.split_once('/').unwrap_or_default();
+        let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
+        Ok(request::get(&self.cluster.client, &path).await?)
+    }
+
+    /// Reads where the data of each PVC in the plan comes from. One that does not exist is `Empty`.
+    pub async fn volumes(&self, plan: &Plan) -> Result<Vec<RestoredVolume>, Attempt> {
+        let (mut all, since) = (vec![], self.created.to_string());
+        for (key, item) in plan.items() {
+            let Some(old) = item.disk.as_deref() else { continue };
+            let claim = claim_name(key);
+            let source = self
+                .read_claim(&claim)
+                .await?
+                .map_or(VolumeSource::Empty, |live| source(plan, key, &live, old, &since));
+            all.push(RestoredVolume { claim, volume: old.to_owned(), source });
+        }
+        all.sort_by(|a, b| a.claim.cmp(&b.claim));
+        Ok(all)
+    }
+
+    /// The failure for a PVC that exists without its data.
+    pub async fn lacks_data(
+        &self,
+        job: &Job,
+        it: &RestoredVolume,
+    ) -> Result<RestoreFailure, Attempt> {
+        let live = self.read_claim(&it.claim).await?.unwrap_or_default();
+        let why = format!("{}. {}", describe(&live, &it.volume), advice(&it.claim, &it.volume));
+        Ok(notice(&job.name, &claim_key(&it.claim), "v1", Reason::DiskMissing, why))
+    }
+
+    /// Fails if the Site still lacks a volume that this backup does not know, in a namespace that was
+    /// not lost. Otherwise a backup of the empty volume would hide the loss.
+    pub async fn check_recorded(&self, job: &Job, site: &Site, plan: &Plan) -> Result<(), Attempt> {
+        let mut failures = vec![];
+        for it in recorded(site) {
+            let key = claim_key(&it.claim);
+            let item = plan.item(&key);
+            if !plan.left_alone(&key)
+                || item
+                    .is_some_and(|item| item.disk.as_ref().is_some_and(|disk| **disk == it.volume))
+            {
+                continue;
+            }
+            let seed = item.and_then(|item| item.seed.as_deref());
+            let live = self.read_claim(&it.claim).await?;
+            let source =
+                live.map_or(VolumeSource::Empty, |live| source_of(&live, &it.volume, seed, false));
+            if plan.claims.lacks_data(&it.claim, source) {
+                failures.push(self.lacks_data(job, it).await?);
+            }
+        }
+        if failures.is_empty() { Ok(()) } else { Err(Attempt::Failed(failures)) }
+    }
+
+    /// Updates the Site's missing volumes by what this restore has found. Entries of other PVCs stay.
+    pub async fn record_volumes(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        volumes: &[RestoredVolume],
+    ) -> Result<(), Attempt> {
+        let Some(site) = self.live(job).await? else { return Ok(()) };
+        let mut all = recorded(&site).to_vec();
+        for found in volumes {
+            let old =
+                all.iter().position(|it| it.claim == found.claim && it.volume == found.volume);
+            match (old, plan.claims.lacks_data(&found.claim, found.source)) {
+                (None, true) => all.push(found.clone()),
+                (Some(at), false) => drop(all.remove(at)),
+                _ => {}
+            }
+        }
+        all.truncate(MAX_LISTED);
+        self.write_missing(&site, &all).await
+    }
+
+    pub async fn write_missing(&self, site: &Site, all: &[RestoredVolume]) -> Result<(), Attempt> {
+        if recorded(site) == all {
+            return Ok(());
+        }
+        let (status, uid) = (json!({ "missingVolumes": all }), site.uid().unwrap_or_default());
+        Ok(tell_site(&self.cluster.client, &site.name_any(), &uid, status).await?)
+    }
+
+    /// Ends a successful restore of these volumes. PVCs that came back empty were filled by a hook, or
+    /// their loss was accepted. The annotation keeps later restores and backups from reporting them.
+    pub async fn settle_volumes(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        volumes: &[RestoredVolume],
+    ) -> Result<(), Attempt> {
+        let is_filled = |it: &&RestoredVolume| {
+            let is_given_to_hooks = !it.source.has_data()
+                && plan.claims.hooks_fill(
+                    &it.claim,
+                    it.source,
+                    is_in_use(plan, &claim_key(&it.claim)),
+                );
+            it.source == VolumeSource::Empty
+                && plan.claims.content(&it.claim) != ClaimContent::Scratch
+                || is_given_to_hooks
+        };
+        let mut refused = vec![];
+        for it in volumes.iter().filter(is_filled) {
+            let (namespace, name) = it.claim.split_once('/').unwrap_or_default();
+            let api: Api<PersistentVolumeClaim> =
+                Api::namespaced(self.cluster.client.clone(), namespace);
+            let patch = json!({ "metadata": { "annotations": { (names::ANNOTATION_REPLACES_VOLUME): it.volume } } });
+            match api.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await {
+                // The cluster refused to create it, which the Restore reports.
+                Err(error) if is_not_found(&error) => refused.push(&it.claim),
+                result => drop(result?),
+            }
+        }
+        // A restore of the whole site clears the list when it releases the Site.
+        if self.marks(job) || volumes.is_empty() {
+            return Ok(());
+        }
+        let settled = volumes.iter().filter(|it| !refused.contains(&&it.claim));
+        let settled: Vec<_> = settled
+            .map(|it| RestoredVolume { source: VolumeSource::Supplied, ..it.clone() })
+            .collect();
+        self.record_volumes(job, plan, &settled).await
+    }
+}

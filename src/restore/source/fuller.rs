@@ -1,0 +1,168 @@
+//! The newest backup is not always the best. This finds older backups that have what it lacks, and
+//! uses or names them.
+
+use kube::Api;
+
+use super::selection::{Choice, Chosen, Unchosen, of_id, stopped};
+use crate::api::{
+    ObjectSelector, Reason, Restore, RestoreFailure, Site, Time, restore_site_command,
+};
+use crate::cluster::{Context, describe};
+use crate::restore::archive::plan::matches;
+use crate::restore::job::Earlier;
+use crate::store::{CatalogueEntry, Expected, Hold, Listing, Store, StoreError, layout};
+
+/// Improves the choice for a Restore by site IDs. `listing` has all backups of these sites.
+pub async fn of_sites(
+    ctx: &Context,
+    store: &Store,
+    restore: &Restore,
+    listing: &Listing,
+    choice: &mut Choice,
+) -> Result<(), Unchosen> {
+    let has_time = restore.spec.source.sites.as_ref().is_some_and(|sites| sites.at_time.is_some());
+    let holds = store.extra_retention(layout::SITES).await.map_err(|error| stopped(&error))?.holds;
+    for chosen in &mut choice.chosen {
+        let is_candidate =
+            |it: &&CatalogueEntry| it.site.id == chosen.site.id && it.time <= chosen.time;
+        let newest_first: Vec<&CatalogueEntry> =
+            listing.entries.iter().rev().filter(is_candidate).collect();
+        if let Some(include) = &restore.spec.include {
+            if !has_time {
+                find_objects(store, include, &newest_first, chosen)
+                    .await
+                    .map_err(|error| stopped(&error))?;
+            }
+            continue;
+        }
+        if !has_time {
+            chosen.earlier = unfinished(ctx, &holds, &newest_first, chosen).await?;
+        }
+        let has_more = |it: &&&CatalogueEntry| it.as_backup().objects > chosen.backup.objects;
+        let counted =
+            newest_first.iter().find(has_more).filter(|it| is_passed_over(chosen, &it.location));
+        let counted = counted.map(|it| {
+            notice(chosen, &it.backup, it.time, &format!("it has {} objects", it.objects))
+        });
+        choice.notices.extend(held_notice(&holds, chosen).or(counted));
+    }
+    Ok(())
+}
+
+/// Names the held backups that a Restore of the whole store passes over.
+pub async fn of_all(store: &Store, choice: &mut Choice) -> Result<(), StoreError> {
+    let holds = store.extra_retention(layout::SITES).await?.holds;
+    choice.notices.extend(choice.chosen.iter().filter_map(|chosen| held_notice(&holds, chosen)));
+    Ok(())
+}
+
+fn is_passed_over(chosen: &Chosen, location: &str) -> bool {
+    let used = chosen.earlier.iter().map(|earlier| &earlier.backup).chain([&chosen.backup]);
+    used.into_iter().all(|backup| backup.location != location)
+}
+
+fn held_notice(holds: &[Hold], chosen: &Chosen) -> Option<RestoreFailure> {
+    let held = holds.iter().rfind(|hold| {
+        hold.site_id == chosen.site.id
+            && hold.backup.time <= chosen.time
+            && is_passed_over(chosen, &hold.location)
+    });
+    held.map(|hold| notice(chosen, &hold.backup.name, hold.backup.time, &hold.backup.message))
+}
+
+fn notice(chosen: &Chosen, fuller: &str, time: Time, why: &str) -> RestoreFailure {
+    let message = format!(
+        "this Restore uses the backup {} with {} objects. The older backup {fuller} has more: {why}. To use it: {}",
+        chosen.backup.name,
+        chosen.backup.objects,
+        restore_site_command(&chosen.site.id, Some(time))
+    );
+    of_id(&chosen.site.name, &chosen.site.id, Reason::FullerBackup, message)
+}
+
+fn earlier(entry: &CatalogueEntry) -> Earlier {
+    Earlier { site: entry.site.clone(), backup: entry.as_backup() }
+}
+
+/// Returns the backup of the Site's last restore, if that left objects out and the backup is still held.
+async fn unfinished(
+    ctx: &Context,
+    holds: &[Hold],
+    entries: &[&CatalogueEntry],
+    chosen: &Chosen,
+) -> Result<Vec<Earlier>, Unchosen> {
+    let held: Vec<&Hold> = holds.iter().filter(|hold| hold.site_id == chosen.site.id).collect();
+    if held.is_empty() {
+        return Ok(vec![]);
+    }
+    let site = Api::<Site>::all(ctx.client.clone()).get_opt(&chosen.site.name).await;
+    let site = site.map_err(|error| Unchosen::Waits(Reason::Progressing, describe(&error)))?;
+    let last = site.and_then(|site| site.status?.last_restore).filter(|last| last.left_out > 0);
+    let Some(used) = last.and_then(|last| last.backup) else { return Ok(vec![]) };
+    let applies = is_passed_over(chosen, &used.location)
+        && held.iter().any(|hold| hold.location == used.location);
+    Ok(entries
+        .iter()
+        .filter(|it| applies && it.location == used.location)
+        .map(|it| earlier(it))
+        .collect())
+}
+
+/// Chooses, for each selector, the newest backup with a matching object.
+async fn find_objects(
+    store: &Store,
+    include: &[ObjectSelector],
+    newest_first: &[&CatalogueEntry],
+    chosen: &mut Chosen,
+) -> Result<(), StoreError> {
+    let mut open: Vec<&ObjectSelector> = include.iter().collect();
+    let mut found: Vec<&CatalogueEntry> = vec![];
+    let mut last_digest = None;
+    for entry in newest_first {
+        // The data of a purged Site must not leak into a new Site with its ID.
+        let is_former = entry.site.uid != chosen.site.uid;
+        if open.is_empty()
+            || is_former && store.purge_in_force(&entry.site.id, &entry.site.uid).await?.is_some()
+        {
+            break;
+        }
+        if last_digest.replace(&entry.digest) == Some(&entry.digest) {
+            continue;
+        }
+        match unmatched(store, entry, &open).await {
+            Ok(rest) if rest.len() == open.len() => {}
+            Ok(rest) => {
+                open = rest;
+                found.push(entry);
+            }
+            Err(error) if error.may_pass() => return Err(error),
+            // It may have a newer version of the object. The Restore reports the damage.
+            Err(_) => {
+                found.push(entry);
+                break;
+            }
+        }
+    }
+    if let [first, older @ ..] = &found[..] {
+        *chosen = Chosen {
+            earlier: older.iter().map(|it| earlier(it)).collect(),
+            ..Chosen::of(first, None)
+        };
+    }
+    Ok(())
+}
+
+/// Returns the selectors that match no object of a backup.
+async fn unmatched<'a>(
+    store: &Store,
+    entry: &CatalogueEntry,
+    selectors: &[&'a ObjectSelector],
+) -> Result<Vec<&'a ObjectSelector>, StoreError> {
+    let expected = Expected { site: entry.site.clone(), digest: Some(entry.digest.clone()) };
+    let mut reader = store.read(&entry.location, expected).await?;
+    let mut rest = selectors.to_vec();
+    while let Some(object) = reader.next_raw().await? {
+        rest.retain(|selector| object.derived || !matches(selector, &object.key));
+    }
+    Ok(rest)
+}
