@@ -13,13 +13,14 @@ use super::session::{Session, advised, told};
 use super::view::reasons::reasons;
 use crate::api::words::quoted;
 use crate::api::{
-    Backup, ConditionType, Conditions as _, DrillOutcome, DrillRun, Protection, RestoreDrill,
+    Backup, ConditionType, Conditions as _, DrillOutcome, DrillRun, Protection, RestoreDrill, Site,
     TargetKind, Time, names,
 };
 use crate::cluster::{EntityRef, find_by_id, list_where};
 
 /// How long is waited before it is looked whether somebody still waits.
 const PATIENCE: Duration = Duration::from_secs(3600);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -49,6 +50,11 @@ enum Look {
         /// The Backup.
         name: String,
     },
+    /// Let a held backup expire. A backup is held when a later one lacks much of it.
+    Release {
+        /// The held backup, as the Site's condition `LossDetected` names it.
+        name: String,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -64,6 +70,7 @@ pub async fn backup(session: &Session, args: &BackupArgs) -> Result<Answer> {
     match &args.look {
         Some(Look::Ls { id, output }) => list(session, id.as_deref(), output.format).await,
         Some(Look::Show { name }) => show(session, name).await,
+        Some(Look::Release { name }) => release(session, name).await,
         None => make(session, &args.ids, !args.no_wait).await,
     }
 }
@@ -97,8 +104,53 @@ async fn make(session: &Session, ids: &[String], wait: bool) -> Result<Answer> {
         let shown = [ConditionType::Stalled, ConditionType::Verified, ConditionType::Succeeded];
         let said = shown.into_iter().find_map(|type_| status.conditions.get(type_));
         println!("backup/{name}: {}", said.map_or("not seen yet", |condition| &condition.message));
+        if let Some(loss) = status.conditions.get(ConditionType::LossDetected) {
+            println!("Warning: {}", loss.message);
+        }
     }
     Ok(answer)
+}
+
+fn holds(site: &Site, backup: &str) -> bool {
+    site.status.iter().flat_map(|status| &status.held_backups).any(|held| held.name == backup)
+}
+
+async fn release(session: &Session, name: &str) -> Result<Answer> {
+    let sites =
+        advised(list_where(&session.all(), "list the Sites", |site| holds(site, name)).await)?;
+    let [site] = &sites[..] else {
+        bail!(
+            "{} Sites hold a backup named {}, and it must be one: see `kubectl reprieve backup ls`",
+            sites.len(),
+            quoted(name, 80)
+        );
+    };
+    // The held Backup object is gone after the cluster was rebuilt. Any other one of the site will do.
+    let is_of_site = |backup: &Backup| {
+        let of = backup.status.as_ref().and_then(|status| status.site.as_ref());
+        backup.has_ended() && of.is_some_and(|of| of.id.as_ref() == Some(&site.spec.id))
+    };
+    let backups = advised(list_where(&session.all(), "list the Backups", is_of_site).await)?;
+    let Some(backup) =
+        backups.iter().max_by_key(|it| (it.name_any() == name, it.creation_timestamp()))
+    else {
+        bail!(
+            "the Site {} has no Backup: take one first with `kubectl reprieve backup ID`",
+            site.name_any()
+        );
+    };
+    let change = json!({ "metadata": { "annotations": { names::ANNOTATION_RELEASE: name } } });
+    session.change::<Backup>(&backup.name_any(), &change, "release the backup").await?;
+    let live: Site =
+        session.until(&site.name_any(), RELEASE_TIMEOUT, |site| !holds(site, name)).await?;
+    if holds(&live, name) {
+        println!(
+            "The release of {name} is recorded, but not carried out yet: see `kubectl reprieve doctor`."
+        );
+        return Ok(Answer::No);
+    }
+    println!("backup/{name} is released, and expires like any other");
+    Ok(Answer::Yes)
 }
 
 async fn list(session: &Session, id: Option<&str>, format: Option<Format>) -> Result<Answer> {
@@ -118,6 +170,11 @@ async fn list(session: &Session, id: Option<&str>, format: Option<Format>) -> Re
         return Ok(Answer::Yes);
     }
     let wide = format == Some(Format::Wide);
+    let has_holds = |site: &Site| {
+        id.is_none_or(|id| site.spec.id == id)
+            && site.status.as_ref().is_some_and(|it| !it.held_backups.is_empty())
+    };
+    let holding = advised(list_where(&session.all(), "list the Sites", has_holds).await)?;
     let row = |backup: &Backup| {
         let status = backup.status.clone().unwrap_or_default();
         let verified = match (backup.is_verified(), status.completion_time) {
@@ -146,6 +203,11 @@ async fn list(session: &Session, id: Option<&str>, format: Option<Format>) -> Re
         head.extend(["ENCRYPTED", "SIGNED", "DIGEST"]);
     }
     print!("{}", session.reader.table(&head, all.iter().map(row).collect()));
+    for site in &holding {
+        for held in site.status.iter().flat_map(|status| &status.held_backups) {
+            println!("Held: {}", held.describe(&site.spec.id));
+        }
+    }
     Ok(Answer::Yes)
 }
 

@@ -17,7 +17,10 @@ use crate::api::names;
 use crate::cluster::list_where;
 
 pub async fn doctor(session: &Session) -> Result<Answer> {
-    let findings = findings(&observe(session).await?, &session.reader);
+    let mut findings = findings(&observe(session).await?, &session.reader);
+    let leases: Api<Lease> = Api::namespaced(session.client.clone(), names::OPERATOR_NAMESPACE);
+    let lease = leases.get(names::STORE_LEASE).await.ok();
+    findings.push(super::view::store_owner::finding(lease.as_ref()));
     let mark = |health: &Health| match health {
         Health::Good => "ok ",
         Health::Bad => "BAD",

@@ -43,12 +43,19 @@ pub struct Args {
     /// As it was at this time: `2026-11-20T06:00:00Z`, or `2026-11-20 07:00` in your own time zone.
     #[arg(long, value_name = "TIME", value_parser = time)]
     at: Option<Time>,
-    /// Only this object of a site that lives, as KIND/NAME. May be given several times.
+    /// Only this object of a site that lives, as KIND/NAME, from the newest backup that has it. May be
+    /// given several times.
     #[arg(long, value_name = "OBJECT")]
     object: Vec<String>,
     /// Bring back what was purged on purpose, too.
     #[arg(long)]
     include_purged: bool,
+    /// Restore even if the data of a PVC is lost. The PVC comes back empty.
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// Whether to run the `afterRestore` hooks. By default they run unless --object is given.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    run_hooks: Option<bool>,
     /// Name of the Restore. Default: a free one that begins with `restore-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -96,7 +103,12 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Answer> {
     let mut restore = json!({
         "apiVersion": names::API_VERSION, "kind": "Restore",
         "metadata": { "name": args.name, "generateName": "restore-" },
-        "spec": { "source": source, "includePurged": args.include_purged },
+        "spec": {
+        "source": source,
+        "includePurged": args.include_purged,
+        "acceptDataLoss": args.accept_data_loss,
+        "runHooks": args.run_hooks,
+    },
     });
     if !include.is_empty() {
         restore["spec"]["include"] = json!(include);

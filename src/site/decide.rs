@@ -10,6 +10,7 @@ use super::decision::{Decision, Effect, Problem, WAITING, duplicate_id, why_paus
 use super::facts::{Count, Facts, NamespaceFacts};
 use super::hook_validation;
 use super::lost_namespace::{begins_empty, lost};
+use super::protection::decide as protection;
 use super::watch::rows::{Account, NamespaceRow};
 use crate::api::words::counted;
 use crate::api::{
@@ -32,6 +33,14 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         let status = facts.site.status.clone().unwrap_or_default();
         return Decision { effects: vec![], status, notes: vec![], requeue: Some(WAITING) };
     }
+    // To start empty is to accept the loss.
+    if is_told_to(&facts.site) && !status.started_empty && why_paused(&facts.site).is_none() {
+        status.missing_volumes.clear();
+    }
+    protection::losses(&facts.site, &mut status, now);
+    // It is set again below, for a Site that can be backed up.
+    let current = status.conditions.clone();
+    status.conditions.unset(ConditionType::BackupCurrent);
     if let Some(still) = why_paused(&facts.site) {
         // Not one write but the status: what is held, purged or restored is another room's.
         return still.decision(status, generation, now);
@@ -51,16 +60,23 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     {
         return awaits(facts, effects, status, (reason, message), now);
     }
+    status.conditions = current;
     // An id that two entities have must not lead to a second set of namespaces.
     if problems.is_empty() {
-        problems.extend(missing_policy(facts));
-        problems.extend(missing_role(facts));
         for namespace in &facts.namespaces {
             match judge(facts, namespace) {
                 Ok(mut more) => effects.append(&mut more),
                 Err(refused) => problems.push(refused),
             }
         }
+        // Backups pause by the first reason, so a lost namespace must not be hidden behind another problem.
+        problems.sort_by_key(|it| {
+            !matches!(it.reason, Reason::NamespaceLost | Reason::NamespaceTerminating)
+        });
+        let missing = protection::missing_data(&facts.site, &status);
+        problems.extend(missing.map(|message| Problem { reason: Reason::DiskMissing, message }));
+        problems.extend(missing_policy(facts));
+        problems.extend(missing_role(facts));
     }
 
     status.namespaces = facts.namespaces.iter().filter_map(|n| record(facts, n)).collect();
@@ -98,6 +114,9 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     let mut notes: Vec<EventRecord> = facts.repaired.iter().map(|what| repaired(what)).collect();
     let (told, look) = hook_validation::say(facts, &mut status, now);
     notes.extend(told);
+    let (overdue, deadline) =
+        protection::backup_current(&facts.site, facts.max_backup_age, &mut status, now);
+    notes.extend(overdue);
     notes.extend(judge_contacts(&facts.site, &mut status.conditions, now));
     let changed = old_reason.as_deref() != Some(reason.as_str());
     // That a Site which is new, or was restored, became ready, its conditions tell: an event for each of a
@@ -115,7 +134,8 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     let was_restored = old_reason.as_deref() == Some(Reason::Restoring.as_str());
     let restoring = facts.loss.as_ref().filter(|loss| loss.restoring || was_restored);
     let restoring = restoring.map(|_| RESTORING);
-    let requeue = waits.then_some(WAITING).into_iter().chain(look).chain(restoring).min();
+    let requeue =
+        waits.then_some(WAITING).into_iter().chain(look).chain(restoring).chain(deadline).min();
     Decision { effects, status, notes, requeue }
 }
 

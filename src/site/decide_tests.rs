@@ -47,6 +47,7 @@ pub(in crate::site) fn facts(site: Site, namespace: NamespaceFacts) -> Facts {
         namespaces: vec![namespace],
         holders: vec![own],
         policy_exists: true,
+        max_backup_age: None,
         role_exists: true,
         loss: None,
         known: Known::NotAsked,

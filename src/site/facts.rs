@@ -14,6 +14,8 @@ pub struct Facts {
     pub holders: Vec<EntityRef>,
     /// Whether the policy that it names exists, or is the built-in default.
     pub policy_exists: bool,
+    /// The policy's `backup.maxAgeSeconds`.
+    pub max_backup_age: Option<i64>,
     pub role_exists: bool,
     /// Of a Site that has lost a namespace.
     pub loss: Option<Loss>,

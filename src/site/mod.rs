@@ -16,6 +16,7 @@ mod inventory;
 mod lost_namespace;
 mod observe;
 mod owners;
+pub(crate) mod protection;
 pub mod recreate;
 mod watch;
 
@@ -47,6 +48,7 @@ const ROUNDS: usize = 3;
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let (fleet, controllers) = Fleet::start(&ctx, &down);
     let inventories = Inventories::default();
+    ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
     let reconciler = Reconciler {
         ctx: ctx.clone(),
         fleet: fleet.clone(),

@@ -72,6 +72,7 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
     Facts {
         holders: rows.holders(&site.spec.id),
         policy_exists: policy == names::DEFAULT_POLICY || rows.policies.get(policy).is_some(),
+        max_backup_age: rows.policies.get(policy).copied().flatten(),
         role_exists: rows.roles.get(names::APP_ACCOUNT).is_some(),
         loss: None,
         known: Known::NotAsked,

@@ -353,3 +353,100 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="ReprievePurgedYetAlive",alertstate="firing",severity="critical"}'
             value: 1
+
+  - name: another cluster takes the store
+    interval: 1m
+    input_series:
+      - series: 'reprieve_store_writable{pod="leader"}'
+        values: '1x10 0x20'
+      - series: 'reprieve_store_read_only{pod="leader"}'
+        values: '0x31'
+      - series: 'reprieve_lease_held{pod="leader"}'
+        values: '1x31'
+      - series: 'reprieve_store_writable{pod="rehearsal"}'
+        values: '0x31'
+      - series: 'reprieve_store_read_only{pod="rehearsal"}'
+        values: '1x31'
+      - series: 'reprieve_lease_held{pod="rehearsal"}'
+        values: '1x31'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ReprieveStoreNotOwned",alertstate="firing"}
+        eval_time: 13m
+        exp_samples: []
+      - expr: ALERTS{alertname="ReprieveStoreNotOwned",alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ReprieveStoreNotOwned",alertstate="firing",pod="leader",severity="critical"}'
+            value: 1
+
+  - name: ReprieveDataMissing follows the gauge of the leader
+    interval: 1m
+    input_series:
+      - series: 'reprieve_sites_missing_data'
+        values: '0x10 2x20 0x10'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ReprieveDataMissing",alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ReprieveDataMissing",alertstate="firing"}
+        eval_time: 28m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ReprieveDataMissing",alertstate="firing",severity="critical"}'
+            value: 1
+      - expr: ALERTS{alertname="ReprieveDataMissing",alertstate="firing"}
+        eval_time: 35m
+        exp_samples: []
+
+  - name: ReprieveLossDetected follows the gauge of the leader
+    interval: 1m
+    input_series:
+      - series: 'reprieve_sites_with_held_backups'
+        values: '0x10 2x20 0x10'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ReprieveLossDetected",alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ReprieveLossDetected",alertstate="firing"}
+        eval_time: 28m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ReprieveLossDetected",alertstate="firing",severity="warning"}'
+            value: 1
+      - expr: ALERTS{alertname="ReprieveLossDetected",alertstate="firing"}
+        eval_time: 35m
+        exp_samples: []
+
+  - name: ReprieveBackupsOverdue follows the gauge of the leader
+    interval: 1m
+    input_series:
+      - series: 'reprieve_sites_without_current_backup{reason="BackupOverdue"}'
+        values: '0x10 2x20 0x10'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ReprieveBackupsOverdue",alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ReprieveBackupsOverdue",alertstate="firing"}
+        eval_time: 28m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ReprieveBackupsOverdue",alertstate="firing",severity="critical"}'
+            value: 1
+      - expr: ALERTS{alertname="ReprieveBackupsOverdue",alertstate="firing"}
+        eval_time: 35m
+        exp_samples: []
+
+  - name: ReprieveBackupsUnscheduled follows the gauge of the leader
+    interval: 1m
+    input_series:
+      - series: 'reprieve_sites_without_current_backup{reason="NoSchedule"}'
+        values: '0x10 2x20 0x10'
+    promql_expr_test:
+      - expr: ALERTS{alertname="ReprieveBackupsUnscheduled",alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+      - expr: ALERTS{alertname="ReprieveBackupsUnscheduled",alertstate="firing"}
+        eval_time: 28m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ReprieveBackupsUnscheduled",alertstate="firing",severity="warning"}'
+            value: 1
+      - expr: ALERTS{alertname="ReprieveBackupsUnscheduled",alertstate="firing"}
+        eval_time: 35m
+        exp_samples: []

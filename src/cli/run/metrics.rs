@@ -8,6 +8,7 @@ use crate::drill::metrics::DrillMetrics;
 use crate::hooks::HookMetrics;
 use crate::notify::metrics::MessageMetrics;
 use crate::restore::metrics::RestoreMetrics;
+use crate::site::protection::ProtectionMetrics;
 
 /// Metrics that were never touched, those of every room among them.
 pub fn all() -> Metrics {
@@ -15,6 +16,7 @@ pub fn all() -> Metrics {
     drop(metrics.of::<StoreMetrics>());
     drop(metrics.of::<RequestMetrics>());
     drop(metrics.of::<RestoreMetrics>());
+    drop(metrics.of::<ProtectionMetrics>());
     drop(metrics.of::<DrillMetrics>());
     drop(metrics.of::<HookMetrics>());
     drop(metrics.of::<MessageMetrics>());

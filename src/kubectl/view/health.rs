@@ -1,14 +1,14 @@
 //! What would keep Reprieve from its work on the day when it is needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kube::ResourceExt as _;
+use kube::ResourceExt;
 
 use super::reader::Reader;
 use crate::api::words::{counted, listed};
 use crate::api::{
-    Backup, BackupStatus, Condition, ConditionStatus, ConditionType, Conditions as _,
-    DeletionPolicy, Protection, RestoreDrill, Site, Time,
+    Backup, BackupStatus, ClaimContent, ClaimRule, Condition, ConditionStatus, ConditionType,
+    Conditions as _, DeletionPolicy, Protection, Reason, RestoreDrill, Site, Time,
 };
 use crate::guard::{GuardKind, objects};
 
@@ -23,7 +23,7 @@ const DRILL: i64 = 37 * 86_400;
 pub enum Health {
     Good,
     Bad,
-    /// The reader may not see it.
+    /// The reader may not see it, or there is no evidence.
     Unknown,
 }
 
@@ -56,6 +56,7 @@ pub fn findings(facts: &Facts, reader: &Reader) -> Vec<Finding> {
     let mut all = vec![operator(facts, reader), guard(facts)];
     all.extend([schedules(facts), backups(facts), encryption(facts), signatures(facts)]);
     all.extend([disks(facts), drills(facts, reader)]);
+    all.extend(protection(facts));
     all.extend(policies_in_force(facts));
     all
 }
@@ -71,6 +72,109 @@ fn bad(what: impl Into<String>, remedy: &str) -> Finding {
 fn unknown(what: &str) -> Finding {
     let remedy = Some("Ask somebody who administers the cluster.".to_owned());
     Finding { health: Health::Unknown, what: format!("{what}: you may not see that"), remedy }
+}
+
+fn no_evidence(what: impl std::fmt::Display) -> Finding {
+    let remedy = Some("Take a backup: kubectl reprieve backup ID".to_owned());
+    Finding { health: Health::Unknown, what: format!("unknown {what}"), remedy }
+}
+
+/// One finding for each condition by which a Site reports that its data is at risk.
+fn protection(facts: &Facts) -> Vec<Finding> {
+    let with = |type_, reason: Option<Reason>| -> Vec<String> {
+        let has = |site: &&Site| {
+            let condition = site.status.as_ref().and_then(|status| status.conditions.get(type_));
+            condition.is_some_and(|it| reason.is_none_or(|reason| it.reason == reason.as_str()))
+        };
+        facts.sites.iter().filter(has).map(ResourceExt::name_any).collect()
+    };
+    let current = ConditionType::BackupCurrent;
+    let problems = [
+        (with(current, Some(Reason::BackupOverdue)), "with an overdue backup", "backups-overdue"),
+        (
+            with(current, Some(Reason::NoSchedule)),
+            "without a valid backup schedule",
+            "backups-overdue",
+        ),
+        (
+            with(ConditionType::BackupScheduled, Some(Reason::Suspended)),
+            "with a suspended schedule",
+            "backups-overdue",
+        ),
+        (
+            with(ConditionType::LossDetected, None),
+            "whose backup lacks much of an earlier one",
+            "loss-detected",
+        ),
+        (with(ConditionType::DataRestored, None), "without the data of a PVC", "data-missing"),
+        (
+            with(ConditionType::Ready, Some(Reason::PolicyNotFound)),
+            "whose policy does not exist, so its maximum backup age is unknown",
+            "backups-overdue",
+        ),
+        (
+            with(ConditionType::Ready, Some(Reason::NamespaceLost)),
+            "with a lost namespace",
+            "backups-overdue",
+        ),
+        (
+            with(ConditionType::Ready, Some(Reason::RestoreStopped)),
+            "whose restore has stopped",
+            "backups-overdue",
+        ),
+    ];
+    let problems =
+        problems.iter().filter(|(names, ..)| !names.is_empty()).map(|(names, what, runbook)| {
+            let what = format!("{} {what}: {}", counted(names.len(), "Site"), listed(names, NAMED));
+            bad(
+                what,
+                &format!(
+                    "kubectl reprieve explain site/{}, and docs/runbooks/{runbook}.md",
+                    names[0]
+                ),
+            )
+        });
+    let mut all: Vec<Finding> = problems.collect();
+    let unreadable = facts.backups.iter().filter(|backup| {
+        let verified =
+            backup.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Verified));
+        verified.is_some_and(|it| it.reason == Reason::ArchiveInvalid.as_str())
+    });
+    let unreadable: Vec<String> = unreadable.map(ResourceExt::name_any).collect();
+    if let Some(first) = unreadable.first() {
+        let what = format!(
+            "{} cannot be restored: {}",
+            counted(unreadable.len(), "Backup"),
+            listed(&unreadable, NAMED)
+        );
+        all.push(bad(what, &format!("kubectl reprieve backup show {first}")));
+    }
+    let unchecked = facts.sites.len() - with(current, None).len();
+    if all.is_empty() && unchecked > 0 {
+        let what = format!(
+            "unknown whether backups are current: {} not checked",
+            counted(unchecked, "Site")
+        );
+        let remedy = Some(
+            "A Site is not checked while it is held or restored: kubectl get sites".to_owned(),
+        );
+        all.push(Finding { health: Health::Unknown, what, remedy });
+    } else if all.is_empty() {
+        all.push(good("every Site has a backup schedule, and no backup is overdue"));
+    }
+    all
+}
+
+/// The newest completed Backup of each Site that exists.
+fn newest_of_each(facts: &Facts, wanted: impl Fn(&Backup) -> bool) -> BTreeMap<String, &Backup> {
+    let sites: BTreeSet<String> = facts.sites.iter().map(ResourceExt::name_any).collect();
+    let mut all: Vec<&Backup> = facts
+        .backups
+        .iter()
+        .filter(|it| wanted(it) && sites.contains(&it.spec.site_ref.name))
+        .collect();
+    all.sort_by_key(|backup| backup.status.as_ref().and_then(|status| status.completion_time));
+    all.into_iter().map(|backup| (backup.spec.site_ref.name.clone(), backup)).collect()
 }
 
 fn operator(facts: &Facts, reader: &Reader) -> Finding {
@@ -139,7 +243,12 @@ fn schedules(facts: &Facts) -> Finding {
         fails.then(|| (backup.spec.site_ref.name.clone(), condition.clone()))
     };
     let sites = facts.sites.iter().filter_map(failing);
-    let failing: BTreeMap<_, _> = sites.chain(facts.backups.iter().filter_map(stalled)).collect();
+    let given_up =
+        newest_of_each(facts, Backup::has_ended).into_iter().filter_map(|(site, backup)| {
+            Some((site, backup.status.as_ref()?.conditions.get(ConditionType::Stalled)?.clone()))
+        });
+    let failing: BTreeMap<_, _> =
+        given_up.chain(sites).chain(facts.backups.iter().filter_map(stalled)).collect();
     let Some(first) = failing.values().next() else { return good("no backup fails") };
     let names: Vec<String> = failing.keys().cloned().collect();
     bad(
@@ -156,7 +265,7 @@ fn newest(facts: &Facts) -> Option<&BackupStatus> {
 
 fn encryption(facts: &Facts) -> Finding {
     match newest(facts) {
-        None => good("there is no Backup yet that could be unencrypted"),
+        None => no_evidence("whether backups are encrypted: there is no verified Backup"),
         Some(status) if status.conditions.is_true(ConditionType::Encrypted) => {
             good("backups are encrypted")
         }
@@ -169,28 +278,40 @@ fn encryption(facts: &Facts) -> Finding {
 
 fn signatures(facts: &Facts) -> Finding {
     match newest(facts) {
-        None => good("there is no Backup yet that could be unsigned"),
+        None => no_evidence("whether backups are signed: there is no verified Backup"),
         Some(BackupStatus { signed_by: Some(key), .. }) => {
             good(format!("backups are signed, with the key {key}"))
         }
         Some(_) => bad(
             "backups are not signed: whoever can write to the store can change what a restore creates",
-            "Give the operator a key that signs: docs/archive-format.md, \"Signatures\"",
+            "Give the operator a signing key, and sign the existing archives with `reprieve sign`: docs/archive-format.md, \"Signatures\"",
         ),
     }
 }
 
 fn disks(facts: &Facts) -> Finding {
-    let lost = |backup: &&Backup| {
-        let volumes = backup.status.iter().flat_map(|status| &status.volumes);
-        volumes.into_iter().any(|volume| volume.protection == Protection::None)
+    let newest = newest_of_each(facts, Backup::is_verified);
+    let is_exposed = |site: &&Site| {
+        let status = newest.get(&site.name_any()).and_then(|backup| backup.status.as_ref());
+        status.iter().flat_map(|status| &status.volumes).any(|volume| {
+            let (namespace, name) = volume.claim.split_once('/').unwrap_or_default();
+            let content = ClaimRule::content_of(&site.spec.claims, namespace, name);
+            volume.protection == Protection::None
+                && content.is_none_or(|it| it == ClaimContent::Data)
+        })
     };
-    let mut names: Vec<String> =
-        facts.backups.iter().filter(lost).map(|backup| backup.spec.site_ref.name.clone()).collect();
-    names.sort();
-    names.dedup();
+    let names: Vec<String> =
+        facts.sites.iter().filter(is_exposed).map(ResourceExt::name_any).collect();
     if names.is_empty() {
-        return good("every disk that a Backup knows is protected");
+        return match facts.sites.len() - newest.len() {
+            0 => good(
+                "every volume in the newest Backups is retained or has a snapshot; the store has no volume data",
+            ),
+            n => no_evidence(format!(
+                "whether volumes are protected: {} without a verified Backup object",
+                counted(n, "Site")
+            )),
+        };
     }
     bad(
         format!("disks that go with their claims, of {}", listed(&names, NAMED)),
@@ -244,7 +365,7 @@ mod tests {
         let nothing = findings(&Facts::default(), &reader);
         let health: Vec<Health> = nothing.iter().map(|finding| finding.health).collect();
         use Health::{Bad, Good, Unknown};
-        assert_eq!(health, [Unknown, Unknown, Good, Good, Good, Good, Good, Bad]);
+        assert_eq!(health, [Unknown, Unknown, Good, Good, Unknown, Unknown, Good, Bad, Good]);
         assert!(nothing.iter().all(|f| (f.health == Good) == f.remedy.is_none()), "{nothing:?}");
 
         let renewed = serde_json::from_value(json!("2026-12-21T11:59:50Z")).expect("a time");
@@ -257,7 +378,7 @@ mod tests {
         };
         let found = findings(&facts, &reader);
         let health: Vec<Health> = found.iter().map(|finding| finding.health).collect();
-        assert_eq!(health, [Good, Bad, Bad, Bad, Good, Good, Good, Bad]);
+        assert_eq!(health, [Good, Bad, Bad, Bad, Unknown, Unknown, Unknown, Bad, Unknown]);
         assert!(found[0].what.contains("version 0.0.9, and this plugin is "), "{found:?}");
         assert!(found[1].what.contains(&bindings()[0]), "{found:?}");
         assert_eq!(found[2].what, "backups fail, of acme: the store is away");

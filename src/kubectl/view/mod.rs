@@ -5,4 +5,5 @@ pub mod overview;
 pub mod plan;
 pub mod reader;
 pub mod reasons;
+pub mod store_owner;
 pub mod terms;

@@ -6,7 +6,7 @@ use super::reader::Reader;
 use crate::api::{Condition, ConditionStatus, Reason};
 
 /// Conditions that say something when they are `True`.
-const ABNORMAL: [&str; 2] = ["Reconciling", "Stalled"];
+const ABNORMAL: [&str; 3] = ["Reconciling", "Stalled", "LossDetected"];
 
 pub fn reasons(kind: &str, name: &str, object: &Value, reader: &Reader) -> String {
     let status = &object["status"];

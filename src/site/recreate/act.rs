@@ -74,12 +74,14 @@ async fn open_request(ctx: &Context, key: &Key, live: &Live, name: &str) -> Resu
     let spec = DeletionRequestSpec {
         target: Target { kind: key.kind, ids: vec![live.id.clone()] },
         reason: reason(key.kind, &key.name, terminating),
+        tenant_message: None,
         ticket: None,
         max_entities: None,
         retention_seconds: None,
         r#override: None,
         expected_alerts: vec![],
         cancel: false,
+        draft: false,
     };
     let mut request = DeletionRequest::new(name, spec);
     let label = (names::LABEL_UNEXPECTED_DELETE.to_owned(), "true".to_owned());

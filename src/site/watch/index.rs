@@ -18,7 +18,8 @@ pub struct Rows {
     /// Their bindings, by namespace.
     pub bindings: Table<BindingRow>,
     pub roles: Table<()>,
-    pub policies: Table<()>,
+    /// The maximum backup age of each policy.
+    pub policies: Table<Option<i64>>,
     ids: HashMap<String, BTreeSet<EntityRef>>,
     claims: HashMap<String, BTreeSet<String>>,
     apps_in: HashMap<String, BTreeSet<String>>,

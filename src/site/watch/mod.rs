@@ -127,9 +127,12 @@ impl Fleet {
             |rows, _| rows.role_changed(),
         );
         self.spawn(
-            events::<PartialObjectMeta<DeletionPolicy>>(Api::all(all()), None),
+            events::<DeserializeGuard<DeletionPolicy>>(Api::all(all()), None),
             down,
-            |policy| Some((policy.name_any(), ())),
+            |policy| {
+                let max_age = policy.0.as_ref().ok().and_then(|it| it.spec.backup.max_age_seconds);
+                Some((policy.name_any(), max_age))
+            },
             |rows| &mut rows.policies,
             |rows, change| rows.policy_changed(&change.key),
         );

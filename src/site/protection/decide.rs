@@ -1,0 +1,143 @@
+//! The conditions that report whether a Site's data is protected. Pure.
+
+use std::time::Duration;
+
+use kube::ResourceExt;
+
+use crate::api::words::listed;
+use crate::api::{
+    ConditionStatus, ConditionType, Conditions, Reason, RestoredVolume, Site, SiteStatus, Time,
+    restore_site_command,
+};
+use crate::cluster::EventRecord;
+use crate::cluster::runtime::schedule::Schedule;
+
+/// How long a scheduled backup may take before it counts as missed, in seconds.
+const GRACE_SECONDS: i64 = 600;
+/// The longest wait before the age is checked again.
+const MAX_WAIT: Duration = Duration::from_secs(6 * 3600);
+
+/// Sets `BackupCurrent`. Returns a warning if the Site has just become overdue, and when to check again.
+pub fn backup_current(
+    site: &Site,
+    max_age: Option<i64>,
+    status: &mut SiteStatus,
+    now: Time,
+) -> (Option<EventRecord>, Option<Duration>) {
+    let last = status.last_backup.as_ref().map(|last| last.verified_time);
+    let since = last.or_else(|| site.creation_timestamp().as_ref().map(Time::from)).unwrap_or(now);
+    let schedule = match &site.spec.backup {
+        Some(it) => Schedule::new(
+            "spec.backup",
+            &it.schedule,
+            it.time_zone.as_deref(),
+            site.uid().as_deref(),
+        ),
+        None => Err("spec.backup.schedule is not set".to_owned()),
+    };
+    let second_missed = || {
+        let schedule = schedule.as_ref().ok()?;
+        Some(schedule.next(schedule.next(since)?)?.plus_seconds(GRACE_SECONDS))
+    };
+    let deadline = max_age.map(|seconds| since.plus_seconds(seconds)).or_else(second_missed);
+    let (reason, message) = match (deadline, &schedule) {
+        (Some(deadline), _) if deadline < now => {
+            let newest = match last {
+                Some(time) => format!("the newest verified backup is from {time}"),
+                None => "the Site has no verified backup".to_owned(),
+            };
+            let limit = match max_age {
+                Some(seconds) => format!("the policy allows an age of {seconds} s"),
+                None => "two scheduled backups were missed".to_owned(),
+            };
+            (Reason::BackupOverdue, format!("{newest}, and {limit}"))
+        }
+        (_, Err(why)) => (Reason::NoSchedule, format!("the Site has no backup schedule: {why}")),
+        _ => (Reason::BackupCurrent, "no backup is overdue".to_owned()),
+    };
+    let type_ = ConditionType::BackupCurrent;
+    let is_new = status.conditions.get(type_).is_none_or(|old| old.reason != reason.as_str());
+    let warning = (is_new && reason == Reason::BackupOverdue)
+        .then(|| EventRecord::warning(reason, message.clone()));
+    let value = if reason == Reason::BackupCurrent {
+        ConditionStatus::True
+    } else {
+        ConditionStatus::False
+    };
+    status.conditions.set(type_, value, reason, message, site.metadata.generation, now);
+    let left = deadline.and_then(|deadline| u64::try_from(deadline.seconds_since(now)).ok());
+    (warning, left.map(|seconds| Duration::from_secs(seconds + 1).min(MAX_WAIT)))
+}
+
+/// Describes the volumes whose data is missing, if there are any.
+pub fn missing_data(site: &Site, status: &SiteStatus) -> Option<String> {
+    let describe = |it: &RestoredVolume| format!("{} (was {})", it.claim, it.volume);
+    let claims: Vec<String> = status.missing_volumes.iter().map(describe).collect();
+    (!claims.is_empty()).then(|| {
+        format!(
+            "the data of these PVCs was not restored: {}. Supply it (docs/runbooks/data-missing.md), then run {}. To continue without it, add --accept-data-loss",
+            listed(&claims, 5),
+            restore_site_command(&site.spec.id, None)
+        )
+    })
+}
+
+/// Sets `DataRestored` and `LossDetected` from the status fields that other controllers write.
+pub fn losses(site: &Site, status: &mut SiteStatus, now: Time) {
+    let generation = site.metadata.generation;
+    match missing_data(site, status) {
+        Some(message) => {
+            let (type_, value) = (ConditionType::DataRestored, ConditionStatus::False);
+            status.conditions.set(type_, value, Reason::DiskMissing, message, generation, now);
+        }
+        None => status.conditions.unset(ConditionType::DataRestored),
+    }
+    let held = status.held_backups.last().map(|held| (held.reason(), held.describe(&site.spec.id)));
+    let held = held.as_ref().map(|(reason, message)| (*reason, message.as_str()));
+    status.conditions.set_abnormal(ConditionType::LossDetected, held, generation, now);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const HOUR: i64 = 3600;
+
+    /// The reason so long after the Site was created, at midnight.
+    fn reason(backup: &Value, last: Option<i64>, max_age: Option<i64>, after: i64) -> String {
+        let site: Site = serde_json::from_value(json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Site",
+            "metadata": {"name": "acme", "uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z"},
+            "spec": {"id": "site-1", "tenant": {"name": "Acme"}, "backup": backup},
+        }))
+        .unwrap();
+        let start = Time::from(&site.creation_timestamp().unwrap());
+        let last = last
+            .map(|at| json!({"name": "b", "objects": 1, "verifiedTime": start.plus_seconds(at)}));
+        let mut status = serde_json::from_value(json!({ "lastBackup": last })).unwrap();
+        let (warning, wait) =
+            backup_current(&site, max_age, &mut status, start.plus_seconds(after));
+        let reason = status.conditions[0].reason.clone();
+        assert_eq!(warning.is_some(), reason == "BackupOverdue");
+        assert!(reason != "BackupCurrent" || wait.is_some(), "the deadline must be checked later");
+        reason
+    }
+
+    #[test]
+    fn a_site_is_overdue_whatever_stopped_its_backups() {
+        let daily = json!({"schedule": "0 3 * * *"});
+        assert_eq!(reason(&daily, Some(4 * HOUR), None, 50 * HOUR), "BackupCurrent");
+        assert_eq!(reason(&daily, Some(4 * HOUR), None, 52 * HOUR), "BackupOverdue");
+        assert_eq!(reason(&daily, None, None, 28 * HOUR), "BackupOverdue");
+        assert_eq!(reason(&daily, Some(0), Some(HOUR), HOUR), "BackupCurrent");
+        assert_eq!(reason(&daily, Some(0), Some(HOUR), HOUR + 1), "BackupOverdue");
+        let suspended = json!({"schedule": "0 3 * * *", "suspend": true});
+        assert_eq!(reason(&suspended, Some(0), None, 52 * HOUR), "BackupOverdue");
+        let typo = json!({"schedule": "0 3 * * *", "timeZone": "Europe/Berln"});
+        assert_eq!(reason(&typo, Some(0), None, 1), "NoSchedule");
+        assert_eq!(reason(&Value::Null, Some(0), None, 999 * HOUR), "NoSchedule");
+        assert_eq!(reason(&Value::Null, Some(0), Some(HOUR), 2 * HOUR), "BackupOverdue");
+    }
+}

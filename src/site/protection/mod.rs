@@ -1,0 +1,64 @@
+//! Reports Sites whose data is at risk: conditions on each Site, and metrics for the fleet.
+
+pub mod decide;
+
+use std::sync::{Mutex, PoisonError};
+
+use kube::core::DeserializeGuard;
+use kube::runtime::reflector::Store;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+
+use crate::api::{ConditionType, Conditions, Reason, Site};
+use crate::cluster::runtime::metric_set::{RoomMetrics, metrics};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ByReason {
+    reason: &'static str,
+}
+
+metrics! {
+    pub struct ProtectionMetrics {
+        /// Sites without a current backup, by reason: BackupOverdue or NoSchedule
+        not_current: Family<ByReason, Gauge> = "sites_without_current_backup",
+        /// Sites with a backup that is held because a later one lacks much of it
+        loss_detected: Gauge = "sites_with_held_backups",
+        /// Sites with a PVC whose data a restore could not bring back
+        missing_data: Gauge = "sites_missing_data",
+    } {
+        sites: Mutex<Option<Store<DeserializeGuard<Site>>>>,
+    }
+}
+
+impl ProtectionMetrics {
+    /// Sets the Sites that are counted at each scrape.
+    pub(super) fn watch(&self, sites: Option<Store<DeserializeGuard<Site>>>) {
+        *self.sites.lock().unwrap_or_else(PoisonError::into_inner) = sites;
+    }
+}
+
+impl RoomMetrics for ProtectionMetrics {
+    fn refresh(&self) {
+        let sites = self.sites.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let sites = sites.map(|sites| sites.state()).unwrap_or_default();
+        let count = |type_: ConditionType, reason: Option<Reason>| {
+            let conditions = sites
+                .iter()
+                .filter_map(|site| site.0.as_ref().ok()?.status.as_ref()?.conditions.get(type_));
+            let matching =
+                conditions.filter(|it| reason.is_none_or(|reason| it.reason == reason.as_str()));
+            i64::try_from(matching.count()).unwrap_or(i64::MAX)
+        };
+        for reason in [Reason::BackupOverdue, Reason::NoSchedule] {
+            let sites = count(ConditionType::BackupCurrent, Some(reason));
+            self.not_current.get_or_create(&ByReason { reason: reason.as_str() }).set(sites);
+        }
+        self.loss_detected.set(count(ConditionType::LossDetected, None));
+        self.missing_data.set(count(ConditionType::DataRestored, None));
+    }
+
+    fn clear(&self) {
+        self.watch(None);
+    }
+}
