@@ -52,6 +52,9 @@ pub async fn act(ctx: &Context, store: &Store, facts: &Facts, effects: &[Effect]
     let mut done = Done::default();
     let mut current = false;
     for effect in effects {
+        if effect.deletes() {
+            store.check_writable().map_err(|error| Error::answer("purge", error))?;
+        }
         // To look at everything takes a while, and so does what comes first; a cancel that was answered
         // meanwhile must be heard.
         if effect.deletes() && !current {

@@ -9,8 +9,7 @@ mod backup_tests;
 #[cfg(test)]
 mod cancel_tests;
 pub mod decide;
-#[cfg(test)]
-mod draft_tests;
+
 mod etcd_rollback;
 pub mod facts;
 #[cfg(test)]

@@ -111,7 +111,8 @@ fn only_approvers_approve_and_nobody_deletes_sites() {
                 "reprieve-policy-admin" => {
                     &["deletionpolicies", "notifiers", "customresourcedefinitions"]
                 }
-                _ => &["deletionrequests", "restores", "restoredrills"],
+                "reprieve-restorer" => &["backups", "restores", "restoredrills"],
+                _ => &["deletionrequests"],
             };
             assert!(!writes || resources.iter().all(|r| written.contains(&&**r)), "{name}");
         }

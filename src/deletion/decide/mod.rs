@@ -4,6 +4,8 @@
 mod app_steps;
 mod approved;
 pub mod decision;
+#[cfg(test)]
+mod draft_tests;
 mod hold;
 mod protection;
 mod purge;

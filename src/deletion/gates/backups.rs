@@ -94,7 +94,7 @@ pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
         return Verdict::later();
     }
     if let Executed::Unknown(why) = &input.facts.executed {
-        let message = format!("the ledger of what was purged cannot be read: {why}");
+        let message = format!("the ledger of what was purged is unavailable: {why}");
         return Verdict::closed(Reason::StoreUnavailable, message);
     }
     let total = input.plan.entities.len();

@@ -20,6 +20,10 @@ pub(crate) fn is_begun(entity: &PlanEntity, live: LiveEntity<'_>) -> bool {
 /// After a restore of etcd an executed request looks as if it were pending, and must not purge a
 /// second time what somebody has just brought back.
 pub(crate) async fn executed(store: &Store, request_uid: &str, entity: &PlanEntity) -> Executed {
+    // Only the owner of the store can record a purge, so no other cluster may begin one.
+    if let Err(error) = store.check_writable() {
+        return Executed::Unknown(error.to_string());
+    }
     let found = match store.purges_of(&entity.id).await {
         Ok(found) => found,
         Err(error) => return Executed::Unknown(error.to_string()),

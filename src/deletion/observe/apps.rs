@@ -23,7 +23,8 @@ use crate::cluster::{Context, During, Error, Pages, Result};
 use crate::deletion::facts::{AppFacts, OwnObject, SiteFacts};
 use crate::store::Store;
 
-const PAGE: u32 = 500;
+/// Small, because the annotations of one object can have 256 KiB.
+const PAGE: u32 = 50;
 
 pub(super) async fn observe_apps(
     ctx: &Context,

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use super::backup_diff::with_cancellation;
 use super::memory::Memory;
 use crate::api::{EntityPhase, PlanBackup, PlanEntity, TargetKind};
-use crate::cluster::{Context, chain};
+use crate::cluster::{Context, chain, request_verification};
 use crate::deletion::facts::backup::{backup_of, record_of};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::{ArchiveState, Facts};
@@ -28,6 +28,9 @@ pub(super) async fn check(
     let identity = Identity { name: name.clone(), uid: site.uid(), id: site.site.spec.id.clone() };
     let reading = async { Ok(read(store, identity, &backup).await) };
     let state = with_cancellation(ctx, &memory.sources, facts, reading).await;
+    if matches!(state, Ok(ArchiveState::Damaged(_))) {
+        request_verification(&ctx.client, &backup.name).await;
+    }
     if let Some(site) = facts.sites.get_mut(&name) {
         site.archive = state.unwrap_or_else(|error| ArchiveState::Unavailable(chain(&error)));
     }

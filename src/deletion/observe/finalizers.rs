@@ -15,12 +15,13 @@ use crate::cluster::objects::discovery::Kind;
 use crate::cluster::{Context, During, Pages, Result};
 use crate::deletion::facts::finalizers::WithFinalizers;
 
-const PAGE: u32 = 500;
+/// Small, because the annotations of one object can have 256 KiB.
+const PAGE: u32 = 50;
 /// So many lists at the most are asked for namespace by namespace.
 const LISTS: usize = 500;
 /// Of more namespaces those kinds are looked at that others have added to the cluster, which is where such
 /// finalizers are; and not those of which the cluster has more than so many pages.
-const PAGES: usize = 5;
+const PAGES: usize = 50;
 /// How old the list of kinds may be.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
 /// How long a namespace that goes has for it before its objects are looked at, in seconds.

@@ -29,8 +29,9 @@ pub fn people_roles() -> Vec<ClusterRole> {
         ),
         role(
             "reprieve-restorer",
-            "Restores Sites and Apps, cancels restores, and tries them by drills.",
+            "Restores Sites and Apps, cancels restores, runs drills, and takes and releases backups.",
             &[
+                ("backups", &["create", "patch"]),
                 ("restores", &["create", "patch", "update", "delete"]),
                 ("restoredrills", &["create", "patch", "update", "delete"]),
             ],
@@ -67,7 +68,7 @@ fn health() -> [PolicyRule; 2] {
             verbs: verbs.iter().map(|verb| (*verb).to_owned()).collect(),
             ..PolicyRule::default()
         };
-    let lease = Some(vec![names::LEASE.to_owned()]);
+    let lease = Some(vec![names::LEASE.to_owned(), names::STORE_LEASE.to_owned()]);
     [
         rule("coordination.k8s.io", "leases", lease, &["get"]),
         rule("admissionregistration.k8s.io", "validatingadmissionpolicybindings", None, READ),

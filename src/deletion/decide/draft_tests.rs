@@ -1,9 +1,11 @@
 //! Drafts: they are planned, but nothing follows until the requester confirms them.
 
-use super::facts::{Facts, OpenRequest};
-use super::fixtures::{approve, at, facts, other, plan_digest, policy, reason, state, step};
-use super::plan::scope;
 use crate::api::{ConditionType, Reason, RequestState, TargetKind};
+use crate::deletion::facts::{Facts, OpenRequest};
+use crate::deletion::fixtures::{
+    approve, at, facts, other, plan_digest, policy, reason, state, step,
+};
+use crate::deletion::plan::scope;
 
 fn planned_draft() -> Facts {
     let mut facts = facts(&["a"]);
