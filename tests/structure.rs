@@ -404,7 +404,7 @@ fn only_one_file_deletes() {
     }
     // Probes are dry runs; `write` has the function; the store deletes what it could not finish.
     who.retain(|path| !path.starts_with("store/"));
-    // `kubectl` takes back the request that it has just made.
+    // `kubectl` deletes the draft that it has just created.
     // Of the cluster's objects `expiry` deletes Backups alone, and `drill` scratch namespaces and the
     // Restores of drills.
     let expected = [
@@ -413,7 +413,7 @@ fn only_one_file_deletes() {
         "cluster/runtime/guard.rs",
         "deletion/act.rs",
         "drill/act.rs",
-        "kubectl/ask.rs",
+        "kubectl/draft.rs",
     ];
     assert_eq!(who, expected);
 }

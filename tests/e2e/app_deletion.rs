@@ -431,6 +431,7 @@ async fn cancelled_while_its_backup_cannot_be_read(stage: &People) {
     let location = stage.admin.get(&format!("bkp {backup}"))["status"]["location"].clone();
     let archive = stage.sandbox.store_dir().join(location.as_str().expect("a location"));
     let away = archive.with_extension("away");
+    let _unnoticed = crate::checks::unnoticed_damage(&archive);
     std::fs::rename(&archive, &away).expect("it can be moved");
     let live = stage.alice.until("dreq two", "a closed gate", |live| {
         condition(live, "BackedUp").contains("BackupUnreadable")

@@ -203,6 +203,7 @@ async fn an_app_comes_back(
     let live = ended(admin, "swapped");
     expect("reason", "ArchiveInvalid", &live["status"]["failures"][0]["reason"], &live);
     fs::write(&second, good).expect("it can be written");
+    admin.verify_backup("acme-2");
     lost.expect_untouched(&Snapshot::take(sandbox, "acme").await, "nothing comes from that");
 
     // Something is in the way: the App is not in service until it is whole.

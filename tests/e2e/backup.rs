@@ -383,15 +383,17 @@ pub async fn purged(client: &Client, name: &str, site: &Site, backup: &Backup) {
     requests.patch_status(name, &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
 }
 
-async fn restore(client: &Client, name: &str, request: &str) -> Restore {
+async fn restore(client: &Client, store_dir: &Path, name: &str, request: &str) -> Restore {
     create(client, json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": name}, "spec": {"source": {"deletionRequestRef": {"name": request}}}})).await;
     let api: Api<Restore> = Api::all(client.clone());
-    until(&format!("Restore {name} has ended"), || async {
+    let ended = until(&format!("Restore {name} has ended"), || async {
         let restore = api.get(name).await.unwrap();
         let status = restore.status.clone().unwrap_or_default();
         status.completion_time.is_some().then_some(restore)
     })
-    .await
+    .await;
+    crate::checks::after_faults(store_dir, &json!(ended)).await;
+    ended
 }
 
 fn reasons(restore: &Restore) -> Vec<String> {
@@ -451,12 +453,12 @@ async fn round_trip(client: &Client, store_dir: &Path) {
 
     // Over a living site nothing is touched.
     purged(client, "gone", &old, &backup).await;
-    let refused = restore(client, "too-early", "gone").await;
+    let refused = restore(client, store_dir, "too-early", "gone").await;
     assert_eq!(reasons(&refused), ["SiteLives"]);
     assert_eq!(collected(client, "acme").await, before);
 
     lose(client, "acme").await;
-    let done = restore(client, "back", "gone").await;
+    let done = restore(client, store_dir, "back", "gone").await;
     let status = done.status.clone().unwrap();
     assert_eq!(
         condition(&status.conditions, ConditionType::Succeeded).await.split(' ').next(),
@@ -487,7 +489,7 @@ async fn round_trip(client: &Client, store_dir: &Path) {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&archive, &bytes).unwrap();
-    let refused = restore(client, "damaged", "gone").await;
+    let refused = restore(client, store_dir, "damaged", "gone").await;
     assert_eq!(reasons(&refused), ["ArchiveInvalid"]);
     assert!(sites.get_opt("acme").await.unwrap().is_none());
     std::fs::write(&archive, &whole).unwrap();
@@ -508,7 +510,7 @@ async fn round_trip(client: &Client, store_dir: &Path) {
         assert!(begun.elapsed() < Duration::from_secs(30), "expected the default account");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let partly = restore(client, "in-the-way", "gone").await;
+    let partly = restore(client, store_dir, "in-the-way", "gone").await;
     assert_eq!(reasons(&partly), ["Conflict"], "{:?}", partly.status);
     let left = collected(client, "acme").await;
     let settings = left.objects.iter().find(|o| o.key.to_string() == "ConfigMap/acme/settings");
@@ -516,14 +518,18 @@ async fn round_trip(client: &Client, store_dir: &Path) {
     // Once it is out of the way, another Restore goes on where that one ended.
     let maps: Api<k8s_openapi::api::core::v1::ConfigMap> = Api::namespaced(client.clone(), "acme");
     maps.delete("settings", &DeleteParams::default()).await.unwrap();
-    let done = restore(client, "again", "gone").await;
+    let done = restore(client, store_dir, "again", "gone").await;
     assert_eq!(reasons(&done), [""; 0]);
     assert_equal(&before, &settled(client, "acme").await);
 }
 
 /// The operator is killed in the middle of a restore, the addresses are taken meanwhile, and a Pod
 /// had ended: another operator brings the rest back, and says what is not as it was.
-async fn interrupted(client: &Client, rooms: impl Fn() -> tokio::task::JoinHandle<()>) {
+async fn interrupted(
+    client: &Client,
+    store_dir: &Path,
+    rooms: impl Fn() -> tokio::task::JoinHandle<()>,
+) {
     let running = rooms();
     lonely_pods(client, "acme").await;
     let before = settled(client, "acme").await;
@@ -556,6 +562,7 @@ async fn interrupted(client: &Client, rooms: impl Fn() -> tokio::task::JoinHandl
         restore.status.as_ref().is_some_and(|s| s.completion_time.is_some()).then_some(restore)
     })
     .await;
+    crate::checks::after_faults(store_dir, &json!(done)).await;
     let status = done.status.unwrap();
     assert!(status.conditions.is_true(ConditionType::Verified), "{status:?}");
     let told: Vec<_> =
@@ -597,7 +604,7 @@ async fn stubborn(client: &Client, store_dir: &Path) {
     std::fs::rename(&hidden, store_dir).unwrap();
     let made = backup_says(client, "later", ConditionType::Verified, "True").await;
 
-    let nothing = restore(client, "nothing", "no-such-request").await;
+    let nothing = restore(client, store_dir, "nothing", "no-such-request").await;
     let conditions = nothing.status.unwrap().conditions;
     assert!(
         condition(&conditions, ConditionType::Succeeded)
@@ -631,6 +638,7 @@ async fn a_lost_site_comes_back_equal() {
     let operator = sandbox.client_for(&token).await.unwrap();
     let store_dir = sandbox.dir().join("test-store");
     std::fs::create_dir(&store_dir).unwrap();
+    crate::checks::runs_in_process(&store_dir);
     let store = Store::open(&format!("file://{}", store_dir.display())).await.unwrap();
     let (stop, down) = shutdown();
     let context = Context::new(operator.clone());
@@ -658,6 +666,6 @@ async fn a_lost_site_comes_back_equal() {
             );
         })
     };
-    interrupted(&client, rooms).await;
+    interrupted(&client, &store_dir, rooms).await;
     sandbox.stop().unwrap();
 }

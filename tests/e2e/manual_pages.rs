@@ -21,7 +21,7 @@ const EARLY: &str = "docs/kubectl.md";
 
 /// The pages whose commands share a cluster, in this order: the last ones end what is open, and take the
 /// guard away.
-const TOGETHER: [&str; 27] = [
+const TOGETHER: [&str; 31] = [
     "docs/install.md",
     "docs/backups.md",
     "docs/restore.md",
@@ -38,6 +38,9 @@ const TOGETHER: [&str; 27] = [
     "docs/runbooks/messages-failing.md",
     "docs/runbooks/alert-source-down.md",
     "docs/runbooks/backups-failing.md",
+    "docs/runbooks/backups-overdue.md",
+    "docs/runbooks/data-missing.md",
+    "docs/runbooks/loss-detected.md",
     "docs/runbooks/disks-to-be-released.md",
     "docs/runbooks/drills.md",
     "docs/runbooks/guard-denials.md",
@@ -45,6 +48,7 @@ const TOGETHER: [&str; 27] = [
     "docs/runbooks/objects-failing.md",
     "docs/runbooks/operator-down.md",
     "docs/runbooks/purged-yet-alive.md",
+    "docs/runbooks/store-ownership.md",
     "docs/runbooks/bulk-request.md",
     "docs/break-glass.md",
     "docs/runbooks/guard-missing.md",
@@ -233,6 +237,7 @@ async fn the_other_pages() {
             block.text = block.text.replace("dreq NAME", "dreq contract-ended");
         }
         shell.run(&blocks);
+        crate::checks::after_command(sandbox.dir());
         eprintln!("{:6.1} s {page}", begun.elapsed().as_secs_f64());
     }
 }

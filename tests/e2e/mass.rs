@@ -148,6 +148,7 @@ impl Stage {
         loop {
             let live = self.restore(name).await;
             if !live["status"]["completionTime"].is_null() {
+                crate::checks::after_faults(self.sandbox.dir(), &live).await;
                 return live;
             }
             let status = &live["status"];

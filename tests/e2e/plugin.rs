@@ -15,18 +15,19 @@ use serde_json::{Value, json};
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 
 /// Somebody with the plugin, and no terminal.
-struct Person(PathBuf);
+pub struct Person(pub PathBuf);
 
 impl Person {
     /// Runs it; the exit code and all that it said must be so.
     #[track_caller]
-    fn types(&self, args: &[&str], code: i32, words: &[&str]) -> String {
+    pub fn types(&self, args: &[&str], code: i32, words: &[&str]) -> String {
         let mut command = Command::new(PLUGIN);
         let output = command.args(args).env("KUBECONFIG", &self.0).stdin(Stdio::null()).output();
         let output = output.expect("it runs");
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said).into_owned();
         assert_eq!(output.status.code(), Some(code), "{args:?}: {said}");
+        crate::checks::after_command(&self.0);
         for word in words {
             assert!(said.contains(word), "{args:?}: expected {word:?}; seen: {said}");
         }

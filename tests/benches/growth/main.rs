@@ -137,6 +137,8 @@ impl Bench {
         // The cluster is lost, and another one has its store.
         let empty = self.cluster().await?;
         fs::rename(sandbox.store_dir(), empty.store_dir())?;
+        // The takeover would otherwise fall into the measurement of large fleets only.
+        let _ = fs::remove_dir_all(empty.store_dir().join("owner"));
         sandbox.stop()?;
         let operator = empty.start_operator(&LEASE).await?;
         let bystander = Bystander::start(&empty, "bystander").await?;

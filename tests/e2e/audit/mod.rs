@@ -57,6 +57,7 @@ pub fn expect_invariants_in(folder: &Path) -> usize {
 }
 
 fn found(sandbox: &Sandbox, ahead: TimeDelta) -> Found {
+    crate::checks::expect_no_panic(sandbox.dir());
     found_by(sandbox.audit(), &sandbox.store_dir(), ahead)
 }
 

@@ -220,7 +220,7 @@ fn what_is_missing(stage: &People) {
     expect_condition(
         &live,
         "Succeeded",
-        &["False", "every object of the backup: nothing of it is touched"],
+        &["False", "every object of the backup", "nothing of it is touched"],
     );
     admin.kubectl("delete configmap payment mail -n pruned").worked();
     let patch = r#"{"data":{"a":"changed"}}"#;
@@ -238,6 +238,7 @@ fn what_is_missing(stage: &People) {
     );
     admin.kubectl("get configmap mail -n pruned").worked();
     admin.kubectl("get configmap payment -n pruned").failed(&["NotFound"]);
+    assert!(condition(&admin.get("site pruned"), "Ready").starts_with("True"));
     one["include"] = json!([{"kind": "ConfigMap", "name": "no-such"}]);
     let live = restore(stage, "none", one);
     expect_condition(&live, "Succeeded", &["False", "means no object of this backup"]);
@@ -316,7 +317,7 @@ fn gitops_was_faster(stage: &People) {
 
     let live = restore(stage, "early-2", of_sites(&["early"]));
     let said = failure(&live);
-    let words = ["early/data-db-0", "its disk is empty, and was with-data in the backup"];
+    let words = ["early/data-db-0", "with-data in the backup, and now has empty"];
     assert!(words.iter().all(|word| said.contains(word)), "{said}");
     admin.kubectl("get configmap not-in-git -n early").worked();
     // "delete the claim and the StatefulSet that uses it"

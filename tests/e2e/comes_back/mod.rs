@@ -206,7 +206,7 @@ fn back_up(stage: &People, sites: &[&str], number: usize) {
 }
 
 /// Deletes these namespaces past the guard, whose rule is away for some seconds.
-fn lose(stage: &People, namespaces: &[&str]) {
+pub fn lose(stage: &People, namespaces: &[&str]) {
     let policy = reprieve::guard::policy::DELETE_NAMESPACES;
     stage.admin.kubectl(&format!("delete validatingadmissionpolicybinding {policy}")).worked();
     let begun = Instant::now();

@@ -131,10 +131,10 @@ fn untouched(stage: &People) {
     assert_eq!(disk["spec"]["claimRef"]["uid"], stage.uid("pvc other -n default"), "{disk}");
 }
 
-fn restore(stage: &People, name: &str) {
+fn restore(stage: &People, name: &str, accept: bool) {
     let restore = json!({
         "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": {"name": name},
-        "spec": {"source": {"backupRefs": [{"name": "whole"}]}, "includePurged": true},
+        "spec": {"source": {"backupRefs": [{"name": "whole"}]}, "includePurged": true, "acceptDataLoss": accept},
     });
     stage.admin.create(&restore).worked();
 }
@@ -151,12 +151,23 @@ fn three_disks(stage: &People, name: &str, words: &[&str]) -> Value {
         disks.iter().any(|n| n["message"].as_str().unwrap_or_default().contains(words))
     };
     assert!(disks.len() == 3 && words.iter().all(|words| says(words)), "{name}: {notices:?}");
-    event(stage, "DiskMissing", name, &["bring the data back"]);
+    event(stage, "DiskMissing", name, &["bad/"]);
     live
 }
 
 fn restore_tells(stage: &People) {
-    restore(stage, "bad");
+    restore(stage, "stops", false);
+    let live = stage
+        .admin
+        .until("rst stops", "its end", |live| !live["status"]["completionTime"].is_null());
+    let reasons: Vec<&Value> = crate::checks::elements(&live["status"]["failures"])
+        .iter()
+        .map(|it| &it["reason"])
+        .collect();
+    assert_eq!(reasons, [&json!("DiskMissing"); 3], "{live}");
+    assert!(items(&stage.admin.get("pvc -n bad")).is_empty());
+
+    restore(stage, "bad", true);
     // It waits, and says for what.
     let waits = |name: &str, claim: &str, class: &str| {
         let class_missing =
@@ -176,7 +187,7 @@ fn restore_tells(stage: &People) {
     expect_condition(&live, "Succeeded", &["False CancelledByUser"]);
 
     // Another one finds the claims there, and tells of their disks all the same.
-    restore(stage, "bad-again");
+    restore(stage, "bad-again", true);
     let new = |name: &str, class: &str| {
         volume(&format!("bad-{name}-new"), ("bad", name), class, "Retain")
     };

@@ -135,6 +135,14 @@ fn lose_a_claim_while_held(stage: &People) {
     });
     stage.admin.create(&backup).worked();
     stage.admin.kubectl("wait --for=condition=Verified bkp/without --timeout=60s").worked();
+    // The backup that has the claim is held, and would keep the volume until it is released.
+    let held = |site: &Value| site["status"]["heldBackups"][0].clone();
+    let site = stage.admin.until("site fleet-4", "a held backup", |site| !held(site).is_null());
+    expect("reason", "VolumeLost", &held(&site)["reason"], &site);
+    let name = held(&site)["name"].as_str().expect("a name").to_owned();
+    let release = format!("annotate bkp without {}={name}", names::ANNOTATION_RELEASE);
+    stage.admin.kubectl(&release).worked();
+    stage.admin.until("site fleet-4", "the release", |site| held(site).is_null());
 }
 
 fn as_released(stage: &People) {

@@ -211,6 +211,7 @@ impl Stage {
             let live = K::api(&self.admin, namespace).get_opt(name).await;
             let live = live.ok().flatten().map(|live| json!(live)).unwrap_or_default();
             if holds(&live) {
+                crate::checks::after_faults(self.sandbox.dir(), &live).await;
                 return live;
             }
             assert!(

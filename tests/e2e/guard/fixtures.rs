@@ -179,6 +179,8 @@ pub async fn make(c: &Cluster) {
     create(&format!("{SYSTEM}/pods"), pod).await;
     let mut watched = development("t-watched");
     watched["spec"]["alerts"] = json!({"alertmanager": {"url": "http://alertmanager"}});
+    watched["spec"]["backup"]["maxAgeSeconds"] = json!(3600);
+    watched["spec"]["externalKinds"] = json!([{"group": "db.example.com"}]);
     create(POLICIES, watched).await;
     // Made by the operator at its first purge.
     let ledger = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"entries": ""},

@@ -123,6 +123,7 @@ async fn the_guard_holds_on_a_real_api_server() {
     requests::requested_by(&c).await;
     requests::approvals(&c).await;
     requests::names_of_approvers(&c).await;
+    requests::drafts(&c).await;
     requests::rejections(&c).await;
     people::roles(&c).await;
     entities::status_without_subresource(&c).await;

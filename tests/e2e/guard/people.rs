@@ -46,6 +46,8 @@ const ROLES: [(&str, &[(&str, &str)]); 5] = [
     (
         "reprieve-restorer",
         &[
+            ("create", "backups"),
+            ("patch", "backups"),
             ("create", "restores"),
             ("patch", "restores"),
             ("update", "restores"),

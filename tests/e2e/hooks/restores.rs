@@ -41,6 +41,7 @@ impl Stage {
         let job = self.waiting_pod("site acme", HOOKS, "reconnect");
         // What a hook changes is its own affair: it is not compared again.
         self.admin.kubectl("delete deployment web -n acme").worked();
+        self.admin.kubectl("create deployment web -n acme --image=from-the-hook").worked();
         self.kill_after(written("sites", HOOKS, "Succeeded")).await;
         // What the first one took says how long everything takes but the hooks: none has ended well.
         let live = self.admin.until("rst back-2", "what nobody can tell", |live| {
@@ -61,6 +62,7 @@ impl Stage {
         let hooks = &live["status"]["restoreHooks"];
         assert_eq!(states(&hooks["hooks"]), ["reconnect Succeeded", "check Succeeded"]);
         assert_eq!(hooks["restoreRef"]["name"], "back-2");
+        assert!(self.admin.get("deployment web -n acme").to_string().contains("from-the-hook"));
         assert_eq!(self.created("acme").len(), first + 2, "each Job was made once");
         assert!(self.event("HookFailed", "acme").contains("hook reconnect"));
         self.no_hook_is_in("acme", "site-2").await;

@@ -19,6 +19,7 @@ pub fn base(kind: &str) -> Value {
                 "afterRestore": [after],
             },
             "restoreStatus": [{"group": "example.com", "kind": "Database", "restore": false}],
+            "claims": [{"name": "cache-*", "namespace": "acme", "content": "Scratch"}],
         }),
         "App" => json!({
             "id": "app-1",
@@ -29,6 +30,8 @@ pub fn base(kind: &str) -> Value {
         "DeletionRequest" => json!({
             "target": {"kind": "Site", "ids": ["site-1"]},
             "reason": "contract ended",
+            "tenantMessage": "Your contract has ended.",
+            "draft": false,
             "ticket": "OPS-1",
             "maxEntities": 1,
             "retentionSeconds": 86400,
@@ -47,7 +50,8 @@ pub fn base(kind: &str) -> Value {
                 "approvals": 2, "overrideApprovals": 3, "expiresAfterSeconds": 86400,
                 "approverPattern": "[a-z]+@example[.]com",
             },
-            "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800},
+            "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400},
+            "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},
             "alerts": {
@@ -75,6 +79,8 @@ pub fn base(kind: &str) -> Value {
             "parallelism": 4,
             "onConflict": "Fail",
             "includePurged": false,
+            "acceptDataLoss": false,
+            "runHooks": true,
             "cancel": false,
         }),
         "RestoreDrill" => json!({
@@ -136,6 +142,9 @@ pub fn full(kind: &str) -> Value {
         });
         object["spec"]["include"] = json!([selector()]);
         object["spec"]["exclude"] = json!([selector()]);
+    }
+    if kind == "DeletionPolicy" {
+        object["spec"]["externalKinds"][0]["field"] = json!("spec.deletionPolicy");
     }
     if kind == "Notifier" {
         object["spec"]["slack"] = json!({});
@@ -225,6 +234,22 @@ pub fn rules() -> Vec<Case> {
         request("/spec/target/ids", json!(["site-1", "site-2"])),
         request("/spec/target/kind", json!("App")),
         request("/spec/reason", json!("another")),
+        request("/spec/tenantMessage", json!(null)),
+        request("/spec/tenantMessage", json!("another")),
+        update(
+            "DeletionRequest",
+            ".spec",
+            "a confirmed DeletionRequest cannot become a draft: cancel it and create another",
+            json!({"/spec/draft": null}),
+            json!({"/spec/draft": true}),
+        ),
+        create(
+            "DeletionPolicy",
+            ".spec.externalKinds[]",
+            "set value together with either annotation or field, or omit all three",
+            json!({"/spec/externalKinds": [{"group": "example.com"}]}),
+            json!({"/spec/externalKinds/0/value": null}),
+        ),
         request("/spec/ticket", json!(null)),
         request("/spec/ticket", json!("OPS-2")),
         request("/spec/maxEntities", json!(null)),
@@ -502,7 +527,7 @@ fn request(pointer: &str, value: Value) -> Case {
     Case {
         kind: "DeletionRequest",
         path: ".spec",
-        message: "a DeletionRequest is immutable but for cancel: cancel it and make another",
+        message: "a DeletionRequest is immutable except for cancel and draft: cancel it and create another",
         update: true,
         good: json!({"/spec/cancel": true}),
         bad: json!({pointer: value}),

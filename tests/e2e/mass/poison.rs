@@ -242,6 +242,7 @@ pub async fn poisoned(stage: &mut Stage) {
 
     // The causes are removed, and another Restore goes on with the four.
     fs::write(&archive, good).expect("it can be written");
+    stage.admin.verify_backup(&name(DAMAGED));
     stage.admin.kubectl("delete validatingadmissionpolicybinding no-poison").worked();
     stage.admin.create(&definition("Widget")).worked();
     stage.admin.kubectl(&format!("delete resourcequota small -n {}", name(LIMITED))).worked();

@@ -4,7 +4,7 @@
 //!
 //! One cluster serves all steps, each a part of one story.
 
-mod standin;
+pub mod standin;
 
 use std::time::Instant;
 
@@ -17,13 +17,13 @@ use crate::people::People;
 use crate::user::{SITE, all_steps, condition, expect, expect_condition, sample};
 use standin::{DRIVER, StandIn};
 
-const CRDS: [&str; 3] = [
+pub const CRDS: [&str; 3] = [
     include_str!("../user/snapshots/volumesnapshotclasses.yaml"),
     include_str!("../user/snapshots/volumesnapshotcontents.yaml"),
     include_str!("../user/snapshots/volumesnapshots.yaml"),
 ];
 
-fn claim(name: &str) -> Value {
+pub fn claim(name: &str) -> Value {
     json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": name, "namespace": "acme"}, "spec": claim_spec(),
@@ -37,7 +37,7 @@ fn claim_spec() -> Value {
     })
 }
 
-fn stateful_set() -> Value {
+pub fn stateful_set() -> Value {
     json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet",
         "metadata": {"name": "db", "namespace": "acme"},
@@ -63,7 +63,7 @@ fn snapshot(name: &str, source: Value) -> Value {
     })
 }
 
-fn of_claim(name: &str, claim: &str) -> Value {
+pub fn of_claim(name: &str, claim: &str) -> Value {
     snapshot(name, json!({"persistentVolumeClaimName": claim}))
 }
 
@@ -186,7 +186,7 @@ async fn taken(story: &Story) -> [String; 2] {
     for what in ["volumesnapshot never-1", "pvc slow"] {
         admin.kubectl(&format!("delete {what} -n acme --timeout=60s")).worked();
     }
-    // The content of this one goes: it is taken anew, and that is told.
+    // The content of this one is deleted. A restore must not take a new snapshot under its name.
     let gone = story.take(&of_claim("gone-1", "kept"));
     admin.kubectl(&format!("delete volumesnapshotcontent {gone}")).worked();
     // Of an older snapshot in the storage, by hand.
@@ -347,7 +347,7 @@ fn restored(story: &Story, [db, hand]: &[String; 2]) {
     let notices = live["status"]["notices"].to_string();
     for word in [
         "made from the snapshot db-1 of 2025-11-20T10:00:00Z",
-        "the snapshot is taken anew, of the claim as it is now",
+        "it is not restored, because its content is gone",
     ] {
         assert!(notices.contains(word), "{word}: {notices}");
     }
@@ -355,7 +355,7 @@ fn restored(story: &Story, [db, hand]: &[String; 2]) {
     for (handle, data) in &before.snapshots {
         assert_eq!(made.snapshots.get(handle), Some(data), "{handle}");
     }
-    story.ready("gone-1");
+    admin.kubectl("get volumesnapshot gone-1 -n acme").failed(&["NotFound"]);
 }
 
 /// What bears nothing of a hold any more has this deletion policy.
