@@ -146,7 +146,8 @@ spec:
                   The conditions, one of each type: `Succeeded` (written), `Verified` (read back, and every
                   digest and count matched), `Encrypted` (who can read the store cannot read the backup),
                   `Drilled` (restored into scratch namespaces by a RestoreDrill, read back and equal: since
-                  when, and by which run), `Reconciling`, `Stalled`.
+                  when, and by which run), `LossDetected` (it lacks much of what an earlier backup has),
+                  `Reconciling`, `Stalled`.
                 items:
                   description: One observation of an object's state.
                   properties:
@@ -265,6 +266,13 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              recordedKeepUntilTime:
+                description: |-
+                  The raised `spec.keepUntilTime`, once it is recorded in the store. From then on it holds even if
+                  this object is lost.
+                format: date-time
+                nullable: true
+                type: string
               resourceVersions:
                 description: At which resourceVersions of the core API the site was read.
                 nullable: true

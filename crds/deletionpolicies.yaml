@@ -191,6 +191,16 @@ spec:
                     minimum: 2592000.0
                     nullable: true
                     type: integer
+                  maxAgeSeconds:
+                    description: |-
+                      The maximum age of a Site's newest verified backup, in seconds. A Site that exceeds it has the
+                      condition `BackupCurrent=False`. If unset, a Site is overdue when it has missed two scheduled
+                      backups.
+                    format: int64
+                    maximum: 31536000.0
+                    minimum: 60.0
+                    nullable: true
+                    type: integer
                 type: object
               blastRadius:
                 description: How many entities may go.
@@ -254,6 +264,55 @@ spec:
                 x-kubernetes-validations:
                 - message: "environment is immutable: make another policy"
                   rule: self == oldSelf
+              externalKinds:
+                description: |-
+                  More kinds that own data outside the cluster, at most 100. Crossplane, ACK, Config Connector and
+                  Azure Service Operator are built in. Removing or changing an entry weakens the policy.
+                items:
+                  description: |-
+                    A kind of custom resource that owns data outside the cluster, and the setting that makes its
+                    controller keep the data. Without a setting, a purge of such an object requires `override`.
+                  properties:
+                    annotation:
+                      description: "The annotation that the hold sets to `value`. Example: `mongodb.com/atlas-resource-policy`."
+                      maxLength: 317
+                      nullable: true
+                      pattern: ^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$
+                      type: string
+                    field:
+                      description: "The field that the hold sets to `value`. Example: `spec.deletionPolicy`."
+                      maxLength: 253
+                      nullable: true
+                      pattern: ^spec(\.[A-Za-z0-9_-]+)+$
+                      type: string
+                    group:
+                      description: "The API group. A leading `*.` matches all of its subgroups. Example: `atlas.mongodb.com`."
+                      maxLength: 253
+                      pattern: ^(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)+$
+                      type: string
+                    kind:
+                      description: "The kind. If unset, the entry matches every kind of the group. Example: `AtlasDeployment`."
+                      maxLength: 63
+                      nullable: true
+                      pattern: ^[A-Z][A-Za-z0-9]*$
+                      type: string
+                    value:
+                      description: |-
+                        The value that keeps the data. In a field, `true` and `false` are written as booleans. Example:
+                        `keep`.
+                      maxLength: 253
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - group
+                  type: object
+                  x-kubernetes-validations:
+                  - message: set value together with either annotation or field, or omit all three
+                    rule: "has(self.value) ? has(self.annotation) != has(self.field) : !has(self.annotation) && !has(self.field)"
+                maxItems: 100
+                nullable: true
+                type: array
               quarantine:
                 anyOf:
                 - enum:

@@ -65,6 +65,12 @@ spec:
                 description: Ends the request; whatever still exists is released. It cannot be taken back.
                 nullable: true
                 type: boolean
+              draft:
+                description: |-
+                  A draft is planned, but it cannot be approved and it notifies nobody. The requester confirms it by
+                  setting this field to false. An unconfirmed draft expires after 15 minutes at most. Default false.
+                nullable: true
+                type: boolean
               expectedAlerts:
                 description: |-
                   Names of the alerts that holding the entities will set off by itself, at most 100.
@@ -89,7 +95,8 @@ spec:
               override:
                 description: |-
                   Asks for what is refused without it, and raises the quorum: more entities than the policy's default
-                  limit, a disk that nothing protects, a server that the whole cluster needs.
+                  limit, a disk that nothing protects, external data that cannot be retained, a server that the whole
+                  cluster needs.
                 nullable: true
                 properties:
                   justification:
@@ -102,7 +109,9 @@ spec:
                 - justification
                 type: object
               reason:
-                description: "Why, for the people who must approve. Example: `contract ended on 31 March`."
+                description: |-
+                  The reason, for the approvers. It is never sent to a tenant. Example: `contract ended on 31
+                  March`.
                 maxLength: 1024
                 minLength: 1
                 pattern: \S
@@ -144,6 +153,14 @@ spec:
                 - ids
                 - kind
                 type: object
+              tenantMessage:
+                description: |-
+                  A message for the tenants. It is the only text of a request that tenants receive. Example: `Your
+                  subscription ended on 31 March.`
+                maxLength: 1024
+                minLength: 1
+                nullable: true
+                type: string
               ticket:
                 description: "The ticket in which it was agreed. Example: `OPS-1234`."
                 maxLength: 253
@@ -155,8 +172,10 @@ spec:
             - target
             type: object
             x-kubernetes-validations:
-            - message: "a DeletionRequest is immutable but for cancel: cancel it and make another"
-              rule: "self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)"
+            - message: "a DeletionRequest is immutable except for cancel and draft: cancel it and create another"
+              rule: "self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)"
+            - message: "a confirmed DeletionRequest cannot become a draft: cancel it and create another"
+              rule: "!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)"
           status:
             description: What is known of a DeletionRequest.
             nullable: true
@@ -371,6 +390,37 @@ spec:
                             - protection
                             type: object
                           type: array
+                        external:
+                          description: |-
+                            Custom resources that own data outside the cluster, such as a cloud database. Those that cannot
+                            be retained come first. A plan lists at most 500. After the purge, this is the record of what
+                            still exists outside. Not in the digest.
+                          items:
+                            description: >-
+                              A custom resource that owns data outside the cluster. No backup contains that
+                              data.
+                            properties:
+                              object:
+                                description: |-
+                                  The object, as `Kind.group/namespace/name`. Example:
+                                  `DBInstance.rds.services.k8s.aws/acme/orders`.
+                                type: string
+                              retainable:
+                                description: |-
+                                  Whether the hold can make its controller keep the data. If false, the purge destroys the data
+                                  and requires `override`.
+                                type: boolean
+                            required:
+                            - object
+                            - retainable
+                            type: object
+                          type: array
+                        externalCount:
+                          description: >-
+                            The number of these custom resources, including those that are not listed. Not
+                            in the digest.
+                          format: int64
+                          type: integer
                         finalizers:
                           description: |-
                             Objects with finalizers that are neither Kubernetes' own nor ours, as `Kind/namespace/name:
@@ -382,6 +432,36 @@ spec:
                         id:
                           description: The platform's id.
                           type: string
+                        initialBackup:
+                          description: |-
+                            The backup from the start of the hold, if its content differs from `backup`. It contains the
+                            objects that were deleted during the hold. Not in the digest.
+                          nullable: true
+                          properties:
+                            digest:
+                              description: The root digest over its objects.
+                              type: string
+                            keepUntilTime:
+                              description: Until when it is kept at least.
+                              format: date-time
+                              nullable: true
+                              type: string
+                            location:
+                              description: Where the archive lies, relative to the operator's store.
+                              type: string
+                            name:
+                              description: Name of the Backup.
+                              type: string
+                            objects:
+                              description: Number of objects in it.
+                              format: int64
+                              type: integer
+                          required:
+                          - digest
+                          - location
+                          - name
+                          - objects
+                          type: object
                         kind:
                           description: "`Site` or `App`."
                           enum:
@@ -731,6 +811,16 @@ spec:
                                 format: int64
                                 minimum: 2592000.0
                                 type: integer
+                              maxAgeSeconds:
+                                description: |-
+                                  The maximum age of a Site's newest verified backup, in seconds. A Site that exceeds it has the
+                                  condition `BackupCurrent=False`. If unset, a Site is overdue when it has missed two scheduled
+                                  backups.
+                                format: int64
+                                maximum: 31536000.0
+                                minimum: 60.0
+                                nullable: true
+                                type: integer
                             type: object
                           blastRadius:
                             default:
@@ -800,6 +890,51 @@ spec:
                             - Production
                             - Development
                             type: string
+                          externalKinds:
+                            description: |-
+                              More kinds that own data outside the cluster, at most 100. Crossplane, ACK, Config Connector and
+                              Azure Service Operator are built in. Removing or changing an entry weakens the policy.
+                            items:
+                              description: |-
+                                A kind of custom resource that owns data outside the cluster, and the setting that makes its
+                                controller keep the data. Without a setting, a purge of such an object requires `override`.
+                              properties:
+                                annotation:
+                                  description: "The annotation that the hold sets to `value`. Example: `mongodb.com/atlas-resource-policy`."
+                                  maxLength: 317
+                                  nullable: true
+                                  pattern: ^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$
+                                  type: string
+                                field:
+                                  description: "The field that the hold sets to `value`. Example: `spec.deletionPolicy`."
+                                  maxLength: 253
+                                  nullable: true
+                                  pattern: ^spec(\.[A-Za-z0-9_-]+)+$
+                                  type: string
+                                group:
+                                  description: "The API group. A leading `*.` matches all of its subgroups. Example: `atlas.mongodb.com`."
+                                  maxLength: 253
+                                  pattern: ^(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)+$
+                                  type: string
+                                kind:
+                                  description: "The kind. If unset, the entry matches every kind of the group. Example: `AtlasDeployment`."
+                                  maxLength: 63
+                                  nullable: true
+                                  pattern: ^[A-Z][A-Za-z0-9]*$
+                                  type: string
+                                value:
+                                  description: |-
+                                    The value that keeps the data. In a field, `true` and `false` are written as booleans. Example:
+                                    `keep`.
+                                  maxLength: 253
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                              required:
+                              - group
+                              type: object
+                            maxItems: 100
+                            type: array
                           quarantine:
                             default: ScaleDown
                             description: |-

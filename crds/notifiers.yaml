@@ -221,6 +221,9 @@ spec:
                   - RestoreUpdate
                   - EstimateChanged
                   - SiteRestored
+                  - BackupsOverdue
+                  - BackupsUnscheduled
+                  - LossDetected
                   type: string
                 maxItems: 32
                 nullable: true
@@ -283,6 +286,9 @@ spec:
                       - RestoreUpdate
                       - EstimateChanged
                       - SiteRestored
+                      - BackupsOverdue
+                      - BackupsUnscheduled
+                      - LossDetected
                       type: string
                     language:
                       description: "For contacts of this language, as BCP 47 has it. Absent: for all who have no other. Example: `de`."
@@ -323,7 +329,7 @@ spec:
                 events
               rule: has(self.email) || has(self.secretRef)
             - message: events has one of another audience
-              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored']))"
+              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored']))"
           status:
             description: What is known of a Notifier.
             nullable: true

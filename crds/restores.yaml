@@ -64,6 +64,13 @@ spec:
           spec:
             description: What to restore, and how.
             properties:
+              acceptDataLoss:
+                description: |-
+                  Restores a site even though the data of a PVC is lost. A missing PVC is created empty, and a PVC
+                  that has another volume is left as it is. Default false: the site fails, and its workloads are
+                  not created.
+                nullable: true
+                type: boolean
               cancel:
                 description: |-
                   Stops the Restore between two objects. What is back stays; sites that are not whole say so,
@@ -114,7 +121,8 @@ spec:
               include:
                 description: |-
                   Only these objects of the backups, into sites that live: a Secret that was deleted, say. What
-                  lives is not touched. Default: everything. Example: `[{"kind": "Secret", "name": "payment"}]`.
+                  lives is not touched. Without `atTime`, the newest backup that has the objects is used.
+                  Default: everything. Example: `[{"kind": "Secret", "name": "payment"}]`.
                 items:
                   description: >-
                     Objects by what is known of them. A field that is absent says nothing, and at
@@ -179,6 +187,12 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              runHooks:
+                description: >-
+                  Whether the `afterRestore` hooks of the sites run. If unset, they run unless
+                  `include` is set.
+                nullable: true
+                type: boolean
               source:
                 description: "What to restore: exactly one source. Immutable."
                 properties:
@@ -585,6 +599,32 @@ spec:
                       - objects
                       - uid
                       type: object
+                    volumes:
+                      description: What happened to each volume. The hooks receive this as `REPRIEVE_VOLUMES`.
+                      items:
+                        description: A PVC of a backup, and where its data comes from after a restore.
+                        properties:
+                          claim:
+                            description: The PVC, as `namespace/name`.
+                            type: string
+                          source:
+                            description: "`Original`, `Snapshot`, `Supplied`, `Empty` or `Unknown`."
+                            enum:
+                            - Original
+                            - Snapshot
+                            - Supplied
+                            - Empty
+                            - Unknown
+                            type: string
+                          volume:
+                            description: The PersistentVolume that the PVC had in the backup.
+                            type: string
+                        required:
+                        - claim
+                        - source
+                        - volume
+                        type: object
+                      type: array
                   required:
                   - restoreRef
                   - restoreUid

@@ -99,6 +99,45 @@ spec:
                 required:
                 - schedule
                 type: object
+              claims:
+                description: |-
+                  Declares which PVCs may come back empty in a restore. The first matching rule applies. A PVC
+                  without a rule is `Data`. If the list is empty and the Site has an `afterRestore` hook, every PVC
+                  is `FilledByHook`. Example: `[{"name": "cache-*", "content": "Scratch"}]`.
+                items:
+                  description: Declares what some PVCs of a Site contain.
+                  properties:
+                    content:
+                      description: |-
+                        `Data`: a restore stops if the volume is lost. `Scratch`: it may come back empty.
+                        `FilledByHook`: it may come back empty if the `afterRestore` hooks succeed.
+                      enum:
+                      - Data
+                      - Scratch
+                      - FilledByHook
+                      type: string
+                    name:
+                      description: "The name of a PVC. A trailing `*` matches any suffix. Example: `cache-redis-*`."
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^[-.a-z0-9]*\*?$
+                      type: string
+                    namespace:
+                      description: >-
+                        The namespace of the PVC. If unset, the rule applies to every namespace of the
+                        Site.
+                      maxLength: 63
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - content
+                  - name
+                  type: object
+                maxItems: 64
+                nullable: true
+                type: array
+                x-kubernetes-list-type: atomic
               hooks:
                 description: |-
                   Jobs before backups and after restores of the site: to dump a database, to reconnect
@@ -109,7 +148,8 @@ spec:
                     description: |-
                       Run after a restore has brought the site back, every object was read back equal and its
                       workloads are ready, in this order, at most 8. Only when they ended well is the site Active. A
-                      restore of single Apps does not run them.
+                      restore of single Apps does not run them. A restore of single objects runs them only with
+                      `runHooks: true`.
                     items:
                       description: A hook of a restore.
                       properties:
@@ -385,7 +425,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  The conditions, one of each type: `Ready`, `Reconciling`, `Stalled`; `BackupScheduled`, where
+                  The conditions, one of each type: `Ready`, `Reconciling`, `Stalled`, `BackupCurrent`;
+                  `LossDetected`, while a backup is held; `DataRestored`, while volume data is missing; `BackupScheduled`, where
                   the Site has a schedule; `HooksValid` (the Jobs of its hooks can be created), where it has
                   hooks.
                 items:
@@ -463,6 +504,38 @@ spec:
                 - requestRef
                 - requestUid
                 type: object
+              heldBackups:
+                description: "The backups that do not expire until a person releases them: the newest 20."
+                items:
+                  description: >-
+                    A backup that does not expire until a person releases it, because a later
+                    backup lacks much of it.
+                  properties:
+                    message:
+                      description: What the later backup lacks.
+                      type: string
+                    name:
+                      description: The name of the held backup.
+                      type: string
+                    objects:
+                      description: The number of objects in it.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: "`ObjectsLost`, `VolumeLost` or `RestoreIncomplete`."
+                      type: string
+                    time:
+                      description: When it was taken. A Restore with this `atTime` uses it.
+                      format: date-time
+                      type: string
+                  required:
+                  - message
+                  - name
+                  - objects
+                  - reason
+                  - time
+                  type: object
+                type: array
               inventory:
                 description: What the site holds.
                 nullable: true
@@ -548,6 +621,36 @@ spec:
                 description: The restore that brought the site back last.
                 nullable: true
                 properties:
+                  backup:
+                    description: >-
+                      The backup that was restored. If objects were left out, the next Restore takes
+                      them from it.
+                    nullable: true
+                    properties:
+                      digest:
+                        description: The root digest over its objects.
+                        type: string
+                      keepUntilTime:
+                        description: Until when it is kept at least.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      location:
+                        description: Where the archive lies, relative to the operator's store.
+                        type: string
+                      name:
+                        description: Name of the Backup.
+                        type: string
+                      objects:
+                        description: Number of objects in it.
+                        format: int64
+                        type: integer
+                    required:
+                    - digest
+                    - location
+                    - name
+                    - objects
+                    type: object
                   leftOut:
                     description: "Objects that could not come back: the Restore names them. Absent: none."
                     format: int64
@@ -585,6 +688,34 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              missingVolumes:
+                description: |-
+                  The PVCs whose data a restore could not bring back, at most 100. An entry stays until a Restore
+                  finds the data or accepts its loss.
+                items:
+                  description: A PVC of a backup, and where its data comes from after a restore.
+                  properties:
+                    claim:
+                      description: The PVC, as `namespace/name`.
+                      type: string
+                    source:
+                      description: "`Original`, `Snapshot`, `Supplied`, `Empty` or `Unknown`."
+                      enum:
+                      - Original
+                      - Snapshot
+                      - Supplied
+                      - Empty
+                      - Unknown
+                      type: string
+                    volume:
+                      description: The PersistentVolume that the PVC had in the backup.
+                      type: string
+                  required:
+                  - claim
+                  - source
+                  - volume
+                  type: object
+                type: array
               namespaces:
                 description: |-
                   The namespaces that the site has, with their UIDs. One that is gone stays here, so that it
@@ -894,6 +1025,32 @@ spec:
                     - objects
                     - uid
                     type: object
+                  volumes:
+                    description: What happened to each volume. The hooks receive this as `REPRIEVE_VOLUMES`.
+                    items:
+                      description: A PVC of a backup, and where its data comes from after a restore.
+                      properties:
+                        claim:
+                          description: The PVC, as `namespace/name`.
+                          type: string
+                        source:
+                          description: "`Original`, `Snapshot`, `Supplied`, `Empty` or `Unknown`."
+                          enum:
+                          - Original
+                          - Snapshot
+                          - Supplied
+                          - Empty
+                          - Unknown
+                          type: string
+                        volume:
+                          description: The PersistentVolume that the PVC had in the backup.
+                          type: string
+                      required:
+                      - claim
+                      - source
+                      - volume
+                      type: object
+                    type: array
                 required:
                 - restoreRef
                 - restoreUid

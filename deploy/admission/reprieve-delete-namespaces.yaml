@@ -22,6 +22,10 @@ spec:
       - namespaces
       scope: "*"
   validations:
+  - expression: oldObject.metadata.name != 'reprieve-system'
+    message: "the operator's namespace cannot be deleted: to uninstall, follow docs/uninstall.md"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because it contains the operator and the keys of the backups. To stop the operator: kubectl scale deployment reprieve -n reprieve-system --replicas=0. To uninstall, follow docs/uninstall.md'"
+    reason: Forbidden
   - expression: "'reprieve.dev/site' in variables.labels || !('reprieve.dev/drill' in variables.labels) || variables.isOperator"
     message: a scratch namespace of a drill is deleted by the operator only
     messageExpression: "'namespace ' + oldObject.metadata.name + ' is a scratch namespace of a RestoreDrill and is deleted by the operator only, when the run has ended. To stop the run: kubectl get drill, and kubectl delete drill <name>'"

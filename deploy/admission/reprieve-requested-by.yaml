@@ -36,11 +36,17 @@ spec:
     message: who asked for a deletion cannot be changed afterwards
     messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed by anybody. To ask in another name, let that person create a new DeletionRequest: kubectl create -f <file>'"
     reason: Forbidden
+  - expression: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true || variables.before[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username"
+    message: only the requester can confirm a draft
+    messageExpression: "'DeletionRequest ' + request.name + ' is a draft of ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl create -f <file>'"
+    reason: Forbidden
   variables:
   - expression: "oldObject == null ? {} : oldObject.metadata.?annotations.orValue({})"
     name: before
   - expression: object.metadata.?annotations.orValue({})
     name: after
+  - expression: oldObject != null && dyn(oldObject).?spec.?draft.orValue(null) == true
+    name: wasDraft
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

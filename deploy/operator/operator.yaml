@@ -27,6 +27,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.name
+        - name: MALLOC_MMAP_THRESHOLD_
+          value: "1048576"
         envFrom:
         - configMapRef:
             name: reprieve

@@ -20,6 +20,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -63,6 +64,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -104,6 +106,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -121,7 +124,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   annotations:
-    kubernetes.io/description: Restores Sites and Apps, cancels restores, and tries them by drills.
+    kubernetes.io/description: >-
+      Restores Sites and Apps, cancels restores, runs drills, and takes and releases
+      backups.
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-restorer
@@ -134,6 +139,13 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - reprieve.dev
+  resources:
+  - backups
+  verbs:
+  - create
+  - patch
 - apiGroups:
   - reprieve.dev
   resources:
@@ -156,6 +168,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -211,6 +224,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:

@@ -53,6 +53,59 @@ spec:
       for: 3m
       labels:
         severity: critical
+    - alert: ReprieveStoreNotOwned
+      annotations:
+        description: >-
+          Another cluster owns the store, or the operator cannot confirm that this
+          cluster does. Restores work, but nothing is backed up, expired or purged.
+        runbook: docs/runbooks/store-ownership.md
+        summary: This cluster cannot write to its store
+      expr: >-
+        reprieve_store_writable == 0 and reprieve_store_read_only == 0 and
+        reprieve_lease_held == 1
+      for: 5m
+      labels:
+        severity: critical
+    - alert: ReprieveDataMissing
+      annotations:
+        description: >-
+          A Restore could not bring back the data of a PVC. Supply the data, or accept
+          its loss.
+        runbook: docs/runbooks/data-missing.md
+        summary: "{{ $value }} Sites are missing the data of a PVC"
+      expr: max(reprieve_sites_missing_data) > 0
+      labels:
+        severity: critical
+    - alert: ReprieveLossDetected
+      annotations:
+        description: >-
+          Objects or volumes disappeared between two backups. The earlier backup does not
+          expire until a person releases it.
+        runbook: docs/runbooks/loss-detected.md
+        summary: The backups of {{ $value }} Sites lack much of an earlier backup
+      expr: max(reprieve_sites_with_held_backups) > 0
+      labels:
+        severity: warning
+    - alert: ReprieveBackupsOverdue
+      annotations:
+        description: >-
+          The newest verified backup of these Sites is older than their policy or
+          schedule allows.
+        runbook: docs/runbooks/backups-overdue.md
+        summary: "{{ $value }} Sites have no recent backup"
+      expr: max(reprieve_sites_without_current_backup{reason="BackupOverdue"}) > 0
+      for: 5m
+      labels:
+        severity: critical
+    - alert: ReprieveBackupsUnscheduled
+      annotations:
+        description: These Sites are backed up only on request.
+        runbook: docs/runbooks/backups-overdue.md
+        summary: "{{ $value }} Sites have no valid backup schedule"
+      expr: max(reprieve_sites_without_current_backup{reason="NoSchedule"}) > 0
+      for: 15m
+      labels:
+        severity: warning
     - alert: ReprieveBulkRequest
       annotations:
         description: "More entities than usual were asked to be deleted, whatever became of the requests. If nobody expects that, reject or cancel them: each is a dry run until people approve it."

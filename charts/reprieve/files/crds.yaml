@@ -99,6 +99,45 @@ spec:
                 required:
                 - schedule
                 type: object
+              claims:
+                description: |-
+                  Declares which PVCs may come back empty in a restore. The first matching rule applies. A PVC
+                  without a rule is `Data`. If the list is empty and the Site has an `afterRestore` hook, every PVC
+                  is `FilledByHook`. Example: `[{"name": "cache-*", "content": "Scratch"}]`.
+                items:
+                  description: Declares what some PVCs of a Site contain.
+                  properties:
+                    content:
+                      description: |-
+                        `Data`: a restore stops if the volume is lost. `Scratch`: it may come back empty.
+                        `FilledByHook`: it may come back empty if the `afterRestore` hooks succeed.
+                      enum:
+                      - Data
+                      - Scratch
+                      - FilledByHook
+                      type: string
+                    name:
+                      description: "The name of a PVC. A trailing `*` matches any suffix. Example: `cache-redis-*`."
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^[-.a-z0-9]*\*?$
+                      type: string
+                    namespace:
+                      description: >-
+                        The namespace of the PVC. If unset, the rule applies to every namespace of the
+                        Site.
+                      maxLength: 63
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - content
+                  - name
+                  type: object
+                maxItems: 64
+                nullable: true
+                type: array
+                x-kubernetes-list-type: atomic
               hooks:
                 description: |-
                   Jobs before backups and after restores of the site: to dump a database, to reconnect
@@ -109,7 +148,8 @@ spec:
                     description: |-
                       Run after a restore has brought the site back, every object was read back equal and its
                       workloads are ready, in this order, at most 8. Only when they ended well is the site Active. A
-                      restore of single Apps does not run them.
+                      restore of single Apps does not run them. A restore of single objects runs them only with
+                      `runHooks: true`.
                     items:
                       description: A hook of a restore.
                       properties:
@@ -385,7 +425,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  The conditions, one of each type: `Ready`, `Reconciling`, `Stalled`; `BackupScheduled`, where
+                  The conditions, one of each type: `Ready`, `Reconciling`, `Stalled`, `BackupCurrent`;
+                  `LossDetected`, while a backup is held; `DataRestored`, while volume data is missing; `BackupScheduled`, where
                   the Site has a schedule; `HooksValid` (the Jobs of its hooks can be created), where it has
                   hooks.
                 items:
@@ -463,6 +504,38 @@ spec:
                 - requestRef
                 - requestUid
                 type: object
+              heldBackups:
+                description: "The backups that do not expire until a person releases them: the newest 20."
+                items:
+                  description: >-
+                    A backup that does not expire until a person releases it, because a later
+                    backup lacks much of it.
+                  properties:
+                    message:
+                      description: What the later backup lacks.
+                      type: string
+                    name:
+                      description: The name of the held backup.
+                      type: string
+                    objects:
+                      description: The number of objects in it.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: "`ObjectsLost`, `VolumeLost` or `RestoreIncomplete`."
+                      type: string
+                    time:
+                      description: When it was taken. A Restore with this `atTime` uses it.
+                      format: date-time
+                      type: string
+                  required:
+                  - message
+                  - name
+                  - objects
+                  - reason
+                  - time
+                  type: object
+                type: array
               inventory:
                 description: What the site holds.
                 nullable: true
@@ -548,6 +621,36 @@ spec:
                 description: The restore that brought the site back last.
                 nullable: true
                 properties:
+                  backup:
+                    description: >-
+                      The backup that was restored. If objects were left out, the next Restore takes
+                      them from it.
+                    nullable: true
+                    properties:
+                      digest:
+                        description: The root digest over its objects.
+                        type: string
+                      keepUntilTime:
+                        description: Until when it is kept at least.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      location:
+                        description: Where the archive lies, relative to the operator's store.
+                        type: string
+                      name:
+                        description: Name of the Backup.
+                        type: string
+                      objects:
+                        description: Number of objects in it.
+                        format: int64
+                        type: integer
+                    required:
+                    - digest
+                    - location
+                    - name
+                    - objects
+                    type: object
                   leftOut:
                     description: "Objects that could not come back: the Restore names them. Absent: none."
                     format: int64
@@ -585,6 +688,34 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              missingVolumes:
+                description: |-
+                  The PVCs whose data a restore could not bring back, at most 100. An entry stays until a Restore
+                  finds the data or accepts its loss.
+                items:
+                  description: A PVC of a backup, and where its data comes from after a restore.
+                  properties:
+                    claim:
+                      description: The PVC, as `namespace/name`.
+                      type: string
+                    source:
+                      description: "`Original`, `Snapshot`, `Supplied`, `Empty` or `Unknown`."
+                      enum:
+                      - Original
+                      - Snapshot
+                      - Supplied
+                      - Empty
+                      - Unknown
+                      type: string
+                    volume:
+                      description: The PersistentVolume that the PVC had in the backup.
+                      type: string
+                  required:
+                  - claim
+                  - source
+                  - volume
+                  type: object
+                type: array
               namespaces:
                 description: |-
                   The namespaces that the site has, with their UIDs. One that is gone stays here, so that it
@@ -894,6 +1025,32 @@ spec:
                     - objects
                     - uid
                     type: object
+                  volumes:
+                    description: What happened to each volume. The hooks receive this as `REPRIEVE_VOLUMES`.
+                    items:
+                      description: A PVC of a backup, and where its data comes from after a restore.
+                      properties:
+                        claim:
+                          description: The PVC, as `namespace/name`.
+                          type: string
+                        source:
+                          description: "`Original`, `Snapshot`, `Supplied`, `Empty` or `Unknown`."
+                          enum:
+                          - Original
+                          - Snapshot
+                          - Supplied
+                          - Empty
+                          - Unknown
+                          type: string
+                        volume:
+                          description: The PersistentVolume that the PVC had in the backup.
+                          type: string
+                      required:
+                      - claim
+                      - source
+                      - volume
+                      type: object
+                    type: array
                 required:
                 - restoreRef
                 - restoreUid
@@ -1333,6 +1490,12 @@ spec:
                 description: Ends the request; whatever still exists is released. It cannot be taken back.
                 nullable: true
                 type: boolean
+              draft:
+                description: |-
+                  A draft is planned, but it cannot be approved and it notifies nobody. The requester confirms it by
+                  setting this field to false. An unconfirmed draft expires after 15 minutes at most. Default false.
+                nullable: true
+                type: boolean
               expectedAlerts:
                 description: |-
                   Names of the alerts that holding the entities will set off by itself, at most 100.
@@ -1357,7 +1520,8 @@ spec:
               override:
                 description: |-
                   Asks for what is refused without it, and raises the quorum: more entities than the policy's default
-                  limit, a disk that nothing protects, a server that the whole cluster needs.
+                  limit, a disk that nothing protects, external data that cannot be retained, a server that the whole
+                  cluster needs.
                 nullable: true
                 properties:
                   justification:
@@ -1370,7 +1534,9 @@ spec:
                 - justification
                 type: object
               reason:
-                description: "Why, for the people who must approve. Example: `contract ended on 31 March`."
+                description: |-
+                  The reason, for the approvers. It is never sent to a tenant. Example: `contract ended on 31
+                  March`.
                 maxLength: 1024
                 minLength: 1
                 pattern: \S
@@ -1412,6 +1578,14 @@ spec:
                 - ids
                 - kind
                 type: object
+              tenantMessage:
+                description: |-
+                  A message for the tenants. It is the only text of a request that tenants receive. Example: `Your
+                  subscription ended on 31 March.`
+                maxLength: 1024
+                minLength: 1
+                nullable: true
+                type: string
               ticket:
                 description: "The ticket in which it was agreed. Example: `OPS-1234`."
                 maxLength: 253
@@ -1423,8 +1597,10 @@ spec:
             - target
             type: object
             x-kubernetes-validations:
-            - message: "a DeletionRequest is immutable but for cancel: cancel it and make another"
-              rule: "self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)"
+            - message: "a DeletionRequest is immutable except for cancel and draft: cancel it and create another"
+              rule: "self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)"
+            - message: "a confirmed DeletionRequest cannot become a draft: cancel it and create another"
+              rule: "!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)"
           status:
             description: What is known of a DeletionRequest.
             nullable: true
@@ -1639,6 +1815,37 @@ spec:
                             - protection
                             type: object
                           type: array
+                        external:
+                          description: |-
+                            Custom resources that own data outside the cluster, such as a cloud database. Those that cannot
+                            be retained come first. A plan lists at most 500. After the purge, this is the record of what
+                            still exists outside. Not in the digest.
+                          items:
+                            description: >-
+                              A custom resource that owns data outside the cluster. No backup contains that
+                              data.
+                            properties:
+                              object:
+                                description: |-
+                                  The object, as `Kind.group/namespace/name`. Example:
+                                  `DBInstance.rds.services.k8s.aws/acme/orders`.
+                                type: string
+                              retainable:
+                                description: |-
+                                  Whether the hold can make its controller keep the data. If false, the purge destroys the data
+                                  and requires `override`.
+                                type: boolean
+                            required:
+                            - object
+                            - retainable
+                            type: object
+                          type: array
+                        externalCount:
+                          description: >-
+                            The number of these custom resources, including those that are not listed. Not
+                            in the digest.
+                          format: int64
+                          type: integer
                         finalizers:
                           description: |-
                             Objects with finalizers that are neither Kubernetes' own nor ours, as `Kind/namespace/name:
@@ -1650,6 +1857,36 @@ spec:
                         id:
                           description: The platform's id.
                           type: string
+                        initialBackup:
+                          description: |-
+                            The backup from the start of the hold, if its content differs from `backup`. It contains the
+                            objects that were deleted during the hold. Not in the digest.
+                          nullable: true
+                          properties:
+                            digest:
+                              description: The root digest over its objects.
+                              type: string
+                            keepUntilTime:
+                              description: Until when it is kept at least.
+                              format: date-time
+                              nullable: true
+                              type: string
+                            location:
+                              description: Where the archive lies, relative to the operator's store.
+                              type: string
+                            name:
+                              description: Name of the Backup.
+                              type: string
+                            objects:
+                              description: Number of objects in it.
+                              format: int64
+                              type: integer
+                          required:
+                          - digest
+                          - location
+                          - name
+                          - objects
+                          type: object
                         kind:
                           description: "`Site` or `App`."
                           enum:
@@ -1999,6 +2236,16 @@ spec:
                                 format: int64
                                 minimum: 2592000.0
                                 type: integer
+                              maxAgeSeconds:
+                                description: |-
+                                  The maximum age of a Site's newest verified backup, in seconds. A Site that exceeds it has the
+                                  condition `BackupCurrent=False`. If unset, a Site is overdue when it has missed two scheduled
+                                  backups.
+                                format: int64
+                                maximum: 31536000.0
+                                minimum: 60.0
+                                nullable: true
+                                type: integer
                             type: object
                           blastRadius:
                             default:
@@ -2068,6 +2315,51 @@ spec:
                             - Production
                             - Development
                             type: string
+                          externalKinds:
+                            description: |-
+                              More kinds that own data outside the cluster, at most 100. Crossplane, ACK, Config Connector and
+                              Azure Service Operator are built in. Removing or changing an entry weakens the policy.
+                            items:
+                              description: |-
+                                A kind of custom resource that owns data outside the cluster, and the setting that makes its
+                                controller keep the data. Without a setting, a purge of such an object requires `override`.
+                              properties:
+                                annotation:
+                                  description: "The annotation that the hold sets to `value`. Example: `mongodb.com/atlas-resource-policy`."
+                                  maxLength: 317
+                                  nullable: true
+                                  pattern: ^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$
+                                  type: string
+                                field:
+                                  description: "The field that the hold sets to `value`. Example: `spec.deletionPolicy`."
+                                  maxLength: 253
+                                  nullable: true
+                                  pattern: ^spec(\.[A-Za-z0-9_-]+)+$
+                                  type: string
+                                group:
+                                  description: "The API group. A leading `*.` matches all of its subgroups. Example: `atlas.mongodb.com`."
+                                  maxLength: 253
+                                  pattern: ^(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)+$
+                                  type: string
+                                kind:
+                                  description: "The kind. If unset, the entry matches every kind of the group. Example: `AtlasDeployment`."
+                                  maxLength: 63
+                                  nullable: true
+                                  pattern: ^[A-Z][A-Za-z0-9]*$
+                                  type: string
+                                value:
+                                  description: |-
+                                    The value that keeps the data. In a field, `true` and `false` are written as booleans. Example:
+                                    `keep`.
+                                  maxLength: 253
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                              required:
+                              - group
+                              type: object
+                            maxItems: 100
+                            type: array
                           quarantine:
                             default: ScaleDown
                             description: |-
@@ -2609,6 +2901,16 @@ spec:
                     minimum: 2592000.0
                     nullable: true
                     type: integer
+                  maxAgeSeconds:
+                    description: |-
+                      The maximum age of a Site's newest verified backup, in seconds. A Site that exceeds it has the
+                      condition `BackupCurrent=False`. If unset, a Site is overdue when it has missed two scheduled
+                      backups.
+                    format: int64
+                    maximum: 31536000.0
+                    minimum: 60.0
+                    nullable: true
+                    type: integer
                 type: object
               blastRadius:
                 description: How many entities may go.
@@ -2672,6 +2974,55 @@ spec:
                 x-kubernetes-validations:
                 - message: "environment is immutable: make another policy"
                   rule: self == oldSelf
+              externalKinds:
+                description: |-
+                  More kinds that own data outside the cluster, at most 100. Crossplane, ACK, Config Connector and
+                  Azure Service Operator are built in. Removing or changing an entry weakens the policy.
+                items:
+                  description: |-
+                    A kind of custom resource that owns data outside the cluster, and the setting that makes its
+                    controller keep the data. Without a setting, a purge of such an object requires `override`.
+                  properties:
+                    annotation:
+                      description: "The annotation that the hold sets to `value`. Example: `mongodb.com/atlas-resource-policy`."
+                      maxLength: 317
+                      nullable: true
+                      pattern: ^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$
+                      type: string
+                    field:
+                      description: "The field that the hold sets to `value`. Example: `spec.deletionPolicy`."
+                      maxLength: 253
+                      nullable: true
+                      pattern: ^spec(\.[A-Za-z0-9_-]+)+$
+                      type: string
+                    group:
+                      description: "The API group. A leading `*.` matches all of its subgroups. Example: `atlas.mongodb.com`."
+                      maxLength: 253
+                      pattern: ^(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)+$
+                      type: string
+                    kind:
+                      description: "The kind. If unset, the entry matches every kind of the group. Example: `AtlasDeployment`."
+                      maxLength: 63
+                      nullable: true
+                      pattern: ^[A-Z][A-Za-z0-9]*$
+                      type: string
+                    value:
+                      description: |-
+                        The value that keeps the data. In a field, `true` and `false` are written as booleans. Example:
+                        `keep`.
+                      maxLength: 253
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - group
+                  type: object
+                  x-kubernetes-validations:
+                  - message: set value together with either annotation or field, or omit all three
+                    rule: "has(self.value) ? has(self.annotation) != has(self.field) : !has(self.annotation) && !has(self.field)"
+                maxItems: 100
+                nullable: true
+                type: array
               quarantine:
                 anyOf:
                 - enum:
@@ -3021,7 +3372,8 @@ spec:
                   The conditions, one of each type: `Succeeded` (written), `Verified` (read back, and every
                   digest and count matched), `Encrypted` (who can read the store cannot read the backup),
                   `Drilled` (restored into scratch namespaces by a RestoreDrill, read back and equal: since
-                  when, and by which run), `Reconciling`, `Stalled`.
+                  when, and by which run), `LossDetected` (it lacks much of what an earlier backup has),
+                  `Reconciling`, `Stalled`.
                 items:
                   description: One observation of an object's state.
                   properties:
@@ -3140,6 +3492,13 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              recordedKeepUntilTime:
+                description: |-
+                  The raised `spec.keepUntilTime`, once it is recorded in the store. From then on it holds even if
+                  this object is lost.
+                format: date-time
+                nullable: true
+                type: string
               resourceVersions:
                 description: At which resourceVersions of the core API the site was read.
                 nullable: true
@@ -3283,6 +3642,13 @@ spec:
           spec:
             description: What to restore, and how.
             properties:
+              acceptDataLoss:
+                description: |-
+                  Restores a site even though the data of a PVC is lost. A missing PVC is created empty, and a PVC
+                  that has another volume is left as it is. Default false: the site fails, and its workloads are
+                  not created.
+                nullable: true
+                type: boolean
               cancel:
                 description: |-
                   Stops the Restore between two objects. What is back stays; sites that are not whole say so,
@@ -3333,7 +3699,8 @@ spec:
               include:
                 description: |-
                   Only these objects of the backups, into sites that live: a Secret that was deleted, say. What
-                  lives is not touched. Default: everything. Example: `[{"kind": "Secret", "name": "payment"}]`.
+                  lives is not touched. Without `atTime`, the newest backup that has the objects is used.
+                  Default: everything. Example: `[{"kind": "Secret", "name": "payment"}]`.
                 items:
                   description: >-
                     Objects by what is known of them. A field that is absent says nothing, and at
@@ -3398,6 +3765,12 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              runHooks:
+                description: >-
+                  Whether the `afterRestore` hooks of the sites run. If unset, they run unless
+                  `include` is set.
+                nullable: true
+                type: boolean
               source:
                 description: "What to restore: exactly one source. Immutable."
                 properties:
@@ -3804,6 +4177,32 @@ spec:
                       - objects
                       - uid
                       type: object
+                    volumes:
+                      description: What happened to each volume. The hooks receive this as `REPRIEVE_VOLUMES`.
+                      items:
+                        description: A PVC of a backup, and where its data comes from after a restore.
+                        properties:
+                          claim:
+                            description: The PVC, as `namespace/name`.
+                            type: string
+                          source:
+                            description: "`Original`, `Snapshot`, `Supplied`, `Empty` or `Unknown`."
+                            enum:
+                            - Original
+                            - Snapshot
+                            - Supplied
+                            - Empty
+                            - Unknown
+                            type: string
+                          volume:
+                            description: The PersistentVolume that the PVC had in the backup.
+                            type: string
+                        required:
+                        - claim
+                        - source
+                        - volume
+                        type: object
+                      type: array
                   required:
                   - restoreRef
                   - restoreUid
@@ -4882,6 +5281,9 @@ spec:
                   - RestoreUpdate
                   - EstimateChanged
                   - SiteRestored
+                  - BackupsOverdue
+                  - BackupsUnscheduled
+                  - LossDetected
                   type: string
                 maxItems: 32
                 nullable: true
@@ -4944,6 +5346,9 @@ spec:
                       - RestoreUpdate
                       - EstimateChanged
                       - SiteRestored
+                      - BackupsOverdue
+                      - BackupsUnscheduled
+                      - LossDetected
                       type: string
                     language:
                       description: "For contacts of this language, as BCP 47 has it. Absent: for all who have no other. Example: `de`."
@@ -4984,7 +5389,7 @@ spec:
                 events
               rule: has(self.email) || has(self.secretRef)
             - message: events has one of another audience
-              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored']))"
+              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored']))"
           status:
             description: What is known of a Notifier.
             nullable: true

@@ -159,6 +159,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -202,6 +203,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -243,6 +245,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -260,7 +263,9 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   annotations:
-    kubernetes.io/description: Restores Sites and Apps, cancels restores, and tries them by drills.
+    kubernetes.io/description: >-
+      Restores Sites and Apps, cancels restores, runs drills, and takes and releases
+      backups.
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-restorer
@@ -273,6 +278,13 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - reprieve.dev
+  resources:
+  - backups
+  verbs:
+  - create
+  - patch
 - apiGroups:
   - reprieve.dev
   resources:
@@ -295,6 +307,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:
@@ -350,6 +363,7 @@ rules:
   - coordination.k8s.io
   resourceNames:
   - reprieve
+  - reprieve-store
   resources:
   - leases
   verbs:

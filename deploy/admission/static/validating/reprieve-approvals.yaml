@@ -66,6 +66,10 @@ spec:
     message: the DeletionRequest has ended
     messageExpression: "'DeletionRequest ' + request.name + ' has ended (' + variables.state + '): nothing in it can be approved or rejected any more. If the deletion is still wanted, make a new one: kubectl create -f <file>'"
     reason: Forbidden
+  - expression: variables.approvals.size() == 0 || !variables.wasDraft
+    message: a draft cannot be approved
+    messageExpression: "'DeletionRequest ' + request.name + ' is a draft and cannot be approved. Its requester (' + variables.requestedBy + ') must confirm it first: kubectl patch dreq ' + request.name + ''' --type=merge -p '{\"spec\":{\"draft\":false}}' '''"
+    reason: Forbidden
   - expression: variables.approvals.size() == 0 || variables.digest != ''
     message: there is no plan yet that could be approved
     messageExpression: "'DeletionRequest ' + request.name + ' has no plan yet that could be approved. Wait for it: kubectl wait dreq ' + request.name + ' --for=jsonpath={.status.plan.digest}, read it: kubectl get dreq ' + request.name + ' -o yaml'"
@@ -93,6 +97,8 @@ spec:
     name: digest
   - expression: "oldObject == null ? '' : oldObject.?status.?state.orValue('')"
     name: state
+  - expression: oldObject != null && dyn(oldObject).?spec.?draft.orValue(null) == true
+    name: wasDraft
   - expression: variables.before[?'reprieve.dev/requested-by'].orValue('')
     name: requestedBy
   - expression: "oldObject == null ? '' : oldObject.?status.?plan.?head.?policy.?quorum.?approverPattern.orValue('')"
