@@ -52,6 +52,9 @@ pub async fn act(ctx: &Context, store: &Store, facts: &Facts, effects: &[Effect]
     let mut done = Done::default();
     let mut current = false;
     for effect in effects {
+        if effect.deletes() {
+            store.check_writable().map_err(|error| Error::answer("purge", error))?;
+        }
         // To look at everything takes a while, and so does what comes first; a cancel that was answered
         // meanwhile must be heard.
         if effect.deletes() && !current {
@@ -126,12 +129,8 @@ fn alone(result: Result<()>, refused: &mut Vec<String>) -> Result<()> {
 }
 
 async fn change(ctx: &Context, edit: &Edit) -> Result<()> {
-    let (root, plural) = edit.kind.path();
-    let namespace = edit.namespace.as_ref().filter(|_| edit.kind.is_namespaced());
-    let path = match namespace {
-        Some(namespace) => format!("{root}/namespaces/{namespace}/{plural}/{}", edit.exact.name),
-        None => format!("{root}/{plural}/{}", edit.exact.name),
-    };
+    let path = object_path(&edit.collection, &edit.exact.name);
+    let plural = edit.collection.rsplit('/').next().unwrap_or_default();
     let doing = format!("change {plural} {}", edit.exact.name);
     let write = async |mut patch: Value, version: Value| -> Result<Value> {
         patch["metadata"]["uid"] = json!(edit.exact.uid);

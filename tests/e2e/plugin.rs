@@ -15,18 +15,19 @@ use serde_json::{Value, json};
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 
 /// Somebody with the plugin, and no terminal.
-struct Person(PathBuf);
+pub struct Person(pub PathBuf);
 
 impl Person {
     /// Runs it; the exit code and all that it said must be so.
     #[track_caller]
-    fn types(&self, args: &[&str], code: i32, words: &[&str]) -> String {
+    pub fn types(&self, args: &[&str], code: i32, words: &[&str]) -> String {
         let mut command = Command::new(PLUGIN);
         let output = command.args(args).env("KUBECONFIG", &self.0).stdin(Stdio::null()).output();
         let output = output.expect("it runs");
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said).into_owned();
         assert_eq!(output.status.code(), Some(code), "{args:?}: {said}");
+        crate::checks::after_command(&self.0);
         for word in words {
             assert!(said.contains(word), "{args:?}: expected {word:?}; seen: {said}");
         }
@@ -88,7 +89,11 @@ async fn people_ask_approve_and_bring_back_from_the_command_line() {
         ["plan", "site", "-f", file.to_str().expect("a text")]
     };
     let table = "Kunde;Seite\r\nAcme;site-1\r\n\"B; C\";site-3\r\n";
-    alice.types(&ids(table), 0, &["line 1 is a heading: Seite", "acme-3"]);
+    alice.types(&ids(table), 1, &["--column: 1 Kunde, 2 Seite"]);
+    let chosen = [&ids(table)[..], &["--column=Seite"]].concat();
+    alice.types(&chosen, 0, &["column 2 (Seite) of 2 rows", "acme-3"]);
+    // An App's ID is refused, although the next column has the ID of its Site.
+    alice.types(&ids("id,parent\napp-9,site-1\n"), 3, &["column 1 (id) of 1 row", "app-9"]);
     let broken = ["line 2: 9.91264E+15 is what a spreadsheet made of a long number"];
     alice.types(&ids("site-1\r\n9.91264E+15\r\n"), 1, &broken);
     alice.types(&["plan", "site", "-l", "nobody=has"], 1, &["no Site has the labels nobody=has"]);

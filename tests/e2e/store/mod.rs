@@ -91,6 +91,7 @@ fn listed(backup: &str, written: &Written) -> CatalogueEntry {
         bytes: written.size,
         objects_location: None,
         keys_digest: None,
+        summary: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,
@@ -239,6 +240,12 @@ async fn tells<C: Cloud>(mut server: C) {
     let text = refusal(server.options(&C::url("nowhere/x"))).await;
     assert!(text.contains("there is no such bucket"), "{text}");
     assert!(text.contains(&C::url("nowhere/x")), "{text}");
+
+    let missing = Store::open_read_only(server.options(&C::url("nowhere/x"))).await;
+    assert!(missing.is_err(), "a missing bucket is an error for a reader too");
+    // A bucket without a probe, as a lifecycle rule leaves it.
+    let reader = Store::open_read_only(server.options(&C::url("backups/no-probe"))).await.unwrap();
+    assert_eq!(reader.all_backups().await.unwrap(), []);
 
     for (key, value) in server.strangers() {
         let mut options = server.options(&C::url("backups"));
