@@ -10,6 +10,7 @@ use super::binaries::{Binaries, Program};
 use super::certs::Authority;
 use super::kubeconfig::{self, Endpoint, write_user};
 use super::layout::Layout;
+use super::node::options::Directories;
 use super::process::watchdog::Watchdog;
 use super::process::{self, Process};
 use super::progress::Progress;
@@ -59,6 +60,8 @@ pub struct Sandbox {
     pub(super) endpoint: Endpoint,
     pub(super) admin: kube::Client,
     pub(super) nodes: usize,
+    pub(super) real_node: Option<Directories>,
+    /// The egress proxy, or the real node, which contains one.
     pub(super) egress: Process,
     /// In start order.
     pub(super) processes: Vec<(Program, Process)>,

@@ -1,6 +1,5 @@
 //! Installs the CRDs, RBAC, the guard and a default policy in a sandbox.
 
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -8,14 +7,13 @@ use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams, TypeMeta};
-use kube::core::GroupVersionKind;
-use kube::discovery::{ApiResource, Scope, pinned_kind};
+use kube::api::{Api, DeleteParams, PostParams};
 use kube::runtime::conditions::is_crd_established;
 use kube::runtime::wait::await_condition;
-use kube::{Client, Resource as _, ResourceExt as _};
-use serde_json::{Value, json};
+use kube::{Client, ResourceExt as _};
+use serde_json::json;
 
+use super::apply::{APPLY_TIMEOUT, Applier};
 use super::cluster::Sandbox;
 use super::components::ADMIN;
 use super::kubeconfig::Credential;
@@ -28,14 +26,10 @@ use crate::cli::install;
 use crate::guard;
 
 const POLICY: &str = include_str!("../../deploy/sandbox/policy.yaml");
-/// The field manager for server-side apply.
-const MANAGER: &str = "reprieve-sandbox";
-/// How long an applied object may take to become effective.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 const TEN_YEARS: i64 = 315_360_000;
 
 async fn install_all(sandbox: &Sandbox) -> Result<()> {
-    let mut applier = Applier { client: sandbox.admin(), kinds: HashMap::new() };
+    let mut applier = Applier::new(sandbox.admin());
 
     let step = sandbox.progress.step("installing CRDs, RBAC and the guard");
     let crds = crate::api::crds();
@@ -71,14 +65,18 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
         admission.retain(|object| !install::mutates(object));
     }
     applier.apply_all(admission).await?;
-    wait_for_guard(&api, &crds[0].name_any()).await?;
-    wait_for_requests(&sandbox.admin()).await?;
+    finish(sandbox).await?;
     applier.apply(serde_json::to_value(install::monthly_drill())?).await?;
-    for object in documents(POLICY)? {
-        applier.apply(object).await.context("cannot apply the default policy")?;
-    }
     step.done("installed CRDs, RBAC, the guard and the default policy");
     Ok(())
+}
+
+/// Waits until the guard is enforced, and applies the sandbox's default policy.
+pub(super) async fn finish(sandbox: &Sandbox) -> Result<()> {
+    wait_for_guard(&Api::all(sandbox.admin()), &crate::api::crds()[0].name_any()).await?;
+    wait_for_requests(&sandbox.admin()).await?;
+    let applied = Applier::new(sandbox.admin()).apply_all(documents(POLICY)?).await;
+    applied.context("cannot apply the default policy")
 }
 
 /// Requests a ServiceAccount token that is valid for ten years.
@@ -136,78 +134,6 @@ async fn wait_for_requests(client: &Client) -> Result<()> {
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
         }
-    }
-}
-
-/// Applies objects of any kind with server-side apply, and caches discovery.
-struct Applier {
-    client: Client,
-    kinds: HashMap<GroupVersionKind, (ApiResource, Scope)>,
-}
-
-impl Applier {
-    async fn apply_all(&mut self, objects: Vec<Value>) -> Result<()> {
-        for object in objects {
-            self.apply(object).await?;
-        }
-        Ok(())
-    }
-
-    async fn apply(&mut self, object: Value) -> Result<()> {
-        let object: DynamicObject =
-            serde_json::from_value(object).context("invalid Kubernetes object")?;
-        let TypeMeta { api_version, kind } =
-            object.types.clone().context("the object has no kind")?;
-        let name = object.meta().name.clone().context("the object has no name")?;
-        let what = format!("cannot apply {kind} {name}");
-        let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
-        let gvk = GroupVersionKind::gvk(group, version, &kind);
-
-        let deadline = Instant::now() + APPLY_TIMEOUT;
-        loop {
-            match self.try_apply(&gvk, &name, &object).await {
-                Ok(()) => return Ok(()),
-                // A CRD is established shortly before its kind is served.
-                Err(error) if is_not_served(&error) && Instant::now() < deadline => {
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-                Err(error) => return Err(error).context(what),
-            }
-        }
-    }
-
-    async fn try_apply(
-        &mut self,
-        gvk: &GroupVersionKind,
-        name: &str,
-        object: &DynamicObject,
-    ) -> kube::Result<()> {
-        let (resource, scope) = match self.kinds.get(gvk) {
-            Some(known) => known.clone(),
-            None => {
-                let (resource, capabilities) = pinned_kind(&self.client, gvk).await?;
-                let known = (resource, capabilities.scope);
-                self.kinds.insert(gvk.clone(), known.clone());
-                known
-            }
-        };
-        let api: Api<DynamicObject> = match (scope, object.namespace()) {
-            (Scope::Namespaced, namespace) => {
-                let namespace = namespace.as_deref().unwrap_or("default");
-                Api::namespaced_with(self.client.clone(), namespace, &resource)
-            }
-            (Scope::Cluster, _) => Api::all_with(self.client.clone(), &resource),
-        };
-        let params = PatchParams::apply(MANAGER).force();
-        api.patch(name, &params, &Patch::Apply(object)).await.map(drop)
-    }
-}
-
-fn is_not_served(error: &kube::Error) -> bool {
-    match error {
-        kube::Error::Api(status) => status.code == 404,
-        kube::Error::Discovery(_) => true,
-        _ => false,
     }
 }
 

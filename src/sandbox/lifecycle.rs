@@ -76,6 +76,10 @@ impl Sandbox {
             "the sandbox in {} is still running",
             dir.display()
         );
+        ensure!(
+            !state.has_real_node(),
+            "a sandbox with a real node cannot be reopened; start a new one with the same storage"
+        );
         wait::install_tls_provider();
         let binaries = tokio::task::spawn_blocking(move || binaries::locate(progress))
             .await
@@ -90,6 +94,7 @@ impl Sandbox {
         };
         let admin = kubeconfig::client(&layout.admin()).await?;
         let mut sandbox = Self {
+            real_node: None,
             egress: egress::start(&reprieve, &layout)?,
             // Start this after the fallible steps, because dropping it removes the directory.
             watchdog: Some(Watchdog::start(&reprieve, &dir)?),

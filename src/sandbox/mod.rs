@@ -17,7 +17,11 @@
 //! When a [`Sandbox`] is dropped, or its owning process exits for any reason, all its processes are
 //! killed and its directory is removed. All components listen on free loopback ports and connect
 //! only to loopback.
+//!
+//! The nodes are simulated. For Pods that run and volumes that hold data, use
+//! [`Sandbox::start_with_real_node`].
 
+mod apply;
 pub mod audit;
 pub mod binaries;
 pub mod certs;
@@ -30,6 +34,7 @@ mod kubeconfig;
 mod layout;
 mod lifecycle;
 pub mod manifests;
+mod node;
 mod ports;
 pub mod process;
 mod progress;
@@ -44,6 +49,7 @@ pub use self::binaries::{Binaries, Program};
 pub use self::cluster::{Options, Sandbox};
 pub use self::components::api_server::ApiServer;
 pub use self::components::operator::Operator;
+pub use self::node::options::RealNode;
 pub use self::ports::free_address;
 pub use self::process::Process;
 pub use self::progress::{Progress, skipped};

@@ -1,5 +1,6 @@
 //! Starts a cluster without Reprieve.
 
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -19,20 +20,30 @@ use super::components::{self, KWOK_USER, Ports, egress};
 use super::kubeconfig::{self, Endpoint};
 use super::layout::Layout;
 use super::manifests;
+use super::node::options::RealNode;
+use super::node::setup;
 use super::process::Process;
 use super::process::watchdog::{self, Watchdog};
 use super::progress::skipped;
-use super::wait::{install_tls_provider, is_ready, nodes_are_ready, port_was_taken, wait_until};
+use super::wait::{
+    install_tls_provider, is_ready, nodes_are_ready, port_was_taken, wait_for_process, wait_until,
+};
 
 /// The number of start attempts if another process takes a port.
 const ATTEMPTS: u32 = 5;
 
-async fn start(options: Options) -> Result<Sandbox> {
+async fn start(options: Options, real_node: Option<RealNode>) -> Result<Sandbox> {
     install_tls_provider();
     let Options { dir, reprieve, nodes, name, static_manifests, progress } = options;
-    let binaries = tokio::task::spawn_blocking(move || binaries::locate(progress))
+    let locate = move || {
+        let real_node =
+            real_node.map(|node| anyhow::Ok((setup::locate(&node)?, node))).transpose()?;
+        anyhow::Ok((binaries::locate(progress)?, real_node))
+    };
+    let (binaries, real_node) = tokio::task::spawn_blocking(locate)
         .await
         .context("the task that locates the control plane panicked")??;
+    let nodes = if real_node.is_some() { 1 } else { nodes };
 
     let layout = Layout { root: create_dir(dir)? };
     // Start the watchdog first, so that it cleans up after any later failure.
@@ -52,9 +63,20 @@ async fn start(options: Options) -> Result<Sandbox> {
     }
 
     let step = progress.step("starting etcd and kube-apiserver");
-    let egress = egress::start(&reprieve, &layout)?;
+    egress::configure(&layout)?;
+    let real_node = real_node
+        .map(|(parts, node)| setup::prepare(&node, parts, &layout, &reprieve))
+        .transpose()?;
+    let extra_flags = real_node.as_ref().map(|_| components::for_real_node()).unwrap_or_default();
     let (processes, endpoint, admin) =
-        start_api_server(&binaries, &layout, &authority, &name).await?;
+        start_api_server(&binaries, &layout, &authority, &name, &extra_flags).await?;
+    let egress = match &real_node {
+        Some(dirs) => {
+            setup::write_kubeconfigs(&layout, &authority, &endpoint)?;
+            setup::start(dirs, &layout, &reprieve, &admin, &endpoint).await?
+        }
+        None => egress::start(&reprieve, &layout)?,
+    };
     let mut sandbox = Sandbox {
         layout,
         binaries,
@@ -64,6 +86,7 @@ async fn start(options: Options) -> Result<Sandbox> {
         endpoint,
         admin,
         nodes,
+        real_node,
         egress,
         processes,
         watchdog: Some(watchdog),
@@ -71,8 +94,12 @@ async fn start(options: Options) -> Result<Sandbox> {
     step.done("kube-apiserver is ready");
 
     let step = progress.step("starting controllers, scheduler and nodes");
-    start_rest(&mut sandbox, nodes).await?;
-    step.done(&format!("{nodes} nodes are ready"));
+    start_rest(&mut sandbox).await?;
+    step.done(&if nodes == 1 {
+        "the node is ready".to_owned()
+    } else {
+        format!("{nodes} nodes are ready")
+    });
     Ok(sandbox)
 }
 
@@ -107,6 +134,7 @@ async fn start_api_server(
     layout: &Layout,
     authority: &Authority,
     name: &str,
+    extra_flags: &[OsString],
 ) -> Result<Started> {
     for attempt in 1.. {
         let ports = Ports::free().context("no free ports on loopback")?;
@@ -119,7 +147,10 @@ async fn start_api_server(
         let mut processes = Vec::new();
         // The API server retries until etcd is up.
         for program in [Program::Etcd, Program::ApiServer] {
-            let spec = components::spec(program, binaries, layout, ports);
+            let mut spec = components::spec(program, binaries, layout, ports);
+            if program == Program::ApiServer {
+                spec.args.extend_from_slice(extra_flags);
+            }
             processes.push((program, spec.start(&layout.root)?));
         }
         let admin = kubeconfig::client(&layout.admin()).await?;
@@ -139,30 +170,44 @@ async fn start_api_server(
 }
 
 /// Starts the components that need the API server, and creates the nodes.
-async fn start_rest(sandbox: &mut Sandbox, nodes: usize) -> Result<()> {
+async fn start_rest(sandbox: &mut Sandbox) -> Result<()> {
+    start_component(sandbox, Program::ControllerManager)?;
+    start_component(sandbox, Program::Scheduler)?;
     let admin = sandbox.admin();
-    bind_kwok(&admin).await?;
-    // These components get the API server's port from their kubeconfigs.
-    let ports = Ports { etcd: 0, etcd_http: 0, etcd_peer: 0, api_server: 0 };
-    for program in [Program::ControllerManager, Program::Scheduler, Program::Kwok] {
-        let spec = components::spec(program, &sandbox.binaries, &sandbox.layout, ports);
-        sandbox.processes.push((program, spec.start(&sandbox.layout.root)?));
-    }
-    for i in 0..nodes {
-        let node = node(i)?;
-        Api::<Node>::all(admin.clone())
-            .create(&PostParams::default(), &node)
-            .await
-            .context("cannot create a node")?;
+    if sandbox.real_node.is_some() {
+        let node = &mut sandbox.egress;
+        wait_for_process("the node", node, || setup::is_ready(&admin)).await?;
+    } else {
+        simulate_nodes(sandbox).await?;
     }
     let all = &mut sandbox.processes;
-    wait_until("the nodes", all, || nodes_are_ready(&admin, nodes)).await?;
     // The API server rejects Pods until kube-controller-manager has created this ServiceAccount.
     let accounts: Api<ServiceAccount> = Api::namespaced(admin.clone(), "default");
     wait_until("the default ServiceAccount", all, || async {
         matches!(accounts.get_opt("default").await, Ok(Some(_)))
     })
     .await
+}
+
+fn start_component(sandbox: &mut Sandbox, program: Program) -> Result<()> {
+    // These components get the API server's port from their kubeconfigs.
+    let ports = Ports { etcd: 0, etcd_http: 0, etcd_peer: 0, api_server: 0 };
+    let spec = components::spec(program, &sandbox.binaries, &sandbox.layout, ports);
+    sandbox.processes.push((program, spec.start(&sandbox.layout.root)?));
+    Ok(())
+}
+
+async fn simulate_nodes(sandbox: &mut Sandbox) -> Result<()> {
+    let (admin, nodes) = (sandbox.admin(), sandbox.nodes);
+    bind_kwok(&admin).await?;
+    start_component(sandbox, Program::Kwok)?;
+    for i in 0..nodes {
+        Api::<Node>::all(admin.clone())
+            .create(&PostParams::default(), &node(i)?)
+            .await
+            .context("cannot create a node")?;
+    }
+    wait_until("the nodes", &mut sandbox.processes, || nodes_are_ready(&admin, nodes)).await
 }
 
 /// Makes kwok a cluster admin. It acts as every kubelet, and a sandbox does not need least
@@ -211,7 +256,17 @@ impl Sandbox {
     /// start. The error includes the end of that component's log. A failed start leaves nothing
     /// behind.
     pub async fn start(options: Options) -> Result<Self> {
-        start(options).await
+        start(options, None).await
+    }
+
+    /// Like [`Sandbox::start`], with one real node instead of simulated ones. Its Pods run, and its
+    /// volumes hold data. [`Options::nodes`] is ignored. To run the operator on the node, call
+    /// [`Sandbox::install_chart`].
+    ///
+    /// # Errors
+    /// Also fails for the reason that [`RealNode::unavailable`] returns.
+    pub async fn start_with_real_node(options: Options, node: RealNode) -> Result<Self> {
+        start(options, Some(node)).await
     }
 
     /// Like [`Sandbox::start`], for tests. If neither the binaries nor Go are available, prints the

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
+use super::node::options::PROCESS;
 use super::process::{Process, Spec};
 
 /// A process and the command line that restarts it.
@@ -60,6 +61,16 @@ fn file(dir: &Path) -> PathBuf {
 }
 
 impl State {
+    pub fn has_real_node(&self) -> bool {
+        self.storage().is_some()
+    }
+
+    /// Returns the storage directory of the real node, if there is one.
+    pub fn storage(&self) -> Option<&str> {
+        let node = self.processes.iter().find(|entry| entry.name == PROCESS)?;
+        node.args.iter().find_map(|arg| arg.strip_prefix("--storage="))
+    }
+
     /// Reads the state, or returns `None` if the sandbox has not finished starting.
     pub fn read(dir: &Path) -> Result<Option<Self>> {
         let path = file(dir);

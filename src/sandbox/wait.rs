@@ -48,18 +48,35 @@ pub(super) async fn wait_until<F: Future<Output = bool>>(
     processes: &mut [(Program, Process)],
     ready: impl Fn() -> F,
 ) -> Result<()> {
+    wait_for_all(what, processes.iter_mut().map(|(_, process)| process).collect(), ready).await
+}
+
+/// Like [`wait_until`], for one process.
+pub(super) async fn wait_for_process<F: Future<Output = bool>>(
+    what: &str,
+    process: &mut Process,
+    ready: impl Fn() -> F,
+) -> Result<()> {
+    wait_for_all(what, vec![process], ready).await
+}
+
+async fn wait_for_all<F: Future<Output = bool>>(
+    what: &str,
+    mut processes: Vec<&mut Process>,
+    ready: impl Fn() -> F,
+) -> Result<()> {
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
         if ready().await {
             return Ok(());
         }
-        for (_, process) in processes.iter_mut() {
+        for process in &mut processes {
             if !process.is_running() {
                 bail!("{} exited. Last lines of {}", process.name(), process.log_tail(15));
             }
         }
         if Instant::now() > deadline {
-            let logs: String = processes.iter().map(|(_, process)| process.log_tail(5)).collect();
+            let logs: String = processes.iter().map(|process| process.log_tail(5)).collect();
             bail!(
                 "timed out waiting for {what} after {} s. Last lines of the logs:\n{logs}",
                 READY_TIMEOUT.as_secs()

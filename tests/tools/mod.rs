@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use reprieve::sandbox::binaries::cache_folder;
+use reprieve::sandbox::binaries::{COMPILE_FLAGS, cache_folder};
 use sha2::{Digest as _, Sha256};
 
 /// Builds `package` from the Go module in `tools/<dir>` with these tags, unless that build is
@@ -26,7 +26,9 @@ fn build(dir: &str, pins: &[&str], package: &str, tags: &str) -> Result<PathBuf,
     let name = package.rsplit('/').next().unwrap_or(package);
     cached(dir, pins, tags, name, |module, partial| {
         let mut go = Command::new("go");
-        go.args(["build", "-trimpath", "-ldflags", &ldflags(module), "-tags", tags, "-o"])
+        go.arg("build")
+            .args(COMPILE_FLAGS)
+            .args(["-ldflags", &ldflags(module), "-tags", tags, "-o"])
             .arg(partial)
             .arg(package)
             .current_dir(module)

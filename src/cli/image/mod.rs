@@ -3,7 +3,7 @@
 
 mod layout;
 mod program;
-pub(super) mod root;
+pub(crate) mod root;
 mod sbom;
 
 use std::io::{self, IsTerminal as _};

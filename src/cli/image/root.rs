@@ -55,7 +55,7 @@ pub fn compress(files: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Mozilla's root certificates. The build machine's bundle may lack some or contain private CAs.
-fn certificates() -> String {
+pub fn certificates() -> String {
     let all = TLS_SERVER_ROOT_CERTS.iter().map(|der| Pem::new("CERTIFICATE", der.to_vec()));
     let lines = EncodeConfig::new().set_line_ending(LineEnding::LF);
     pem::encode_many_config(&all.collect::<Vec<_>>(), lines)

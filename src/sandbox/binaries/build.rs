@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 
 use super::go::Go;
-use super::{Binaries, GO_MOD, GO_SUM, LDFLAGS, Program, installed, missing};
+use super::{Binaries, COMPILE_FLAGS, GO_MOD, GO_SUM, LDFLAGS, Program, installed, missing};
 use crate::sandbox::progress::{Progress, Step};
 
 /// A `go list` template that prints each unbuilt package and its number of dependencies. That
@@ -82,15 +82,17 @@ fn compile(go: &Go, module: &Path, lock: &File, programs: &[Program]) -> Result<
         "building the control plane from source (first start only; about 15 minutes on 2 cores)",
     );
     let mut modules = 0;
-    let list = [&["list", "-deps", "-trimpath", "-f", STALE][..], &packages].concat();
+    let list = [&["list", "-deps", "-f", STALE][..], &COMPILE_FLAGS, &packages].concat();
     let stale = go.run(module, lock, &list, |line| {
         modules += usize::from(line.starts_with("go: downloading"));
         step.update(&format!("downloading sources: {modules} modules"));
     })?;
 
     let mut work = BuildProgress::new(&stale);
-    let build = ["build", "-v", "-trimpath", "-ldflags", LDFLAGS, "-o", "bin/"];
-    go.run(module, lock, &[&build[..], &packages].concat(), |line| work.built(line, &mut step))?;
+    let build =
+        [&["build", "-v", "-ldflags", LDFLAGS, "-o", "bin/"][..], &COMPILE_FLAGS, &packages]
+            .concat();
+    go.run(module, lock, &build, |line| work.built(line, &mut step))?;
     step.done("built the control plane");
     Ok(())
 }

@@ -14,7 +14,7 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 const KUBERNETES: (u32, u32) = (1, 37);
 
 /// Returns every file with this name in PATH.
-pub(super) fn in_path(name: &str) -> impl Iterator<Item = PathBuf> {
+pub(in crate::sandbox) fn in_path(name: &str) -> impl Iterator<Item = PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let files: Vec<PathBuf> = env::split_paths(&path).map(|folder| folder.join(name)).collect();
     files.into_iter().filter(|file| file.is_file())

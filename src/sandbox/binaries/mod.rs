@@ -3,7 +3,7 @@
 
 mod build;
 mod go;
-mod installed;
+pub(super) mod installed;
 
 use std::env;
 use std::ffi::OsString;
@@ -23,6 +23,10 @@ const GO_SUM: &str = include_str!("../../../tools/go.sum");
 const LDFLAGS: &str = "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.2 -X \
      k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=37 -X \
      k8s.io/component-base/version.gitTreeState=clean";
+
+/// The flags of every Go build. The linker strips the debug information, so none is compiled. Builds
+/// with the same flags share Go's cache.
+pub const COMPILE_FLAGS: [&str; 2] = ["-trimpath", "-gcflags=all=-dwarf=false"];
 
 /// A control plane binary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -100,7 +100,10 @@ pub(super) fn status(target: &Target<'_>) -> Result<ExitCode> {
     println!("\nkubeconfig    {}", layout.admin().display());
     println!("logs          {}", layout.logs().display());
     println!("audit log     {}", layout.audit_log().display());
-    println!("backup store  {}", layout.store().display());
+    match state.storage() {
+        Some(storage) => println!("storage       {storage}"),
+        None => println!("backup store  {}", layout.store().display()),
+    }
     if down.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }

@@ -18,10 +18,11 @@ use super::certs::Authority;
 use super::components::{AUTHORITY, egress, operator};
 use super::kubeconfig::{Endpoint, write_user};
 use super::layout::Layout;
+use super::node::launch;
 use super::process::watchdog;
 use super::state::State;
 use super::wait::is_ready;
-use super::{Options, Program, Progress, Sandbox, binaries, lifecycle, process};
+use super::{Options, Program, Progress, RealNode, Sandbox, binaries, lifecycle, process};
 
 /// The timeout of the operator's readiness check.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,6 +100,8 @@ enum Command {
         #[arg(long)]
         socket: PathBuf,
     },
+    #[command(flatten)]
+    Node(launch::Command),
 }
 
 #[derive(Debug, ClapArgs)]
@@ -119,6 +122,14 @@ struct Up {
     /// The number of simulated nodes.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=1000))]
     nodes: u16,
+    /// Run one real node, whose Pods run and whose volumes hold data, and install the Helm chart on
+    /// it. Requires Debian 12 with cgroup v1, root and micromamba.
+    #[arg(long, conflicts_with = "nodes")]
+    real_node: bool,
+    /// Keep the real node's volumes, snapshots, backups and keys in this directory, which `down` does
+    /// not remove. Another sandbox with the same directory is a new cluster on the same storage.
+    #[arg(long, value_name = "DIR", requires = "real_node")]
+    storage: Option<PathBuf>,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -152,7 +163,7 @@ struct Components {
     #[command(flatten)]
     name: Name,
     /// One or more of egress, etcd, kube-apiserver, kube-controller-manager, kube-scheduler, kwok
-    /// and operator. Defaults to all.
+    /// and operator. A real node is the component `node`. Defaults to all.
     #[arg(value_name = "COMPONENT")]
     components: Vec<String>,
 }
@@ -183,6 +194,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
         Command::Kubeconfig(args) => println!("{}", print_kubeconfig(args)?.display()),
         Command::Watchdog { dir } => watchdog::main(dir)?,
         Command::Egress { socket } => egress::main(socket)?,
+        Command::Node(command) => launch::main(command)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -201,12 +213,18 @@ fn fault(fault: Fault, args: &Components) -> Result<()> {
     control::fault(&target(&args.name.name)?, fault, &args.components)
 }
 
-fn up(Up { name: Name { name }, bare, nodes }: &Up) -> Result<()> {
+fn up(Up { name: Name { name }, bare, nodes, real_node, storage }: &Up) -> Result<()> {
     let begin = Instant::now();
     let dir = sandbox_dir(name)?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
     if dir.exists() {
         let state = runtime.block_on(check(&dir, name))?;
+        if *real_node && !state.has_real_node() {
+            bail!(
+                "sandbox {name:?} is running without a real node; remove it with `{}`",
+                command("down", name)
+            );
+        }
         println!("Sandbox {name:?} is already running.\n");
         print_summary(&dir, name, &state, &find_kubectl());
         return Ok(());
@@ -220,8 +238,16 @@ fn up(Up { name: Name { name }, bare, nodes }: &Up) -> Result<()> {
     };
     let (dir, kubectl) = runtime.block_on(async {
         // On an error, dropping the sandbox removes it.
-        let sandbox = Sandbox::start(options).await?;
+        let sandbox = if *real_node {
+            let node = RealNode { storage: storage.clone(), ..RealNode::default() };
+            Sandbox::start_with_real_node(options, node).await?
+        } else {
+            Sandbox::start(options).await?
+        };
         let operator = if *bare {
+            None
+        } else if *real_node {
+            sandbox.install_chart(&[]).await?;
             None
         } else {
             sandbox.install().await?;
@@ -283,6 +309,10 @@ fn print_summary(dir: &Path, name: &str, state: &State, kubectl: &Option<PathBuf
     if let Some(address) = state.operator {
         println!("  operator      http://{address} (/livez, /readyz, /metrics)");
         println!("  backup store  {}", layout.store().display());
+    }
+    if let Some(storage) = state.storage() {
+        println!("  storage       {storage} (volumes, snapshots and the S3 bucket)");
+        println!("  images        postgres:sandbox (with BusyBox), reprieve:sandbox");
     }
     println!("  audit log     {}", layout.audit_log().display());
     println!("  logs          {}", layout.logs().display());

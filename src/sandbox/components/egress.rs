@@ -3,7 +3,7 @@
 //! Any object can name an address for a webhook, an aggregated API or a kubelet. The API server
 //! passes all such connections to this proxy without resolving them. The proxy is a separate
 //! process, because a sandbox can outlive its owner. If it is not running, all these connections
-//! fail.
+//! fail. A real node runs this proxy itself, so that the API server reaches only the node.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -20,15 +20,23 @@ use crate::sandbox::process::{Process, Spec, flag};
 const NAME: &str = "egress";
 /// Relative to the sandbox directory, which is the working directory of every process, because a
 /// socket path is limited to 107 bytes.
-const SOCKET: &str = "egress.sock";
+pub(in crate::sandbox) const SOCKET: &str = "egress.sock";
 /// The maximum size of a CONNECT request.
 const MAX_REQUEST_BYTES: u64 = 8 << 10;
 /// The reason phrase, which the API server passes on to its client.
 const REFUSAL: &str = "a sandbox connects to 127.0.0.1 only";
 
+/// The addresses that the proxy connects to.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sandbox) enum Reach {
+    Loopback,
+    /// Any IP address, from inside a real node's network namespace.
+    Node,
+}
+
 /// Writes the egress configuration. It has no `etcd` entry, so etcd is dialled directly on
 /// loopback.
-fn configure(layout: &Layout) -> Result<()> {
+pub(in crate::sandbox) fn configure(layout: &Layout) -> Result<()> {
     let selection = |name: &str| {
         json!({
             "name": name,
@@ -47,9 +55,8 @@ fn configure(layout: &Layout) -> Result<()> {
     write_private(&layout.egress(), &configuration.to_string())
 }
 
-/// Writes the API server's egress configuration and starts the proxy.
+/// Starts the proxy for a sandbox without a real node.
 pub(in crate::sandbox) fn start(reprieve: &Path, layout: &Layout) -> Result<Process> {
-    configure(layout)?;
     let args = vec!["sandbox".into(), NAME.into(), flag("socket", SOCKET)];
     let spec = Spec { name: NAME.to_owned(), program: reprieve.to_owned(), args };
     spec.start(&layout.root)
@@ -58,24 +65,26 @@ pub(in crate::sandbox) fn start(reprieve: &Path, layout: &Layout) -> Result<Proc
 /// Runs `reprieve sandbox egress` until it is killed.
 pub(in crate::sandbox) fn main(socket: &Path) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        // Remove the socket of a killed predecessor.
-        let _ = std::fs::remove_file(socket);
-        let listener = UnixListener::bind(socket)
-            .with_context(|| format!("cannot listen on {}", socket.display()))?;
-        loop {
-            let (stream, _) = listener.accept().await.context("cannot accept connections")?;
-            tokio::spawn(async move {
-                if let Err(error) = serve(stream).await {
-                    log(&format!("connection error: {error}"));
-                }
-            });
-        }
-    })
+    runtime.block_on(serve_socket(socket, Reach::Loopback))
+}
+
+pub(in crate::sandbox) async fn serve_socket(socket: &Path, reach: Reach) -> Result<()> {
+    // Remove the socket of a killed predecessor.
+    let _ = std::fs::remove_file(socket);
+    let listener = UnixListener::bind(socket)
+        .with_context(|| format!("cannot listen on {}", socket.display()))?;
+    loop {
+        let (stream, _) = listener.accept().await.context("cannot accept connections")?;
+        tokio::spawn(async move {
+            if let Err(error) = serve(stream, reach).await {
+                log(&format!("connection error: {error}"));
+            }
+        });
+    }
 }
 
 /// Handles `CONNECT HOST:PORT` and then relays data in both directions.
-async fn serve(stream: UnixStream) -> std::io::Result<()> {
+async fn serve(stream: UnixStream, reach: Reach) -> std::io::Result<()> {
     let mut client = BufReader::new(stream);
     let mut request = String::new();
     let mut head = (&mut client).take(MAX_REQUEST_BYTES);
@@ -86,7 +95,10 @@ async fn serve(stream: UnixStream) -> std::io::Result<()> {
     }
     let target = request.strip_prefix("CONNECT ").and_then(|rest| rest.split(' ').next());
     let target = target.unwrap_or_default();
-    let addresses = loopback(target);
+    let addresses = match reach {
+        Reach::Loopback => loopback(target),
+        Reach::Node => target.parse().into_iter().collect(),
+    };
     if addresses.is_empty() {
         log(&format!("refused {target}"));
         return client.write_all(format!("HTTP/1.1 403 {REFUSAL}\r\n\r\n").as_bytes()).await;

@@ -14,6 +14,7 @@ use super::binaries::{Binaries, Program};
 use super::certs::{Authority, key_pair, write_private};
 use super::kubeconfig::{Credential, Endpoint};
 use super::layout::Layout;
+use super::node::options as node;
 use super::ports::free_address;
 use super::process::{Spec, flag};
 
@@ -61,6 +62,7 @@ pub(super) fn write_pki(layout: &Layout) -> Result<Authority> {
         "localhost",
         "127.0.0.1",
         FIRST_SERVICE,
+        node::FIRST_SERVICE,
     ];
     authority.server("kube-apiserver", &names)?.write(&pki, "apiserver")?;
     // etcd has its own CA, so that cluster users cannot access it. This also rejects the API server
@@ -181,6 +183,16 @@ fn api_server(layout: &Layout, ports: Ports) -> Vec<OsString> {
         args.push(admission(layout));
     }
     args
+}
+
+/// Returns the API server flags for a real node. They override the earlier ones.
+pub(super) fn for_real_node() -> Vec<OsString> {
+    vec![
+        flag("advertise-address", node::ADDRESS),
+        flag("endpoint-reconciler-type", "lease"),
+        flag("service-cluster-ip-range", node::SERVICES),
+        flag("enable-admission-plugins", "NodeRestriction"),
+    ]
 }
 
 /// Returns the flag that points the API server at the static admission policies.

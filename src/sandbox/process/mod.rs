@@ -364,6 +364,19 @@ fn pid(number: u32) -> Option<Pid> {
     i32::try_from(number).ok().and_then(Pid::from_raw)
 }
 
+/// Runs a command to its end and returns its stdout. The error includes the end of its stderr.
+pub(super) fn output(command: &mut Command) -> Result<String> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    let result =
+        command.stdin(Stdio::null()).output().with_context(|| format!("cannot run {program}"))?;
+    if !result.status.success() {
+        let stderr = String::from_utf8_lossy(&result.stderr);
+        let lines: Vec<&str> = stderr.lines().collect();
+        bail!("{program} failed: {}", lines[lines.len().saturating_sub(10)..].join("\n  "));
+    }
+    Ok(String::from_utf8_lossy(&result.stdout).into_owned())
+}
+
 /// Builds `--NAME=VALUE` from a value that may not be UTF-8.
 pub(super) fn flag(name: &str, value: impl AsRef<OsStr>) -> OsString {
     let value = value.as_ref().as_bytes();

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 
 use super::kill_marked;
+use crate::sandbox::node::cgroups;
 
 /// The file that identifies a sandbox directory. A directory without it is never removed.
 const MARKER: &str = ".reprieve-sandbox";
@@ -104,6 +105,7 @@ pub(in crate::sandbox) fn clean_up(dir: &Path) -> Result<()> {
     if !dir.join(MARKER).is_file() {
         return Ok(());
     }
+    cgroups::remove(dir)?;
     // Retry briefly, because a killed process may still complete a write.
     let deadline = Instant::now() + Duration::from_secs(5);
     loop {

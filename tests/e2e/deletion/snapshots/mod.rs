@@ -18,9 +18,9 @@ use crate::support::user::{SITE, all_steps, condition, expect, expect_condition,
 use standin::{DRIVER, StandIn};
 
 pub const CRDS: [&str; 3] = [
-    include_str!("../../support/user/snapshots/volumesnapshotclasses.yaml"),
-    include_str!("../../support/user/snapshots/volumesnapshotcontents.yaml"),
-    include_str!("../../support/user/snapshots/volumesnapshots.yaml"),
+    include_str!("../../../../tools/node/snapshot-crds/volumesnapshotclasses.yaml"),
+    include_str!("../../../../tools/node/snapshot-crds/volumesnapshotcontents.yaml"),
+    include_str!("../../../../tools/node/snapshot-crds/volumesnapshots.yaml"),
 ];
 
 pub fn claim(name: &str) -> Value {

@@ -1,0 +1,72 @@
+//! The options of a real node, and its fixed names and addresses.
+
+use std::path::PathBuf;
+
+use super::support;
+
+/// The name of the node's process, and of its log.
+pub const PROCESS: &str = "node";
+/// The name of the Node object.
+pub const NODE_NAME: &str = "node-0";
+/// The node's address. Pods reach the API server, DNS and S3 there.
+pub const ADDRESS: &str = "10.99.0.1";
+/// The Service CIDR, and the address of the `kubernetes` Service.
+pub const SERVICES: &str = "10.96.0.0/16";
+pub const FIRST_SERVICE: &str = "10.96.0.1";
+/// The socket in the sandbox's directory that leads to the API server.
+pub const API_SOCKET: &str = "api.sock";
+
+/// The directories of a node on the machine.
+#[derive(Clone, Debug)]
+pub struct Directories {
+    pub checkout: PathBuf,
+    pub parts: PathBuf,
+    pub storage: PathBuf,
+}
+
+impl Directories {
+    pub fn config(&self) -> PathBuf {
+        self.checkout.join("tools/node")
+    }
+}
+
+/// The directories that a node is made of, and the API server's port on the machine's loopback.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Inputs {
+    #[arg(long)]
+    pub sandbox: PathBuf,
+    #[arg(long)]
+    pub parts: PathBuf,
+    #[arg(long)]
+    pub config: PathBuf,
+    #[arg(long)]
+    pub storage: PathBuf,
+    #[arg(long)]
+    pub api_port: u16,
+}
+
+/// Options for [`Sandbox::start_with_real_node`](crate::sandbox::Sandbox::start_with_real_node).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RealNode {
+    /// A checkout of Reprieve, for `tools/` and the Helm chart. Defaults to the directory that this
+    /// library was built from.
+    pub checkout: PathBuf,
+    /// The directory for volumes, snapshots, the S3 bucket and the backup keys. It is not removed
+    /// with the sandbox, and several sandboxes can share it. Defaults to a directory inside the
+    /// sandbox.
+    pub storage: Option<PathBuf>,
+}
+
+impl Default for RealNode {
+    fn default() -> Self {
+        Self { checkout: env!("CARGO_MANIFEST_DIR").into(), storage: None }
+    }
+}
+
+impl RealNode {
+    /// Returns the reason why this machine cannot run a real node, in one line.
+    pub fn unavailable(&self) -> Option<String> {
+        support::missing(&self.checkout)
+    }
+}

@@ -1,0 +1,138 @@
+//! Downloads and builds the pinned programs of the node once, into the user's cache directory.
+//! Nothing is installed on the machine.
+//!
+//! ```text
+//! conda/    the packages in tools/node/conda.lock
+//! debian/   the packages in tools/node/debian.lock, unpacked
+//! bin/      the programs of the Go modules tools/csi, tools/helm and tools/s3
+//! *.tar     the images pause and postgres
+//! ```
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use super::image;
+use crate::cluster::objects::digest::digest_of;
+use crate::sandbox::binaries::{COMPILE_FLAGS, cache_folder};
+use crate::sandbox::process::output;
+use crate::sandbox::progress::Progress;
+
+/// The Go modules below `tools/`, and the packages to build from each.
+const GO_MODULES: [(&str, &[&str]); 3] =
+    [("csi", &[".", "tool"]), ("helm", &["tool"]), ("s3", &["tool"])];
+/// Written last. The directory cannot be renamed instead, because conda packages contain its path.
+const COMPLETE: &str = "complete";
+/// Change this to rebuild cached parts after a change to this file or to the images.
+const LAYOUT_VERSION: &str = "1";
+
+/// Returns the directory of the parts, and creates it if necessary. That blocks for minutes.
+pub fn locate(checkout: &Path) -> Result<PathBuf> {
+    let (tools, cache) = (checkout.join("tools"), cache_folder()?.join("node"));
+    let dir = cache.join(key(&tools)?);
+    fs::create_dir_all(&cache).with_context(|| format!("cannot create {}", cache.display()))?;
+    let lock = File::create(cache.join("lock"))?;
+    lock.lock().context("cannot lock the cache of the real node")?;
+    if dir.join(COMPLETE).exists() {
+        return Ok(dir);
+    }
+    if dir.exists() {
+        fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
+    }
+    fs::create_dir(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let mut step = Progress::Visible
+        .step("preparing the real node (first start only; about 10 minutes on 2 cores)");
+    step.update("downloading packages");
+    conda(&pins(&tools.join("node/conda.lock"))?, &dir.join("conda"))?;
+    debian(&pins(&tools.join("node/debian.lock"))?, &dir)?;
+    for (module, packages) in GO_MODULES {
+        step.update(&format!("building tools/{module}"));
+        let mut go = Command::new("go");
+        go.arg("build").args(COMPILE_FLAGS).args(["-ldflags", "-s -w", "-o"]).arg(dir.join("bin/"));
+        go.args(packages).current_dir(tools.join(module));
+        output(go.env("GOFLAGS", "-mod=readonly").env("GOWORK", "off").env("GOGC", "400"))?;
+    }
+    image::pause(&dir)?;
+    image::postgres(&dir)?;
+    fs::write(dir.join(COMPLETE), "")?;
+    step.done("prepared the real node");
+    Ok(dir)
+}
+
+/// Returns a digest of all pins and of the driver's source.
+fn key(tools: &Path) -> Result<String> {
+    let mut files = vec![tools.join("node/conda.lock"), tools.join("node/debian.lock")];
+    for (module, _) in GO_MODULES {
+        for entry in fs::read_dir(tools.join(module))? {
+            files.push(entry?.path());
+        }
+    }
+    files.sort();
+    let mut hash = Sha256::new_with_prefix(LAYOUT_VERSION);
+    for file in files {
+        hash.update(fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?);
+    }
+    Ok(hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// A package, as its package manager names an exact version, and its SHA-256.
+struct Pin {
+    package: String,
+    sha256: String,
+}
+
+fn pins(file: &Path) -> Result<Vec<Pin>> {
+    let text =
+        fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let lines = text.lines().filter(|line| !line.starts_with('#') && !line.trim().is_empty());
+    let pin = |line: &str| {
+        let (package, sha256) = line.split_once(' ').with_context(|| {
+            format!("{}: expected a package and its SHA-256 in {line:?}", file.display())
+        })?;
+        Ok(Pin { package: package.to_owned(), sha256: sha256.trim().to_owned() })
+    };
+    lines.map(pin).collect()
+}
+
+fn conda(pins: &[Pin], prefix: &Path) -> Result<()> {
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
+    output(create.arg("--prefix").arg(prefix).args(pins.iter().map(|pin| &pin.package)))?;
+    for Pin { package, sha256 } in pins {
+        let record = prefix.join(format!("conda-meta/{}.json", package.replace('=', "-")));
+        let record: Value = serde_json::from_slice(&fs::read(record)?)?;
+        ensure!(record["sha256"] == **sha256, "{package} does not match tools/node/conda.lock");
+    }
+    Ok(())
+}
+
+fn debian(pins: &[Pin], parts: &Path) -> Result<()> {
+    // A private package index leaves the machine's own unchanged.
+    let work = parts.join("apt");
+    fs::create_dir_all(work.join("lists/partial"))?;
+    let apt = |action: &str| {
+        let mut apt = Command::new("apt-get");
+        apt.args(["-qq", "-o", "APT::Sandbox::User=root"]).current_dir(&work);
+        apt.arg("-o").arg(format!("Dir::State::Lists={}/lists", work.display()));
+        apt.arg("-o").arg(format!("Dir::Cache={}", work.display())).arg(action);
+        apt
+    };
+    // An unrelated source may fail. The download reports a package that is missing as a result.
+    let _ = output(&mut apt("update"));
+    output(apt("download").args(pins.iter().map(|pin| &pin.package)))
+        .context("if Debian has replaced a version, update tools/node/debian.lock")?;
+    for entry in fs::read_dir(&work)? {
+        let file = entry?.path();
+        if file.extension().is_some_and(|extension| extension == "deb") {
+            let digest = digest_of(&fs::read(&file)?);
+            let is_pinned = pins.iter().any(|pin| digest == format!("sha256:{}", pin.sha256));
+            ensure!(is_pinned, "{} does not match tools/node/debian.lock", file.display());
+            output(Command::new("dpkg-deb").arg("--extract").arg(file).arg(parts.join("debian")))?;
+        }
+    }
+    Ok(fs::remove_dir_all(work)?)
+}

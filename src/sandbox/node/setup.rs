@@ -1,0 +1,103 @@
+//! Prepares the files and the cluster objects of a real node, and starts it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+use k8s_openapi::api::storage::v1::CSINode;
+use kube::{Api, Client};
+
+use super::options::{Directories, Inputs, NODE_NAME, PROCESS, RealNode};
+use super::{image, launch, parts};
+use crate::sandbox::apply::Applier;
+use crate::sandbox::certs::Authority;
+use crate::sandbox::kubeconfig::{Credential, Endpoint};
+use crate::sandbox::layout::Layout;
+use crate::sandbox::manifests::documents;
+use crate::sandbox::process::{Process, Spec};
+use crate::sandbox::wait::nodes_are_ready;
+
+/// Checks the machine and returns the directory of the node's programs. The first call blocks for
+/// minutes.
+pub fn locate(node: &RealNode) -> Result<PathBuf> {
+    if let Some(reason) = node.unavailable() {
+        bail!(reason);
+    }
+    parts::locate(&node.checkout)
+}
+
+/// Creates the storage directories and the operator's image.
+pub fn prepare(
+    node: &RealNode,
+    parts: PathBuf,
+    layout: &Layout,
+    reprieve: &Path,
+) -> Result<Directories> {
+    let storage = node.storage.clone().unwrap_or_else(|| layout.root.join("storage"));
+    for dir in ["disks", "keys"].map(|dir| storage.join(dir)) {
+        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    }
+    image::operator(reprieve, &layout.root.join("reprieve.tar"))?;
+    Ok(Directories {
+        checkout: node.checkout.canonicalize()?,
+        parts,
+        storage: storage.canonicalize()?,
+    })
+}
+
+/// Writes the kubeconfigs of the node's processes. The kubelet has the permissions of a real one.
+pub fn write_kubeconfigs(
+    layout: &Layout,
+    authority: &Authority,
+    endpoint: &Endpoint,
+) -> Result<()> {
+    let kubelet = format!("system:node:{NODE_NAME}");
+    let users: [(&str, &str, &[&str]); 4] = [
+        ("kubelet", &kubelet, &["system:nodes"]),
+        ("kube-proxy", "system:kube-proxy", &[]),
+        ("coredns", "coredns", &["system:masters"]),
+        ("csi", "csi", &["system:masters"]),
+    ];
+    for (file, user, groups) in users {
+        let identity = authority.client(user, groups)?;
+        endpoint.write(&layout.kubeconfig(file), user, &Credential::Certificate(&identity))?;
+    }
+    Ok(())
+}
+
+/// Creates the snapshot CRDs and the storage classes, and starts the node.
+pub async fn start(
+    dirs: &Directories,
+    layout: &Layout,
+    reprieve: &Path,
+    admin: &Client,
+    endpoint: &Endpoint,
+) -> Result<Process> {
+    let crds = fs::read_dir(dirs.config().join("snapshot-crds"))?.map(|entry| Ok(entry?.path()));
+    let mut files = crds.collect::<Result<Vec<_>>>()?;
+    files.push(dirs.config().join("storage.yaml"));
+    let mut applier = Applier::new(admin.clone());
+    for file in files {
+        let applied = async { applier.apply_all(documents(&fs::read_to_string(&file)?)?).await };
+        applied.await.with_context(|| format!("cannot apply {}", file.display()))?;
+    }
+    let inputs = Inputs {
+        sandbox: layout.root.clone(),
+        parts: dirs.parts.clone(),
+        config: dirs.config(),
+        storage: dirs.storage.clone(),
+        api_port: url::Url::parse(&endpoint.server)?
+            .port()
+            .context("the API server has no port")?,
+    };
+    let args = launch::arguments(PROCESS, &inputs);
+    Spec { name: PROCESS.to_owned(), program: reprieve.to_owned(), args }.start(&layout.root)
+}
+
+/// Whether the node accepts Pods with volumes.
+pub async fn is_ready(admin: &Client) -> bool {
+    let drivers = Api::<CSINode>::all(admin.clone()).get(NODE_NAME).await;
+    let has_driver =
+        drivers.is_ok_and(|node| serde_json::json!(node)["spec"]["drivers"][0].is_object());
+    has_driver && nodes_are_ready(admin, 1).await
+}
