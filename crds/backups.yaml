@@ -55,8 +55,8 @@ spec:
       openAPIV3Schema:
         description: >-
           A Backup saves the objects in the namespaces of one Site to the backup store.
-          The operator verifies the archive by reading it back. A Backup does not contain
-          volume data.
+          The operator verifies the archive by reading it back. Volume data is not in the
+          archive, but a Backup can take CSI snapshots.
         properties:
           spec:
             description: The Site to back up and the purpose of the backup.
@@ -113,6 +113,58 @@ spec:
             description: The observed state of a Backup.
             nullable: true
             properties:
+              afterSnapshotHooks:
+                description: The results of the Site's `afterSnapshot` hooks, including skipped hooks.
+                items:
+                  description: The observed state of a hook.
+                  properties:
+                    completionTime:
+                      description: When the operator observed the outcome.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    job:
+                      description: The hook's Job, as `namespace/name`. Unset if the hook was skipped.
+                      nullable: true
+                      type: string
+                    jobUid:
+                      description: |-
+                        The UID of the Job. Once it is recorded, the Job may have run, so the operator never creates
+                        another.
+                      nullable: true
+                      type: string
+                    message:
+                      description: A human-readable description of the outcome.
+                      nullable: true
+                      type: string
+                    name:
+                      description: The name of the hook.
+                      type: string
+                    startTime:
+                      description: When the hook started.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    state:
+                      description: The state of the hook.
+                      enum:
+                      - Running
+                      - Succeeded
+                      - Failed
+                      - TimedOut
+                      - Refused
+                      - Lost
+                      - Skipped
+                      type: string
+                  required:
+                  - name
+                  - state
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               bytes:
                 description: >-
                   The size of the archive, in bytes. Backups of an unchanged Site share one
@@ -151,7 +203,7 @@ spec:
                   The conditions of the Backup. `Succeeded`: the archive is written. `Verified`: the archive
                   was read back, and every digest and count matched. `Encrypted`: reading the archive requires
                   a key. `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
-                  `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
+                  `SnapshotsReady`: every CSI snapshot can be restored. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
                   progress.
                 items:
                   description: One aspect of the observed state of an object.
@@ -320,6 +372,68 @@ spec:
                 required:
                 - name
                 type: object
+              snapshots:
+                description: >-
+                  The CSI snapshots of the Site's PVCs. They are deleted when the backup expires
+                  or fails.
+                items:
+                  description: The CSI snapshot of one PVC in a Backup.
+                  properties:
+                    claim:
+                      description: The PVC, as `namespace/name`.
+                      type: string
+                    className:
+                      description: The VolumeSnapshotClass.
+                      type: string
+                    consistency:
+                      description: The state of the data in a copy of a volume.
+                      enum:
+                      - Stopped
+                      - Quiesced
+                      - Snapshot
+                      nullable: true
+                      type: string
+                    content:
+                      description: The VolumeSnapshotContent. It has no VolumeSnapshot once it is ready.
+                      nullable: true
+                      type: string
+                    handle:
+                      description: The CSI driver's ID of the snapshot.
+                      nullable: true
+                      type: string
+                    message:
+                      description: >-
+                        The last error, such as an exceeded quota. The snapshot is retried unless it is
+                        `Failed`.
+                      nullable: true
+                      type: string
+                    startTime:
+                      description: When the operator requested the snapshot.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    state:
+                      description: "The state of the snapshot: `Pending`, `Taken`, `Ready` or `Failed`."
+                      enum:
+                      - Pending
+                      - Taken
+                      - Ready
+                      - Failed
+                      type: string
+                    volume:
+                      description: The PersistentVolume of the PVC.
+                      type: string
+                    volumeHandle:
+                      description: The CSI driver's ID of that volume.
+                      type: string
+                  required:
+                  - claim
+                  - className
+                  - state
+                  - volume
+                  - volumeHandle
+                  type: object
+                type: array
               volumes:
                 description: |-
                   The Site's PVCs and how the volume of each is protected. The archive does not contain volume
@@ -338,9 +452,9 @@ spec:
                       - None
                       type: string
                     snapshot:
-                      description: >-
-                        The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is
-                        `Snapshot`.
+                      description: |-
+                        The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
+                        unless the Backup took the snapshot itself. See `status.snapshots` for those.
                       nullable: true
                       type: string
                   required:

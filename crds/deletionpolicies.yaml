@@ -205,6 +205,12 @@ spec:
                     minimum: 60.0
                     nullable: true
                     type: integer
+                  snapshots:
+                    description: |-
+                      If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
+                      `spec.data.snapshots`. Defaults to false.
+                    nullable: true
+                    type: boolean
                 type: object
               blastRadius:
                 description: Limits on the number of entities that can be deleted.

@@ -407,9 +407,9 @@ spec:
                                 - None
                                 type: string
                               snapshot:
-                                description: >-
-                                  The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is
-                                  `Snapshot`.
+                                description: |-
+                                  The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
+                                  unless the Backup took the snapshot itself. See `status.snapshots` for those.
                                 nullable: true
                                 type: string
                             required:
@@ -863,6 +863,11 @@ spec:
                                 minimum: 60.0
                                 nullable: true
                                 type: integer
+                              snapshots:
+                                description: |-
+                                  If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
+                                  `spec.data.snapshots`. Defaults to false.
+                                type: boolean
                             type: object
                           blastRadius:
                             default:

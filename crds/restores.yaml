@@ -60,7 +60,8 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It never overwrites an existing object.
+          by reading it back. It never overwrites an existing object. With `spec.rollback`,
+          it replaces the volumes of an existing Site instead, and keeps the previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -79,6 +80,31 @@ spec:
                   be undone.
                 nullable: true
                 type: boolean
+              data:
+                description: Where the data of PVCs comes from, and which StorageClasses they use. Immutable.
+                nullable: true
+                properties:
+                  from:
+                    anyOf:
+                    - enum:
+                      - Best
+                      - Volume
+                      - Snapshot
+                    description: The source of the data of restored PVCs.
+                    nullable: true
+                    type: string
+                  storageClasses:
+                    additionalProperties:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    description: |-
+                      Replaces StorageClass names in every `storageClassName` field of the restored objects, at
+                      most 32. Example: `{"gp2": "standard"}`.
+                    maxProperties: 32
+                    nullable: true
+                    type: object
+                type: object
               exclude:
                 description: |-
                   Skips the matching objects, for example unneeded objects that the cluster rejects. Excluding
@@ -190,6 +216,48 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              rollback:
+                description: |-
+                  Rolls the volumes of one existing Site back to the backup. The workloads that use them are
+                  stopped, the current volumes are kept, and no other object is restored. The operator writes a
+                  plan to `status.rollback` and waits for its confirmation. Example: `{}`.
+                nullable: true
+                properties:
+                  claims:
+                    description: |-
+                      The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot in the backup is
+                      rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
+                    items:
+                      description: A PVC to roll back.
+                      properties:
+                        claim:
+                          description: The PVC, as `namespace/name`.
+                          maxLength: 317
+                          pattern: ^[-a-z0-9]+/[-.a-z0-9]+$
+                          type: string
+                        volume:
+                          description: |-
+                            A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. This
+                            undoes an earlier rollback.
+                          maxLength: 253
+                          nullable: true
+                          pattern: ^[-.a-z0-9]+$
+                          type: string
+                      required:
+                      - claim
+                      type: object
+                    maxItems: 32
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  confirm:
+                    description: |-
+                      Set this to `status.rollback.digest` to start the rollback. Nothing is changed before that.
+                      A plan that is not confirmed expires after one hour.
+                    maxLength: 71
+                    nullable: true
+                    type: string
+                type: object
               runHooks:
                 description: |-
                   Whether to run the `afterRestore` hooks of the Sites. If unset, they run unless `include` is
@@ -404,6 +472,23 @@ spec:
               rule: "!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef)"
             - message: onConflict is immutable; create a new Restore
               rule: "(has(self.onConflict) ? self.onConflict : 'Fail') == (has(oldSelf.onConflict) ? oldSelf.onConflict : 'Fail')"
+            - message: data is immutable; create a new Restore
+              rule: >-
+                (has(self.data) && has(self.data.from)) == (has(oldSelf.data) &&
+                has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from ==
+                oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) ==
+                (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) &&
+                has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses)
+            - message: only rollback.confirm can be changed; create a new Restore
+              rule: >-
+                has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) &&
+                has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) &&
+                (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims ==
+                oldSelf.rollback.claims)
+            - message: >-
+                rollback requires exactly one Site ID or Backup as the source, and no include
+                or exclude
+              rule: "!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -768,6 +853,106 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              rollback:
+                description: The plan and the progress of a rollback.
+                nullable: true
+                properties:
+                  backup:
+                    description: The name of the backup.
+                    type: string
+                  digest:
+                    description: The digest of this plan, for `spec.rollback.confirm`.
+                    type: string
+                  location:
+                    description: The path of its archive, relative to the backup store.
+                    type: string
+                  revertCause:
+                    description: Why the rollback is being reverted, or was reverted.
+                    nullable: true
+                    type: string
+                  site:
+                    description: The name of the Site.
+                    type: string
+                  siteId:
+                    description: The ID of the Site.
+                    type: string
+                  stage:
+                    description: "The stage: `Planned`, `Preparing`, `Replacing`, `Reverting`, `Starting` or `Finished`."
+                    enum:
+                    - Planned
+                    - Preparing
+                    - Replacing
+                    - Reverting
+                    - Starting
+                    - Finished
+                    type: string
+                  stageTime:
+                    description: When the stage began.
+                    format: date-time
+                    type: string
+                  volumes:
+                    description: The PVCs that get another volume.
+                    items:
+                      description: A PVC in the plan of a rollback.
+                      properties:
+                        backupVolume:
+                          description: The PersistentVolume that the PVC had in the backup.
+                          nullable: true
+                          type: string
+                        bytes:
+                          description: The minimum size of a volume for that snapshot.
+                          format: int64
+                          nullable: true
+                          type: integer
+                        claim:
+                          description: The PVC, as `namespace/name`.
+                          type: string
+                        consistency:
+                          description: The state of the data in a copy of a volume.
+                          enum:
+                          - Stopped
+                          - Quiesced
+                          - Snapshot
+                          nullable: true
+                          type: string
+                        keptVolume:
+                          description: The PersistentVolume that the PVC has before the rollback, if any. It is kept.
+                          nullable: true
+                          type: string
+                        manifest:
+                          description: The PVC as JSON. The operator deletes the PVC and creates it again from this.
+                          type: string
+                        snapshotTime:
+                          description: When that snapshot was taken.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        volume:
+                          description: |-
+                            The existing PersistentVolume that the PVC gets. If unset, it gets a new volume from the
+                            backup's snapshot.
+                          nullable: true
+                          type: string
+                      required:
+                      - claim
+                      - manifest
+                      type: object
+                    type: array
+                  workloads:
+                    description: "The workloads that are stopped and started again. Example: `StatefulSet/acme/db`."
+                    items:
+                      type: string
+                    type: array
+                required:
+                - backup
+                - digest
+                - location
+                - site
+                - siteId
+                - stage
+                - stageTime
+                - volumes
+                type: object
               sites:
                 description: The number of Sites in each stage.
                 nullable: true

@@ -142,6 +142,39 @@ spec:
                 nullable: true
                 type: array
                 x-kubernetes-list-type: atomic
+              data:
+                description: "How backups protect the data in the Site's volumes. Example: `{\"snapshots\": true}`."
+                nullable: true
+                properties:
+                  exclude:
+                    description: |-
+                      The PVCs to leave out, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
+                      PVCs that `spec.claims` declares as `Scratch` are always left out. Example:
+                      `["acme/shared-*"]`.
+                    items:
+                      maxLength: 317
+                      pattern: ^[-a-z0-9]+/([-.a-z0-9]+\*?|\*)$
+                      type: string
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  snapshotTimeoutSeconds:
+                    description: |-
+                      How long a snapshot may take to become ready before its backup fails, in seconds: 10 to
+                      86400. Defaults to 14400 (4 hours).
+                    format: int64
+                    maximum: 86400.0
+                    minimum: 10.0
+                    nullable: true
+                    type: integer
+                  snapshots:
+                    description: |-
+                      If true, every backup takes a CSI snapshot of each PVC, and is verified only when all are
+                      ready. The Site's DeletionPolicy can also turn this on. Defaults to false.
+                    nullable: true
+                    type: boolean
+                type: object
               hooks:
                 description: |-
                   Jobs that run before backups and after restores, for example to dump a database or reconnect
@@ -183,6 +216,83 @@ spec:
                             Defaults to false.
                           nullable: true
                           type: boolean
+                        template:
+                          description: The Job to run, in the same format as the `jobTemplate` of a CronJob.
+                          properties:
+                            metadata:
+                              description: The labels and annotations of the Job.
+                              nullable: true
+                              properties:
+                                annotations:
+                                  additionalProperties:
+                                    type: string
+                                  description: The annotations to set on the Job.
+                                  nullable: true
+                                  type: object
+                                labels:
+                                  additionalProperties:
+                                    type: string
+                                  description: The labels to set on the Job.
+                                  nullable: true
+                                  type: object
+                              type: object
+                            spec:
+                              description: |-
+                                The `spec` of a `batch/v1` Job. The operator validates it with a dry run when the Site
+                                changes, and reports the result in the Site's `HooksValid` condition. The operator sets
+                                `suspend`, `activeDeadlineSeconds` (at most `timeoutSeconds`) and `ttlSecondsAfterFinished`.
+                                `backoffLimit` defaults to 0, and the Pod's `serviceAccountName` defaults to `reprieve-app`.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                          required:
+                          - spec
+                          type: object
+                        timeoutSeconds:
+                          description: |-
+                            The maximum time from the start of the hook to its completion, including scheduling, in
+                            seconds: 1 to 86400. It becomes the Job's `activeDeadlineSeconds`. Defaults to 600.
+                          format: int64
+                          maximum: 86400.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - name
+                      - template
+                      type: object
+                    maxItems: 8
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  afterSnapshot:
+                    description: |-
+                      Hooks that run in order once the snapshots of a backup are taken, at most 8. Use them to undo
+                      what `beforeBackup` hooks did, such as a database lock. All of them run even if a snapshot or
+                      another hook has failed, and even if snapshots are turned off.
+                    items:
+                      description: A Job that runs once for each backup or restore.
+                      properties:
+                        name:
+                          description: |-
+                            The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
+                            name of the Job is derived from it. Example: `dump-database`.
+                          maxLength: 40
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        onError:
+                          anyOf:
+                          - enum:
+                            - Fail
+                            - Continue
+                          description: |-
+                            What happens if the hook fails, times out, cannot be created or is lost. `Fail` fails the
+                            backup or the restore of the Site. `Continue` proceeds and records the error in the status.
+                            Defaults to `Fail`.
+                          nullable: true
+                          type: string
                         template:
                           description: The Job to run, in the same format as the `jobTemplate` of a CronJob.
                           properties:

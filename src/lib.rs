@@ -12,14 +12,16 @@
 //! 1. `api`: the kinds, without I/O.
 //! 2. `guard`: the admission policies and RBAC rules, as data.
 //! 3. `cluster`: the Kubernetes client and the controller runtime.
-//! 4. `hooks`: the Jobs that run around a backup, restore or drill.
+//! 4. `hold`: stopping workloads and retaining volumes. `hooks`: the Jobs that run around a backup,
+//!    restore or drill.
 //! 5. `store`: the archive format and the backup store.
-//! 6. `site`, `deletion`, `backup`, `restore` and `drill`: the controllers, which do not import
+//! 6. `snapshots`: the CSI snapshots that the operator creates and deletes.
+//! 7. `site`, `deletion`, `backup`, `restore` and `drill`: the controllers, which do not import
 //!    each other. Each has the phases `observe` (reads), `decide` (pure) and `act` (writes).
-//! 7. `notify`: notifications and tenant status pages.
-//! 8. `cli`: the operator's commands.
-//! 9. `kubectl`: the plugin `kubectl reprieve`.
-//! 10. `sandbox`: the local test cluster and the demo.
+//! 8. `notify`: notifications and tenant status pages.
+//! 9. `cli`: the operator's commands.
+//! 10. `kubectl`: the plugin `kubectl reprieve`.
+//! 11. `sandbox`: the local test cluster and the demo.
 
 pub mod api;
 #[doc(hidden)]
@@ -34,6 +36,8 @@ pub mod deletion;
 pub mod drill;
 #[doc(hidden)]
 pub mod guard;
+#[doc(hidden)]
+pub mod hold;
 pub(crate) mod hooks;
 #[doc(hidden)]
 pub mod kubectl;
@@ -44,5 +48,6 @@ pub mod restore;
 pub mod sandbox;
 #[doc(hidden)]
 pub mod site;
+pub(crate) mod snapshots;
 #[doc(hidden)]
 pub mod store;

@@ -4,18 +4,19 @@
 //! - `v1-plain` was written by commit 8f23921, before signatures existed.
 //! - `v2-encrypted` is the first archive of version 2.
 //! - In `v3-reference`, the newer archive refers to the older one.
+//! - `v2-snapshots` has the first catalogue entry of version 3.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use reprieve::api::{ChangedObjects, ReadVersions};
+use reprieve::api::{ChangedObjects, Consistency, ReadVersions};
 use reprieve::cluster::objects::digest::object_digest;
 use reprieve::cluster::objects::json_text::JsonText;
 use reprieve::cluster::objects::key::ObjectKey;
 use reprieve::cluster::objects::readiness::ObjectState;
 use reprieve::store::{
-    CatalogueEntry, Encryption, Entry, Expected, Header, Identity, Keys, Options, Store, archive,
-    catalogue, layout,
+    CatalogueEntry, CataloguedSnapshot, Encryption, Entry, Expected, Header, Identity, Keys,
+    Options, Storage, Store, Volumes, archive, catalogue, layout,
 };
 use serde_json::{Value, json};
 
@@ -158,6 +159,46 @@ async fn reads_v3_reference() {
     assert_readable("v3-reference", true, true, true).await;
 }
 
+/// The expected volumes and snapshots of a catalogue entry of version 3.
+fn storage() -> Storage {
+    let volume = json!({"metadata": {"name": "pv-1"}, "spec": {"csi": {"driver": "d", "volumeHandle": "vol-1"}}});
+    let snapshot = CataloguedSnapshot {
+        claim: "acme/data".into(),
+        backup_uid: Some("9f2d-uid-of-the-backup".into()),
+        content: "snapcontent-1".into(),
+        driver: "d".into(),
+        handle: "snap-1".into(),
+        class_name: Some("standard".into()),
+        volume_mode: Some("Filesystem".into()),
+        node: Some("node-0".into()),
+        time: Some(header("").time),
+        bytes: Some(1 << 30),
+        consistency: Some(Consistency::Quiesced),
+        annotations: [("snapshot.storage.kubernetes.io/deletion-secret-name".into(), "s".into())]
+            .into(),
+    };
+    let volumes = Volumes::Clear([("acme/data".into(), volume)].into());
+    Storage {
+        cluster: "uid-of-kube-system".into(),
+        store: "sha256:0".into(),
+        volumes,
+        snapshots: vec![snapshot],
+    }
+}
+
+#[tokio::test]
+async fn reads_catalogue_v3_with_volumes_and_snapshots() {
+    assert_readable("v2-snapshots", true, true, true).await;
+    let directory = tempfile::tempdir().unwrap();
+    copy(&golden("v2-snapshots"), directory.path());
+    let store = opened(directory.path(), true, true).await;
+    let entry = store.backups_of(&site().id).await.unwrap().remove(0);
+    let stored = *entry.storage.clone().unwrap();
+    assert!(entry.format.ends_with("/v3") && matches!(stored.volumes, Volumes::Encrypted(_)));
+    let volumes = Volumes::Clear(store.volumes_of(&entry).await.unwrap());
+    assert_eq!(Storage { volumes, ..stored }, storage());
+}
+
 #[tokio::test]
 async fn reads_v1_plain() {
     assert_readable("v1-plain", false, false, false).await;
@@ -188,6 +229,7 @@ async fn write_new_ones() {
         ("new-signed", true, false),
         ("new-encrypted", true, true),
         ("new-reference", true, true),
+        ("new-snapshots", true, true),
     ] {
         let directory = golden(name);
         fs::create_dir_all(&directory).unwrap();
@@ -216,8 +258,10 @@ async fn write_new_ones() {
         }
         writer.add(&pod()).await.unwrap();
         let written = writer.finish().await.unwrap();
+        let has_snapshots = name == "new-snapshots";
         let entry = CatalogueEntry {
-            format: catalogue::FORMAT.into(),
+            format: if has_snapshots { catalogue::SNAPSHOT_FORMAT } else { catalogue::FORMAT }
+                .into(),
             backup: "acme-golden".into(),
             site: site(),
             tenant: None,
@@ -227,6 +271,7 @@ async fn write_new_ones() {
             objects_location: None,
             keys_digest: None,
             summary: None,
+            storage: has_snapshots.then(|| Box::new(storage())),
             digest: written.manifest.root_digest.clone(),
             objects: written.manifest.count,
             bytes: written.size,

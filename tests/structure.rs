@@ -8,12 +8,13 @@ use std::sync::LazyLock;
 
 /// The top-level modules. Each may import the earlier ones. Modules on one line may not import each
 /// other.
-const ORDER: [&[&str]; 10] = [
+const ORDER: [&[&str]; 11] = [
     &["api"],
     &["guard"],
     &["cluster"],
-    &["hooks"],
+    &["hold", "hooks"],
     &["store"],
+    &["snapshots"],
     &["site", "deletion", "backup", "restore", "drill"],
     &["notify"],
     &["cli"],
@@ -38,9 +39,10 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 28] = [
+const PURE: [&str; 32] = [
     "backup/expiry/history_limit",
     "backup/retained_volumes/blockers",
+    "backup/snapshots/plan",
     "cluster/client/limit_algorithm",
     "deletion/gates",
     "deletion/plan",
@@ -49,6 +51,7 @@ const PURE: [&str; 28] = [
     "drill/outcome",
     "drill/run",
     "drill/timing",
+    "hold/workload",
     "kubectl/ids/file",
     "notify/topics",
     "notify/rate_limiter",
@@ -59,6 +62,7 @@ const PURE: [&str; 28] = [
     "restore/archive",
     "restore/estimate",
     "restore/objects/diff",
+    "restore/rollback/plan",
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",
@@ -67,6 +71,7 @@ const PURE: [&str; 28] = [
     "site/app/status",
     "site/watch/rows",
     "site/watch/table",
+    "snapshots/objects",
 ];
 
 /// Tokens that give access to the cluster, a runtime or a clock.
@@ -380,13 +385,20 @@ fn the_guard_and_the_api_do_no_io() {
     assert_eq!(violations, [""; 0]);
 }
 
-/// Only `deletion/act.rs` deletes tenants' objects. The other files here delete Reprieve's own.
+/// Only `deletion/act.rs` deletes tenants' objects, apart from the PVCs that a rollback replaces. The
+/// other files here delete Reprieve's own.
 #[test]
 fn only_known_files_delete_objects() {
     let mut deleters = vec![];
     for source in sources().iter().filter(|s| !is_test(s) && s.component != "sandbox") {
         let code = source.code.join("\n");
-        let deletes = [".delete(", "delete_collection(", "delete_if_unchanged(", "Request::delete"];
+        let deletes = [
+            ".delete(",
+            "delete_collection(",
+            "delete_if_unchanged(",
+            "Request::delete",
+            "Method::DELETE",
+        ];
         if deletes.iter().any(|word| code.contains(word)) {
             let path = source.path.strip_prefix(src()).unwrap();
             deleters.push(path.to_str().unwrap().to_owned());
@@ -395,7 +407,8 @@ fn only_known_files_delete_objects() {
     // The store deletes files, not Kubernetes objects.
     deleters.retain(|path| !path.starts_with("store/"));
     // `expiry` deletes Backups. `write` defines the function. The guard's probes are dry runs.
-    // `drill` deletes its scratch namespaces and Restores. The plugin deletes its own draft.
+    // `drill` deletes its scratch namespaces and Restores. The plugin deletes its own draft
+    // or unconfirmed rollback. `snapshots` deletes the snapshots that the operator has created.
     let expected = [
         "backup/expiry/act.rs",
         "cluster/client/write.rs",
@@ -403,6 +416,9 @@ fn only_known_files_delete_objects() {
         "deletion/act.rs",
         "drill/act.rs",
         "kubectl/draft.rs",
+        "kubectl/rollback.rs",
+        "restore/rollback/act.rs",
+        "snapshots/api.rs",
     ];
     assert_eq!(deleters, expected);
 }

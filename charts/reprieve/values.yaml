@@ -59,8 +59,8 @@ serviceAccount:
   annotations: {}
 
 drill:
-  # Create a RestoreDrill, which restores a sample of Sites into scratch namespaces. It is created
-  # by the first `helm upgrade`, because Helm cannot install a CRD and its objects together.
+  # Create a RestoreDrill, which restores a sample of Sites into scratch namespaces. It is named
+  # `monthly`. A drill of that name that you have created is left alone.
   enabled: true
   # The drill's cron schedule.
   schedule: 0 4 1 * *

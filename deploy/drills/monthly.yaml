@@ -2,6 +2,8 @@
 apiVersion: reprieve.dev/v1alpha1
 kind: RestoreDrill
 metadata:
+  annotations:
+    helm.sh/resource-policy: keep
   name: monthly
 spec:
   schedule: 0 4 1 * *

@@ -20,6 +20,7 @@ metadata:
       delete namespaces: purges delete site namespaces and drills delete their scratch namespaces; the guard allows this for a site namespace only during its purge
       delete restores: drills delete their Restores after recording the results; the guard prevents the operator from deleting other Restores
       delete backups: only the last three Backup objects of a site are kept, and a Backup is deleted when its archive expires
+      delete volumesnapshots,volumesnapshotcontents: the snapshots of a backup are deleted when it expires or fails; the guard prevents the operator from deleting other snapshots
       impersonate serviceaccounts: each App is applied as its ServiceAccount, so an App cannot exceed the permissions of that ServiceAccount
       bind clusterroles: the operator binds reprieve-app in each site namespace and restores the bindings of a site
       bind,escalate roles: restores recreate the Roles and RoleBindings of a site, whatever permissions they grant in its namespaces
@@ -58,6 +59,13 @@ rules:
   - reprieve.dev
   resources:
   - backups
+  verbs:
+  - delete
+- apiGroups:
+  - snapshot.storage.k8s.io
+  resources:
+  - volumesnapshots
+  - volumesnapshotcontents
   verbs:
   - delete
 - apiGroups:

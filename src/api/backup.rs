@@ -9,6 +9,7 @@ use super::hook::HookStatus;
 use super::nullable;
 use super::reason::Reason;
 use super::restore::restore_site_command;
+use super::snapshots::SnapshotStatus;
 use super::time::Time;
 
 /// The Site to back up and the purpose of the backup.
@@ -24,7 +25,8 @@ use super::time::Time;
     derive = "PartialEq",
     selectable = ".status.site.id",
     doc = "A Backup saves the objects in the namespaces of one Site to the backup store. The \
-         operator verifies the archive by reading it back. A Backup does not contain volume data.",
+         operator verifies the archive by reading it back. Volume data is not in the archive, but a \
+         Backup can take CSI snapshots.",
     printcolumn(
         name = "Site",
         type_ = "string",
@@ -131,6 +133,13 @@ impl Backup {
         self.status.as_ref().is_some_and(|s| s.conditions.is_true(ConditionType::Verified))
     }
 
+    /// Returns why a Backup that was once verified cannot be restored any more.
+    pub fn damage(&self) -> Option<&str> {
+        let verified = self.status.as_ref()?.conditions.get(ConditionType::Verified)?;
+        let reasons = [Reason::ArchiveInvalid, Reason::SnapshotMissing].map(Reason::as_str);
+        reasons.contains(&verified.reason.as_str()).then_some(&verified.message)
+    }
+
     /// Returns whether the Backup is verified or has failed permanently.
     pub fn has_ended(&self) -> bool {
         self.status.as_ref().is_some_and(BackupStatus::has_ended)
@@ -138,6 +147,13 @@ impl Backup {
 }
 
 impl BackupStatus {
+    /// Returns whether a hook or a snapshot has started.
+    pub fn has_started(&self) -> bool {
+        !self.hooks.is_empty()
+            || !self.after_snapshot_hooks.is_empty()
+            || self.snapshots.iter().any(|snapshot| snapshot.start_time.is_some())
+    }
+
     /// Returns whether the Backup is verified or has failed permanently.
     pub fn has_ended(&self) -> bool {
         [ConditionType::Verified, ConditionType::Stalled]
@@ -156,7 +172,7 @@ pub struct BackupStatus {
     /// The conditions of the Backup. `Succeeded`: the archive is written. `Verified`: the archive
     /// was read back, and every digest and count matched. `Encrypted`: reading the archive requires
     /// a key. `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
-    /// `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
+    /// `SnapshotsReady`: every CSI snapshot can be restored. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
     /// progress.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -199,6 +215,16 @@ pub struct BackupStatus {
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
     )]
     pub hooks: Vec<HookStatus>,
+    /// The results of the Site's `afterSnapshot` hooks, including skipped hooks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 16),
+        extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
+    )]
+    pub after_snapshot_hooks: Vec<HookStatus>,
+    /// The CSI snapshots of the Site's PVCs. They are deleted when the backup expires or fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub snapshots: Vec<SnapshotStatus>,
     /// When the most recent drill that restored and verified this backup finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drilled_time: Option<Time>,
@@ -240,7 +266,8 @@ pub struct VolumeProtection {
     pub claim: String,
     /// How the volume is protected: `RetainedDisk`, `Snapshot` or `None`.
     pub protection: Protection,
-    /// The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`.
+    /// The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
+    /// unless the Backup took the snapshot itself. See `status.snapshots` for those.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
 }

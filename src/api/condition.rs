@@ -64,6 +64,8 @@ pub enum ConditionType {
     /// The data of the Site's volumes was restored. This condition is present only while it is
     /// `False`.
     DataRestored,
+    /// Every CSI snapshot of the Backup can be restored.
+    SnapshotsReady,
 }
 
 impl ConditionType {
@@ -88,6 +90,7 @@ impl ConditionType {
             Self::HooksValid => "HooksValid",
             Self::ContactsValid => "ContactsValid",
             Self::BackupCurrent => "BackupCurrent",
+            Self::SnapshotsReady => "SnapshotsReady",
             Self::LossDetected => "LossDetected",
             Self::DataRestored => "DataRestored",
         }

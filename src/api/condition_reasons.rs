@@ -47,7 +47,7 @@ conditions! {
         Approved: QuorumReached NotConfirmed AwaitingApprovals;
         BackedUp: BackupsVerified WaitingForEarlierGate BackingUp VolumeNotRetained BackupFailed
             BackupOutdated ComparisonFailed StoreUnavailable DrillPending DrillFailed DrillOverdue
-            BackupUnreadable ExternalNotRetained;
+            BackupUnreadable ExternalNotRetained WaitingForSnapshots;
         RetentionElapsed: WindowPassed WaitingForEarlierGate WindowNotBegun WindowRunning ClocksDisagree;
         AlertsClear: AlertsClear WaitingForEarlierGate NotConfigured UnexpectedAlert AlertSourceDown
             AlertSourceInvalid AlertSourceRestarted WatchdogMissing InvalidMatcher PolicyNotFound;
@@ -65,27 +65,33 @@ conditions! {
     }
     "Backup" {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable
-            DiscoveryFailed SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost;
-        Verified: Verified VerifyFailed ArchiveInvalid;
+            DiscoveryFailed SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
+            WaitingForSnapshots SnapshotLimitReached SnapshotUnsupported SnapshotFailed;
+        Verified: Verified VerifyFailed ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing;
+        SnapshotsReady: SnapshotsReady WaitingForSnapshots SnapshotLimitReached SnapshotUnsupported
+            SnapshotFailed SnapshotMissing;
         LossDetected: ObjectsLost VolumeLost RestoreIncomplete;
         Encrypted: Encrypted NotEncrypted;
         Drilled: Drilled DrillFailed;
         Reconciling: Progressing HookRunning Restoring ClocksDisagree StoreUnavailable DiscoveryFailed
-            EntityNotActive VerifyFailed;
+            EntityNotActive VerifyFailed WaitingForSnapshots SnapshotLimitReached;
         Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
-            ArchiveInvalid;
+            ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing;
     }
     "Restore" {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
-            NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid;
+            NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
+            AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted;
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
-            SeveralBackups TimeNotCome ArchiveInvalid;
+            SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
+            RolledBack RollbackRefused RollbackReverted;
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
-            StillTerminating CreateFailed WaitingForReady HookRunning;
+            StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
+            AwaitingConfirmation RollingBack;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
-            ArchiveInvalid;
+            ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted;
     }
     "RestoreDrill" {
         Ready: Ready Scheduled Suspended Progressing OtherDrillRuns InvalidSchedule;

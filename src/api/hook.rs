@@ -28,6 +28,15 @@ pub struct Hooks {
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
     )]
     pub before_backup: Vec<Hook>,
+    /// Hooks that run in order once the snapshots of a backup are taken, at most 8. Use them to undo
+    /// what `beforeBackup` hooks did, such as a database lock. All of them run even if a snapshot or
+    /// another hook has failed, and even if snapshots are turned off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 8),
+        extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
+    )]
+    pub after_snapshot: Vec<Hook>,
     /// Hooks that run in order after a restore has verified every object and the workloads are
     /// ready, at most 8. The Site becomes Active only after they succeed. A restore of individual
     /// Apps does not run them. A restore of individual objects runs them only with `runHooks:
@@ -43,7 +52,12 @@ pub struct Hooks {
 impl Hooks {
     /// Returns whether there are no hooks.
     pub fn is_empty(&self) -> bool {
-        self.before_backup.is_empty() && self.after_restore.is_empty()
+        !self.run_in_backups() && self.after_restore.is_empty()
+    }
+
+    /// Returns whether a backup runs any hook.
+    pub fn run_in_backups(&self) -> bool {
+        !self.before_backup.is_empty() || !self.after_snapshot.is_empty()
     }
 }
 

@@ -20,6 +20,7 @@ mod reason;
 mod references;
 mod restore;
 mod site;
+mod snapshots;
 mod time;
 mod volumes;
 
@@ -58,6 +59,9 @@ pub use notifier::{
 };
 pub use reason::Reason;
 pub use references::{NamespaceRef, ObjectRef, PlanBackup};
+pub use restore::data::{
+    DataSource, RestoreData, Rollback, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume,
+};
 pub use restore::drill::{
     DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,
     RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
@@ -76,5 +80,6 @@ pub use site::{
     RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule, Tenant,
     UnexpectedDelete,
 };
+pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus};
 pub use time::Time;
 pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};

@@ -21,6 +21,14 @@ pub const LABEL_APP: &str = "reprieve.dev/app";
 /// Label on a retained PersistentVolume: the Site that it is retained for. Only the operator may
 /// set, change or remove the label, delete the volume, or change its reclaim policy.
 pub const LABEL_KEPT: &str = "reprieve.dev/kept";
+/// Label on the VolumeSnapshots and VolumeSnapshotContents that the operator creates: the UID of the
+/// Backup or Restore. Only the operator may set it, and it may delete no other snapshots.
+pub const LABEL_SNAPSHOT_FOR: &str = "reprieve.dev/snapshot-for";
+/// Label on the VolumeSnapshotContent of an expired or failed backup. Only the operator may set it.
+/// The operator deletes the snapshot as soon as nothing uses it.
+pub const LABEL_EXPIRED: &str = "reprieve.dev/expired";
+/// Prefix of the names of the operator's VolumeSnapshots. It is followed by 32 hexadecimal digits.
+pub const SNAPSHOT_PREFIX: &str = "reprieve-snapshot-";
 
 /// Label on a drill's scratch namespace: the UID of the RestoreDrill. Only the operator may set it,
 /// and only when it creates the namespace. It cannot be changed or removed.
@@ -69,8 +77,8 @@ pub const ANNOTATION_RECREATE: &str = "reprieve.dev/recreate";
 /// continue without its previous contents instead of waiting for a restore. It applies once, so set
 /// it again after a later loss.
 pub const ANNOTATION_START_EMPTY: &str = "reprieve.dev/start-empty";
-/// Annotation on a PVC: the name of the PersistentVolume whose data its current volume has taken over.
-/// A restore accepts such a PVC in place of the one in the backup.
+/// Annotation on a PVC: the names of the PersistentVolumes that its current volume replaces, separated
+/// by commas. A restore accepts such a PVC in place of the one in the backup.
 pub const ANNOTATION_REPLACES_VOLUME: &str = "reprieve.dev/replaces-volume";
 /// Annotation on a Backup that releases held backups of the same site: their names, separated by
 /// commas. The operator removes it afterwards.

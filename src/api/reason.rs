@@ -99,8 +99,11 @@ reasons! {
     FromEarlierBackup: Some("Delete the object if it was removed on purpose."),
     /// The restored object manages data outside the cluster, which no backup contains.
     ExternalData: Some("Check that the external resource still exists, and that its controller has adopted it."),
-    /// The VolumeSnapshotContent is missing or unusable, so the VolumeSnapshot was not restored.
-    SnapshotMissing: Some("Take a new snapshot with a different name."),
+    /// A snapshot that the backup refers to is missing or unusable.
+    SnapshotMissing: Some(
+        "Take a new backup or snapshot. If the storage system was only unavailable, run `kubectl \
+         annotate backup NAME reprieve.dev/verify=now`."
+    ),
     /// The object is normally created by a controller, but no controller recreated it.
     NotRecreated: Some(
         "No action is needed for historical objects such as old revisions. Otherwise, check that \
@@ -720,6 +723,36 @@ reasons! {
     ),
     /// A hook was skipped because the Site is held for deletion.
     HookSkipped: None,
+
+    // Snapshots and rollbacks.
+    /// Every CSI snapshot of the Backup is ready.
+    SnapshotsReady: None,
+    /// The operator is waiting for a CSI snapshot.
+    WaitingForSnapshots: Some(
+        "Wait. If the message has an error from the CSI driver, such as an exceeded quota, fix its \
+         cause. The snapshot is retried until it times out."
+    ),
+    /// The Backup waits because the maximum number of snapshots is in progress.
+    SnapshotLimitReached: Some("Wait, or raise the operator's `--max-snapshots`."),
+    /// A PVC cannot have a CSI snapshot, because of its volume or the cluster's setup.
+    SnapshotUnsupported: Some(
+        "Follow the message, or list the PVC in the Site's `spec.data.exclude`. See \
+         docs/snapshots.md."
+    ),
+    /// A CSI snapshot timed out or was deleted.
+    SnapshotFailed: Some("Fix the cause in the message, then create a new Backup. See docs/snapshots.md."),
+    /// The CSI snapshot of an expired or failed backup was deleted.
+    SnapshotDeleted: None,
+    /// The plan of a rollback is waiting for its confirmation.
+    AwaitingConfirmation: Some("Review `status.rollback`, then run the command in the message."),
+    /// A rollback cannot be planned, or its plan was not confirmed in time. Nothing was changed.
+    RollbackRefused: Some("Fix the cause in the message, then run the rollback again."),
+    /// A rollback is in progress.
+    RollingBack: None,
+    /// The PVCs have the data of the backup, and their previous volumes are kept.
+    RolledBack: None,
+    /// A rollback was stopped. The PVCs have the volumes that they had before.
+    RollbackReverted: Some("Fix the cause in the message, then run the rollback again."),
 
     // Drills.
     /// A drill run has started.

@@ -14,6 +14,7 @@ use super::notifier::contact;
 use super::references::{NamespaceRef, ObjectRef, PlanBackup};
 use super::restore::drill::DrillOutcome;
 use super::restore::report::{EstimateBasis, StageEstimate, is_none};
+use super::snapshots::SiteData;
 use super::time::Time;
 use super::volumes::{ClaimRule, RestoredVolume};
 
@@ -115,6 +116,13 @@ pub struct SiteSpec {
     )]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
     pub claims: Vec<ClaimRule>,
+    /// How backups protect the data in the Site's volumes. Example: `{"snapshots": true}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub data: Option<SiteData>,
 }
 
 /// Whether the status of a kind is restored with its objects.

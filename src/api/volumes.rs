@@ -36,12 +36,16 @@ impl ClaimRule {
     /// Returns what the first matching rule declares for a PVC.
     pub fn content_of(rules: &[Self], namespace: &str, name: &str) -> Option<ClaimContent> {
         let matches = |rule: &&Self| {
-            let prefix = rule.name.strip_suffix('*');
-            prefix.map_or(rule.name == name, |prefix| name.starts_with(prefix))
+            matches_pattern(&rule.name, name)
                 && rule.namespace.as_ref().is_none_or(|own| own == namespace)
         };
         rules.iter().find(matches).map(|rule| rule.content)
     }
+}
+
+/// Returns whether a name matches a pattern, in which a trailing `*` matches any suffix.
+pub(super) fn matches_pattern(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
 }
 
 /// A PVC of a backup, and where its data comes from after a restore.

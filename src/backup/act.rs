@@ -6,57 +6,79 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::batch::View;
+use super::claims::{self, Claim, Located};
 use super::decide::replaced_namespace;
 use super::decision::{Job, SiteUpdate};
 use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
+use super::retention;
 use super::unchanged::{self, ReadBack, Unchanged};
-use super::{claims, retention};
 use crate::api::{ChangedObjects, ReadVersions, Reason, Time, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{Collected, FullObject, SharedMetadata, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
 use crate::store::{
-    ArchiveWriter, CatalogueEntry, CataloguedApp, CataloguedKind, Contents, Entry, Expected,
-    Header, Store, StoreError, Written, archive, catalogue,
+    ArchiveWriter, CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedSnapshot, Contents,
+    Entry, Expected, Header, Storage, Store, StoreError, Volumes, Written, archive, catalogue,
 };
 
-/// Takes a backup. Does not modify any of the Site's objects.
-pub async fn back_up(
-    ctx: &Context,
-    store: &Store,
-    job: &Job,
-    survey: Option<Arc<SharedMetadata>>,
-) -> Outcome {
-    match try_back_up(ctx, store, job, survey).await {
-        Ok(outcome) | Err(outcome) => outcome,
+/// An archive that is written, but not yet verified or in the catalogue.
+pub struct Draft {
+    pub job: Job,
+    entry: CatalogueEntry,
+    written: Written,
+    read: CollectedSite,
+    same_as: Option<String>,
+}
+
+impl Draft {
+    pub fn claims(&self) -> &[Claim] {
+        &self.read.tally.claims
     }
 }
 
-async fn try_back_up(
+/// Writes the archive. Does not modify any of the Site's objects.
+pub async fn write_draft(
     ctx: &Context,
     store: &Store,
-    job: &Job,
+    job: Job,
     survey: Option<Arc<SharedMetadata>>,
-) -> Result<Outcome, Outcome> {
+) -> Result<Draft, Outcome> {
     // Check the store first, so that an outage costs only one small request.
-    store.check_writable().map_err(unavailable)?;
-    store.check_available().await.map_err(unavailable)?;
+    check_store(store).await?;
     let view = View::now(ctx, survey).await.map_err(discovery_failed)?;
-    let unchanged_backup = unchanged::find(ctx, store, job, &view).await;
+    let unchanged_backup = unchanged::find(ctx, store, &job, &view).await;
     let same_as = unchanged_backup
         .as_ref()
         .map(|unchanged_backup| unchanged_backup.archive.header.backup.clone());
     let (entry, written, read) = match unchanged_backup {
         Some(unchanged_backup) => {
             let observed = ctx.now().plus_seconds(-clamp(view.age().as_secs()));
-            write_reference(store, job, unchanged_backup, observed).await.map_err(unavailable)?
+            write_reference(store, &job, unchanged_backup, observed).await.map_err(unavailable)?
         }
-        None => write_objects(store, job, &view).await?,
+        None => write_objects(store, &job, &view).await?,
     };
-    let (volumes, lost_disks) =
-        claims::protection(ctx, &read.tally.claims).await.map_err(discovery_failed)?;
+    Ok(Draft { job, entry, written, read, same_as })
+}
+
+pub async fn check_store(store: &Store) -> Result<(), Outcome> {
+    store.check_writable().map_err(unavailable)?;
+    store.check_available().await.map_err(unavailable)
+}
+
+/// Verifies the archive and adds it to the catalogue, with the snapshots that the backup has taken.
+pub async fn publish(
+    ctx: &Context,
+    store: &Store,
+    draft: Draft,
+    mut snapshots: Vec<CataloguedSnapshot>,
+) -> Result<BackupResult, Outcome> {
+    let Draft { job, entry, written, read, same_as } = draft;
+    let inherited = claims::inherited(ctx, store, &entry.site.id, &read.tally.claims).await;
+    snapshots.extend(inherited.map_err(discovery_failed)?);
+    let Located { protection, lost, volumes, snapshots } =
+        claims::locate(ctx, &read.tally.claims, snapshots).await.map_err(discovery_failed)?;
     let mut result = BackupResult {
         loss: None,
         held: vec![],
@@ -65,8 +87,8 @@ async fn try_back_up(
         objects: clamp(written.manifest.count),
         bytes: clamp(entry.bytes),
         same_as,
-        lost_volumes: lost_disks,
-        volumes,
+        lost_volumes: lost,
+        volumes: protection,
         versions: read.versions,
         changed: read.changed,
         signed_by: store.signed_by(),
@@ -79,7 +101,7 @@ async fn try_back_up(
     match store.verify(&written.location, expected).await {
         Ok(_) => {}
         Err(error) if error.is_transient() => return Err(unavailable(error)),
-        Err(error) => return Ok(Outcome::NotVerified(result, error.to_string())),
+        Err(error) => return Err(Outcome::NotVerified(Box::new(result), error.to_string())),
     }
     let mut entry = CatalogueEntry {
         digest: result.digest.clone(),
@@ -90,8 +112,17 @@ async fn try_back_up(
         keys_digest: Some(store.keys_digest()),
         ..entry
     };
+    if !volumes.is_empty() || !snapshots.is_empty() {
+        let cluster = ctx.cluster_id().await.map_err(discovery_failed)?;
+        let volumes = Volumes::Clear(volumes);
+        entry.storage =
+            Some(Box::new(Storage { cluster, store: store.url_digest(), volumes, snapshots }));
+    }
+    if entry.own_snapshots().next().is_some() {
+        entry.format = catalogue::SNAPSHOT_FORMAT.to_owned();
+    }
     let (summary, loss) =
-        loss::compare(store, job, &entry, &read.tally).await.map_err(unavailable)?;
+        loss::compare(store, &job, &entry, &read.tally).await.map_err(unavailable)?;
     entry.summary = Some(summary);
     result.loss = loss;
     result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
@@ -99,7 +130,7 @@ async fn try_back_up(
     if result.same_as.is_some() {
         ctx.metrics.unchanged_backups.inc();
     }
-    Ok(Outcome::Verified(result))
+    Ok(result)
 }
 
 /// Writes an archive without objects that refers to an earlier archive of the unchanged Site.

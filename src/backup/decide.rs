@@ -10,12 +10,12 @@ use super::schedule::decide::unrecorded_slot;
 use crate::api::format::counted;
 use crate::api::{
     BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, Deletion,
-    DeletionPhase, LastBackup, NamespaceRef, Protection, Reason, Site, SiteRef, SiteState, Time,
-    names,
+    DeletionPhase, HookStatus, LastBackup, NamespaceRef, Protection, Reason, Site, SiteRef,
+    SiteState, Time, names,
 };
 use crate::cluster::{EventRecord, clock_skew};
 use crate::store::{
-    CatalogueEntry, CataloguedTenant, Header, Identity, StoreError, archive, catalogue, layout,
+    CatalogueEntry, CataloguedTenant, Header, Identity, archive, catalogue, layout,
 };
 
 /// How long backups of an unchanged Site may refer to the same archive: one week.
@@ -29,9 +29,8 @@ const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How long to wait for the Site controller to record a new namespace.
 const NAMESPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The minimum and maximum poll interval for a running hook.
-const HOOK_POLL_INTERVALS: (Duration, Duration) =
-    (Duration::from_millis(500), Duration::from_secs(5));
+/// The minimum and maximum poll interval for a running hook or snapshot.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
 
 pub fn decide(facts: &Facts, now: Time) -> Step {
     let old = facts.backup.status.clone().unwrap_or_default();
@@ -156,6 +155,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             keep_until_time: backup.spec.keep_until_time,
             contents: None,
             summary: None,
+            storage: None,
         },
         // A backup for a deletion never shares its archive.
         last: facts
@@ -242,8 +242,10 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     }
     let changed = result.changed.count.try_into().unwrap_or_default();
     add(changed, "object", "changed during the backup, see status.changedObjects");
-    let hooks = status.hooks.iter().filter(|hook| hook.state.is_error());
-    add(hooks.count(), "hook", "failed, see status.hooks");
+    add(status.snapshots.len(), "snapshot", "ready");
+    let failed = |hooks: &[HookStatus]| hooks.iter().filter(|hook| hook.state.is_error()).count();
+    add(failed(&status.hooks), "hook", "failed, see status.hooks");
+    add(failed(&status.after_snapshot_hooks), "hook", "failed, see status.afterSnapshotHooks");
     status.conditions.unset(ConditionType::Reconciling);
     status.conditions.unset(ConditionType::Stalled);
     set(&mut status, ConditionType::Succeeded, true, Reason::Written, &message, now);
@@ -265,28 +267,41 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     }
 }
 
-/// Updates `Verified` of a completed Backup after its archive was read again. Returns `None` if
-/// nothing changes. The Backup stays completed, because a new attempt would capture a different
-/// point in time.
+/// Updates `Verified` of a completed Backup after its archive and snapshots were checked again.
+/// Returns `None` if nothing changes. The Backup stays completed, because a new attempt would capture
+/// a different point in time.
 pub fn reverified(
     old: &BackupStatus,
-    damage: Option<&StoreError>,
+    damage: Option<(Reason, String)>,
     now: Time,
 ) -> Option<(BackupStatus, EventRecord)> {
-    if old.conditions.is_true(ConditionType::Verified) == damage.is_none() {
+    let reason = damage.as_ref().map_or(Reason::Verified, |(reason, _)| *reason);
+    if old.conditions.get(ConditionType::Verified).is_some_and(|it| it.reason == reason.as_str()) {
         return None;
     }
     let mut status = old.clone();
-    let Some(damage) = damage else {
-        let message = "the archive is readable again";
+    let Some((_, damage)) = damage else {
+        let message = "the backup can be restored again";
         status.conditions.unset(ConditionType::Stalled);
-        set(&mut status, ConditionType::Verified, true, Reason::Verified, message, now);
-        return Some((status, EventRecord::normal(Reason::Verified, message.to_owned())));
+        set(&mut status, ConditionType::Verified, true, reason, message, now);
+        if status.conditions.get(ConditionType::SnapshotsReady).is_some() {
+            set(
+                &mut status,
+                ConditionType::SnapshotsReady,
+                true,
+                Reason::SnapshotsReady,
+                message,
+                now,
+            );
+        }
+        return Some((status, EventRecord::normal(reason, message.to_owned())));
     };
-    let (reason, message) =
-        (Reason::ArchiveInvalid, format!("this backup cannot be restored: {damage}"));
+    let message = format!("this backup cannot be restored: {damage}");
     set(&mut status, ConditionType::Verified, false, reason, &message, now);
     set(&mut status, ConditionType::Stalled, true, reason, &message, now);
+    if reason == Reason::SnapshotMissing {
+        set(&mut status, ConditionType::SnapshotsReady, false, reason, &damage, now);
+    }
     Some((status, EventRecord::warning(reason, message)))
 }
 
@@ -296,19 +311,19 @@ fn lost_volumes_event(result: &BackupResult) -> Option<EventRecord> {
         return None;
     }
     let text = format!(
-        "{}. Backups do not contain volume data, and a restore stops at these PVCs. Recover the \
-         data from a copy in your storage system, or delete the PVCs if you do not need it",
+        "{}. This backup has no data for these PVCs, and a restore stops at them. Recover the \
+         data from an earlier snapshot, or delete the PVCs if you do not need it",
         result.lost_volumes.iter().take(5).cloned().collect::<Vec<_>>().join("; ")
     );
     Some(EventRecord::warning(Reason::DiskMissing, text))
 }
 
+pub fn reference_to(site: &Site) -> SiteRef {
+    SiteRef { name: site.name_any(), uid: site.uid(), id: Some(site.spec.id.clone()) }
+}
+
 fn record_result(status: &mut BackupStatus, facts: &Facts, result: &BackupResult, now: Time) {
-    status.site = facts.site.as_ref().map(|site| SiteRef {
-        name: site.name_any(),
-        uid: site.uid(),
-        id: Some(site.spec.id.clone()),
-    });
+    status.site = facts.site.as_ref().map(reference_to);
     status.location = Some(result.location.clone());
     status.digest = Some(result.digest.clone());
     status.objects = Some(result.objects);
@@ -366,7 +381,7 @@ pub fn in_progress(facts: &Facts, now: Time) -> BackupStatus {
     pending_status(facts, Reason::Progressing, message, now)
 }
 
-fn pending_status(facts: &Facts, reason: Reason, message: &str, now: Time) -> BackupStatus {
+pub fn pending_status(facts: &Facts, reason: Reason, message: &str, now: Time) -> BackupStatus {
     let mut status = status_of(facts);
     set(&mut status, ConditionType::Reconciling, true, reason, message, now);
     let (unknown, generation) = (ConditionStatus::Unknown, status.observed_generation);
@@ -376,12 +391,15 @@ fn pending_status(facts: &Facts, reason: Reason, message: &str, now: Time) -> Ba
 
 pub fn waiting_for_hook(facts: &Facts, message: &str, now: Time) -> Decision {
     let status = pending_status(facts, Reason::HookRunning, message, now);
-    let started = status.hooks.iter().filter_map(|hook| hook.start_time).max();
-    // Poll less often the longer a hook runs.
+    let hooks = status.hooks.iter().chain(&status.after_snapshot_hooks);
+    let next = poll(hooks.filter_map(|hook| hook.start_time).max(), now);
+    Decision { status, site_update: None, events: vec![], next }
+}
+
+/// Polls less often the longer something has been running.
+pub fn poll(started: Option<Time>, now: Time) -> Next {
     let since = started.map_or(0, |started| now.seconds_since(started)).unsigned_abs();
-    let wait =
-        (Duration::from_secs(since) / 10).clamp(HOOK_POLL_INTERVALS.0, HOOK_POLL_INTERVALS.1);
-    Decision { status, site_update: None, events: vec![], next: Next::Wait(wait) }
+    Next::Wait((Duration::from_secs(since) / 10).clamp(POLL_INTERVALS.0, POLL_INTERVALS.1))
 }
 
 /// Fails the Backup permanently after a hook with `onError: Fail` failed. A retry is impossible
@@ -398,7 +416,7 @@ pub fn hook_failed(facts: &Facts, reason: Reason, why: &str, now: Time) -> Decis
     refused(facts, reason, message, now)
 }
 
-fn refused(facts: &Facts, reason: Reason, message: String, now: Time) -> Decision {
+pub fn refused(facts: &Facts, reason: Reason, message: String, now: Time) -> Decision {
     let mut decision = not_succeeded(facts, reason, message.clone(), Next::Done, now);
     let status = &mut decision.status;
     status.conditions.unset(ConditionType::Reconciling);
@@ -429,7 +447,7 @@ fn status_of(facts: &Facts) -> BackupStatus {
     BackupStatus { observed_generation: facts.backup.metadata.generation, ..old }
 }
 
-fn set(
+pub fn set(
     status: &mut BackupStatus,
     type_: ConditionType,
     is_true: bool,
@@ -443,4 +461,4 @@ fn set(
 
 #[cfg(test)]
 #[path = "decide_tests.rs"]
-mod tests;
+pub mod tests;

@@ -5,11 +5,11 @@ use crate::api::{ChangedObjects, ReadVersions};
 use crate::store::fixtures::catalogued;
 use serde_json::{Value, json};
 
-fn now() -> Time {
+pub fn now() -> Time {
     serde_json::from_value(json!("2026-11-22T17:00:00Z")).unwrap()
 }
 
-fn facts(site_ref: Value, site: Option<Value>) -> Facts {
+pub fn facts(site_ref: Value, site: Option<Value>) -> Facts {
     let backup = json!({
         "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup",
         "metadata": {"name": "b", "uid": "bu"}, "spec": {"siteRef": site_ref},
@@ -18,6 +18,7 @@ fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         backup: serde_json::from_value(backup).unwrap(),
         site_object: json!(site).into(),
         site: site.map(|site| serde_json::from_value(site).unwrap()),
+        takes_snapshots: false,
         has_earlier_backup: false,
         owned: vec!["acme".to_owned()],
         held_apps: vec![],
@@ -27,7 +28,7 @@ fn facts(site_ref: Value, site: Option<Value>) -> Facts {
     }
 }
 
-fn site(metadata: Value, status: Value) -> Value {
+pub fn site(metadata: Value, status: Value) -> Value {
     let mut all = json!({"name": "acme", "uid": "su"});
     all.as_object_mut().unwrap().extend(metadata.as_object().unwrap().clone());
     json!({
@@ -152,14 +153,15 @@ fn retries_until_verified_and_never_runs_again() {
     facts.backup.status = Some(decision.status);
     assert!(matches!(decide(&facts, now()), Step::BackUp(_)));
 
-    let decision = report(&facts, &Outcome::NotVerified(result.clone(), "bad".into()), now());
+    let decision =
+        report(&facts, &Outcome::NotVerified(result.clone().into(), "bad".into()), now());
     assert!(decision.status.conditions.is_true(ConditionType::Succeeded));
     assert!(!decision.status.conditions.is_true(ConditionType::Verified));
     assert_eq!(decision.site_update, None);
     facts.backup.status = Some(decision.status);
     assert!(matches!(decide(&facts, now()), Step::BackUp(_)));
 
-    let decision = report(&facts, &Outcome::Verified(result), now());
+    let decision = report(&facts, &Outcome::Verified(result.into()), now());
     assert!(decision.status.conditions.is_true(ConditionType::Verified));
     assert!(decision.status.conditions.get(ConditionType::Reconciling).is_none());
     assert_eq!(decision.site_update.as_ref().unwrap().last_backup.objects, 3);
@@ -220,13 +222,13 @@ fn reports_running_and_failed_hooks() {
     let succeeded = decision.status.conditions.get(ConditionType::Succeeded).unwrap();
     // A DeletionRequest would treat `False` as a failed backup.
     assert_eq!((succeeded.status, &*succeeded.reason), (ConditionStatus::Unknown, "HookRunning"));
-    assert_eq!(decision.next, Next::Wait(HOOK_POLL_INTERVALS.0));
+    assert_eq!(decision.next, Next::Wait(POLL_INTERVALS.0));
     let hook = json!([{"name": "dump", "state": "Running", "startTime": now()}]);
     let status = json!({"conditions": [], "hooks": hook});
     facts.backup.status = serde_json::from_value(status).unwrap();
     let later = |seconds| waiting_for_hook(&facts, "", now().plus_seconds(seconds)).next;
     assert_eq!(later(20), Next::Wait(Duration::from_secs(2)));
-    assert_eq!(later(3600), Next::Wait(HOOK_POLL_INTERVALS.1));
+    assert_eq!(later(3600), Next::Wait(POLL_INTERVALS.1));
 
     let decision = hook_failed(&facts, Reason::HookFailed, "hook dump (Failed)", now());
     assert!(decision.status.has_ended());

@@ -15,11 +15,13 @@ pub struct Facts {
     pub site: Option<Site>,
     /// The raw Site for the archive, including fields that this release does not know.
     pub site_object: Arc<Value>,
-    /// Whether the same DeletionRequest has an earlier Backup of this Site.
+    /// Whether the Site or its policy turns on snapshots.
+    pub takes_snapshots: bool,
+    /// Whether the same DeletionRequest has an earlier Backup of this Site that runs its hooks.
     pub has_earlier_backup: bool,
     /// The namespaces in the Site's spec that it owns. The spec can name another tenant's by mistake.
     pub owned: Vec<String>,
-    /// The holds on the Site's Apps. Read only if the Site has `beforeBackup` hooks.
+    /// The holds on the Site's Apps. Read only if backups of the Site run hooks.
     pub held_apps: Vec<Deletion>,
     /// The last verified backup of the Site.
     pub last: Option<Backup>,
@@ -31,9 +33,9 @@ pub struct Facts {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    Verified(BackupResult),
+    Verified(Box<BackupResult>),
     /// The archive was written, but failed verification.
-    NotVerified(BackupResult, String),
+    NotVerified(Box<BackupResult>, String),
     Failed(Reason, String),
 }
 

@@ -7,6 +7,7 @@ use super::expiry::sweep;
 use super::retained_volumes;
 use super::retention::verify;
 use crate::cluster::{Context, Shutdown};
+use crate::snapshots::cleanup;
 use crate::store::Store;
 
 /// Delay of the first sweep, so that a restart does not trigger one immediately.
@@ -40,14 +41,21 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     tokio::select! { () = sweeps => {}, () = down.wait() => {} }
 }
 
-/// Expires backups, then checks the retained volumes. Failures are logged and retried in the next
+/// Expires backups, then checks the retained volumes and snapshots. Failures are logged and retried in the next
 /// sweep.
 pub async fn run_once(ctx: &Context, store: &Store) {
-    if let Err(error) = store.check_writable() {
-        return tracing::info!(
-            "skipping backup expiry and the release of retained volumes: {error}"
-        );
+    match store.check_writable() {
+        Ok(()) => expire(ctx, store).await,
+        Err(error) => {
+            tracing::info!("skipping backup expiry and the release of retained volumes: {error}")
+        }
     }
+    if let Err(error) = cleanup::all(ctx).await {
+        tracing::warn!("cannot delete unneeded snapshots; retrying in the next sweep: {error}");
+    }
+}
+
+async fn expire(ctx: &Context, store: &Store) {
     if let Err(error) = sweep(ctx, store).await {
         tracing::warn!("cannot expire backups; retrying in the next sweep: {error}");
     }

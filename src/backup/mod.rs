@@ -1,10 +1,10 @@
 //! The Backup controller, which finds a Site's objects through API discovery, writes them to the
-//! backup store and verifies the archive.
+//! backup store and verifies the archive. It also takes the CSI snapshots of the Site's PVCs.
 //!
 //! This module also runs backup schedules, expires backups and releases retained volumes.
 //!
-//! It must not change a Site except for the backup fields of its status. It deletes only Backups
-//! and archives that are not needed. It must not revert the reclaim policy of a retained volume
+//! It must not change a Site except for the backup fields of its status. It deletes only Backups,
+//! archives and snapshots that are not needed. It must not revert the reclaim policy of a retained volume
 //! that a backup, a PVC or a DeletionRequest may still need.
 
 mod act;
@@ -21,9 +21,10 @@ mod loss;
 mod observe;
 mod retained_volumes;
 mod retention;
+mod runner;
 mod schedule;
+mod snapshots;
 mod unchanged;
-
 mod watch;
 
 use std::sync::Arc;
@@ -34,10 +35,10 @@ use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
 use self::batch::Batches;
-use self::decision::{Decision, Job, Next, Step};
-use self::facts::{Facts, Outcome};
+use self::decision::{Decision, Next};
+use self::facts::Facts;
+use self::runner::Runner;
 use crate::api::Backup;
-use crate::cluster::objects::site_objects::SharedMetadata;
 use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_status};
 use crate::store::Store;
 
@@ -47,79 +48,47 @@ const MAX_CONCURRENT_BACKUPS: u16 = 16;
 /// Timeout of one reconcile, long enough to back up and verify the largest Site. Hangs are detected
 /// by the timeouts of individual requests to the API server and the store.
 const TIMEOUT: Duration = Duration::from_secs(12 * 3600);
-/// How long a backup runs before its status reports `Progressing`.
-const PROGRESS_DELAY: Duration = Duration::from_secs(10);
 
-pub async fn run(mut ctx: Context, store: Store, down: Shutdown) {
+pub async fn run(mut ctx: Context, store: Store, max_snapshots: u16, down: Shutdown) {
     ctx.concurrency = ctx.concurrency.min(MAX_CONCURRENT_BACKUPS);
     let (controller, history) = watch::start(&ctx.client);
-    let (context, batches) = (ctx.clone(), Arc::new(Batches::of(controller.store())));
+    let batches = Arc::new(Batches::of(controller.store()));
+    let runner = Arc::new(Runner::new(ctx.clone(), store.clone(), max_snapshots));
     let trimmed = expiry::trim::run(ctx.clone(), store.clone(), history, down.clone());
     let scheduled = schedule::run(ctx.clone(), down.clone());
     let swept = housekeeping::run(ctx.clone(), store.clone(), down.clone());
     let backups = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {
-        reconcile(context.clone(), store.clone(), batches.clone(), backup)
+        reconcile(runner.clone(), batches.clone(), backup)
     });
     spawn_all([backups.boxed(), scheduled.boxed(), swept.boxed(), trimmed.boxed()]).await;
 }
 
 async fn reconcile(
-    ctx: Context,
-    store: Store,
+    runner: Arc<Runner>,
     batches: Arc<Batches>,
     backup: Arc<Backup>,
 ) -> Result<Action> {
+    let Runner { ctx, store, .. } = &*runner;
     // Wait for the batch first, so that the facts are fresh when the decision is made.
-    let survey = batches.survey_for(&ctx, &backup).await;
-    let Some(mut facts) = observe::observe(&ctx, &backup.name_any()).await? else {
+    let survey = batches.survey_for(ctx, &backup).await;
+    let Some(mut facts) = observe::observe(ctx, &backup.name_any()).await? else {
         return Ok(Action::await_change());
     };
-    if facts.backup.has_ended() && retention::is_pending(&facts.backup) {
-        retention::reconcile(&ctx, &store, &facts.backup).await?;
+    if facts.backup.has_ended() {
+        if retention::is_pending(&facts.backup) {
+            retention::reconcile(ctx, store, &facts.backup).await?;
+        }
         return Ok(Action::await_change());
     }
     // A Restore selects backups by time, with a resolution of one second. Two backups of a Site
     // must not share a time.
     let last = facts.site.as_ref().and_then(|site| site.status.as_ref()?.last_backup.as_ref());
-    if !facts.backup.has_ended() && last.is_some_and(|last| last.verified_time == ctx.now()) {
+    if last.is_some_and(|last| last.verified_time == ctx.now()) {
         return Ok(Action::requeue(Duration::from_millis(250)));
     }
-    let decision = match decide::decide(&facts, ctx.now()) {
-        Step::Report(decision) => decision,
-        Step::BackUp(job) => match hooks::run_before_backup(&ctx, &store, &mut facts).await? {
-            Some(decision) => decision,
-            None => {
-                // Discard the shared list if hooks may have run since it was taken.
-                let survey =
-                    survey.filter(|_| facts.backup.resource_version() == backup.resource_version());
-                let outcome = back_up(&ctx, &store, &job, survey, &mut facts).await;
-                decide::report(&facts, &outcome, ctx.now())
-            }
-        },
-    };
-    finish(&ctx, &facts, decision).await
-}
-
-/// Takes a backup, and reports `Progressing` if it is slow.
-async fn back_up(
-    ctx: &Context,
-    store: &Store,
-    job: &Job,
-    survey: Option<Arc<SharedMetadata>>,
-    facts: &mut Facts,
-) -> Outcome {
-    let mut attempt = std::pin::pin!(act::back_up(ctx, store, job, survey));
-    if let Ok(outcome) = tokio::time::timeout(PROGRESS_DELAY, &mut attempt).await {
-        return outcome;
-    }
-    let status = decide::in_progress(facts, ctx.now());
-    let api: Api<Backup> = Api::all(ctx.client.clone());
-    let old = facts.backup.status.as_ref();
-    match write_status(&api, &facts.backup, old, &status, false).await {
-        Ok(_) => facts.backup.status = Some(status),
-        Err(error) => tracing::warn!("cannot report the progress of a Backup: {error}"),
-    }
-    attempt.await
+    let survey = survey.filter(|_| facts.backup.resource_version() == backup.resource_version());
+    let decision = runner.advance(&mut facts, survey).await?;
+    finish(ctx, &facts, decision).await
 }
 
 async fn finish(ctx: &Context, facts: &Facts, decision: Decision) -> Result<Action> {

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::facts::Facts;
-use crate::api::{App, Backup, Deletion, Site, names};
+use crate::api::{App, Backup, Deletion, DeletionPolicy, Site, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::{Context, During, Error, Result, get_cached};
@@ -22,7 +22,7 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         return Ok(None);
     };
     let (site, site_object) = read_site(ctx, &backup.spec.site_ref.name).await?.unzip();
-    let hooked = site.as_ref().filter(|site| !site.hooks().before_backup.is_empty());
+    let hooked = site.as_ref().filter(|site| site.hooks().run_in_backups());
     let (follows, held_apps) = match hooked {
         Some(site) => (has_earlier_backup(&backups, &backup).await?, apps_held(ctx, site).await?),
         None => (false, vec![]),
@@ -35,6 +35,10 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         Some(site) if !backup.has_ended() => owned_namespaces(ctx, site).await?,
         _ => vec![],
     };
+    let takes_snapshots = match &site {
+        Some(site) if !backup.has_ended() => takes_snapshots(ctx, site).await?,
+        _ => false,
+    };
     let api_time = match backup.has_ended() {
         true => None,
         false => Some(ctx.recent_api_time().await?),
@@ -44,6 +48,7 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         backup,
         site,
         site_object,
+        takes_snapshots,
         has_earlier_backup: follows,
         owned,
         held_apps,
@@ -83,6 +88,18 @@ async fn owned_namespaces(ctx: &Context, site: &Site) -> Result<Vec<String>> {
     Ok(owned)
 }
 
+async fn takes_snapshots(ctx: &Context, site: &Site) -> Result<bool> {
+    if site.spec.data.as_ref().is_some_and(|data| data.snapshots) {
+        return Ok(true);
+    }
+    // Read it untyped, so that a mistake elsewhere in the policy does not stop backups.
+    let name = &site.spec.policy_ref.name;
+    let path = object_path(&DeletionPolicy::url_path(&(), None), name);
+    let policy: Option<Value> =
+        request::get(&ctx.client, &path).await.during(format!("read DeletionPolicy {name}"))?;
+    Ok(policy.is_some_and(|policy| policy["spec"]["backup"]["snapshots"] == true))
+}
+
 async fn last_verified(backups: &Api<Backup>, site: &Site) -> Result<Option<Backup>> {
     let Some(last) = site.status.as_ref().and_then(|status| status.last_backup.as_ref()) else {
         return Ok(None);
@@ -109,7 +126,13 @@ async fn has_earlier_backup(backups: &Api<Backup>, backup: &Backup) -> Result<bo
     let all = backups.list(&ours).await.during("list the Backups of a DeletionRequest")?;
     let site = |it: &Backup| it.spec.site_ref.uid.clone();
     let order = |it: &Backup| (it.creation_timestamp(), it.name_any());
-    Ok(all.iter().any(|other| site(other) == site(backup) && order(other) < order(backup)))
+    // A Backup can fail before its hooks, because its snapshots are impossible.
+    let runs_hooks = |it: &Backup| {
+        !it.has_ended()
+            || it.is_verified()
+            || it.status.as_ref().is_some_and(|it| !it.hooks.is_empty())
+    };
+    Ok(all.iter().any(|it| site(it) == site(backup) && order(it) < order(backup) && runs_hooks(it)))
 }
 
 fn attempt() -> Result<String> {

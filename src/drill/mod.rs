@@ -13,6 +13,7 @@ mod decide;
 mod decision;
 mod evidence;
 mod facts;
+pub mod initial;
 pub(crate) mod metrics;
 mod observe;
 mod on_demand;

@@ -156,6 +156,8 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
             include_purged: false,
             accept_data_loss: false,
             run_hooks: None,
+            data: None,
+            rollback: None,
             cancel: false,
         },
         status: None,

@@ -7,6 +7,7 @@ pub const DELETE_CRDS: &str = "reprieve-delete-crds";
 pub const CHANGE_CRDS: &str = "reprieve-change-crds";
 pub const DELETE_BACKUPS: &str = "reprieve-delete-backups";
 pub const KEPT_VOLUMES: &str = "reprieve-kept-volumes";
+pub const SNAPSHOTS: &str = "reprieve-snapshots";
 pub const PURGE_LEDGER: &str = "reprieve-purge-ledger";
 pub const DELETE_KEYS: &str = "reprieve-delete-keys";
 pub const FINALIZERS: &str = "reprieve-finalizers";

@@ -31,7 +31,7 @@ const SUSPENDED_V0_1: &str = "its Job may not be let run, and stays suspended";
 pub struct Run<'a> {
     pub client: &'a Client,
     pub metrics: &'a Metrics,
-    /// `beforeBackup`, `afterRestore` or `drill`.
+    /// `beforeBackup`, `afterSnapshot`, `afterRestore` or `drill`.
     pub when: &'static str,
     pub namespace: &'a str,
     /// The label key and value that prove that the namespace belongs to the Site or drill.

@@ -9,7 +9,7 @@ use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct HookOutcome {
-    /// `beforeBackup`, `afterRestore` or `drill`.
+    /// `beforeBackup`, `afterSnapshot`, `afterRestore` or `drill`.
     pub when: &'static str,
     pub outcome: &'static str,
 }
@@ -24,7 +24,7 @@ metrics! {
 
 impl ControllerMetrics for HookMetrics {
     fn begin(&self) {
-        for when in ["beforeBackup", "afterRestore", "drill"] {
+        for when in ["beforeBackup", "afterSnapshot", "afterRestore", "drill"] {
             use HookState::{Failed, Lost, Refused, Succeeded, TimedOut};
             for state in [Succeeded, Failed, TimedOut, Refused, Lost] {
                 let outcome = state.reason().as_str();

@@ -1,9 +1,8 @@
-//! The `backup` and `drill` commands.
+//! The `backup` command.
 
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use chrono::Utc;
 use kube::ResourceExt as _;
 use serde_json::json;
 
@@ -12,14 +11,11 @@ use super::output::{self, Format, print};
 use super::session::{Session, with_advice, with_operation};
 use super::view::reasons::reasons;
 use crate::api::format::quoted;
-use crate::api::{
-    Backup, ConditionType, Conditions as _, DrillOutcome, DrillRun, Protection, RestoreDrill, Site,
-    TargetKind, Time, names,
-};
+use crate::api::{Backup, ConditionType, Conditions as _, Protection, Site, TargetKind, names};
 use crate::cluster::{EntityRef, find_by_id, list_where};
 
 /// How long to wait for a backup or a drill to finish.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);
+pub const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
@@ -48,7 +44,7 @@ enum BackupCommand {
         #[command(flatten)]
         output: output::Args,
     },
-    /// Show a Backup's problems and unprotected volumes.
+    /// Show a Backup's problems, snapshots and unprotected volumes.
     Show {
         /// Name of the Backup.
         name: String,
@@ -60,15 +56,6 @@ enum BackupCommand {
         /// Name of the held backup, as shown in the Site's LossDetected condition.
         name: String,
     },
-}
-
-#[derive(Debug, clap::Args)]
-pub struct DrillArgs {
-    /// Name of the RestoreDrill. Optional if there is only one.
-    name: Option<String>,
-    /// Do not wait for the drill to finish.
-    #[arg(long)]
-    no_wait: bool,
 }
 
 pub async fn backup(session: &Session, args: &BackupArgs) -> Result<Exit> {
@@ -244,6 +231,21 @@ async fn list(session: &Session, id: Option<&str>, format: Option<Format>) -> Re
 async fn show(session: &Session, name: &str) -> Result<Exit> {
     let backup: Backup = with_operation(session.all().get(name).await, "read the Backup")?;
     print!("{}", reasons("Backup", name, &serde_json::to_value(&backup)?, &session.reader));
+    let snapshots = backup.status.iter().flat_map(|status| &status.snapshots);
+    let rows: Vec<Vec<String>> = snapshots
+        .map(|it| {
+            let consistency = it.consistency.map(|it| format!("{it:?}")).unwrap_or_default();
+            vec![
+                it.claim.clone(),
+                format!("{:?}", it.state),
+                consistency,
+                quoted(it.handle.as_deref().unwrap_or("-"), 200),
+            ]
+        })
+        .collect();
+    if !rows.is_empty() {
+        print!("{}", session.reader.table(&["PVC", "SNAPSHOT", "CONSISTENCY", "HANDLE"], rows));
+    }
     let is_unprotected =
         |volume: &&crate::api::VolumeProtection| volume.protection == Protection::None;
     let volumes = backup.status.iter().flat_map(|status| &status.volumes);
@@ -254,53 +256,4 @@ async fn show(session: &Session, name: &str) -> Result<Exit> {
         );
     }
     Ok(if backup.is_verified() { Exit::Success } else { Exit::Unsuccessful })
-}
-
-pub async fn drill(session: &Session, args: &DrillArgs) -> Result<Exit> {
-    let name = match &args.name {
-        Some(name) => name.clone(),
-        None => {
-            let api = session.all::<RestoreDrill>();
-            let all = with_advice(list_where(&api, "list the RestoreDrills", |_| true).await)?;
-            let names: Vec<String> = all.iter().map(|drill| drill.name_any()).collect();
-            match &names[..] {
-                [only] => only.clone(),
-                [] => bail!(
-                    "no RestoreDrill exists. Create one with `kubectl apply -f deploy/drills/`"
-                ),
-                several => {
-                    bail!("several RestoreDrills exist. Specify one of: {}", several.join(", "))
-                }
-            }
-        }
-    };
-    let now = Time::from(Utc::now()).to_string();
-    let change = json!({ "metadata": { "annotations": { names::ANNOTATION_RUN_NOW: now } } });
-    session.patch::<RestoreDrill>(&name, &change, "run the RestoreDrill").await?;
-    println!("restoredrill/{name} run requested");
-    if args.no_wait {
-        return Ok(Exit::Success);
-    }
-    let is_finished = |drill: &RestoreDrill| {
-        let status = drill.status.as_ref();
-        status.is_some_and(|s| s.run.is_none() && s.last_run_now.as_deref() == Some(&*now))
-    };
-    let live = session.wait_until(&name, COMPLETION_TIMEOUT, is_finished).await?;
-    let status = live.status.unwrap_or_default();
-    let Some(run) = status.runs.first() else {
-        bail!(
-            "restoredrill/{name} has not reported a result. Check `kubectl reprieve explain \
-             drill/{name}`"
-        )
-    };
-    let DrillRun { verified, sites, objects, .. } = run;
-    println!("Restored and verified {verified} of {sites} Sites ({objects} objects).");
-    for failure in &run.failures {
-        println!("{}: {}", failure.site, failure.message);
-    }
-    Ok(if run.outcome == Some(DrillOutcome::Succeeded) {
-        Exit::Success
-    } else {
-        Exit::Unsuccessful
-    })
 }

@@ -9,11 +9,13 @@ mod backup;
 mod completion;
 mod doctor;
 mod draft;
+mod drill;
 mod explain;
 mod ids;
 mod output;
 mod request;
 mod restore;
+mod rollback;
 mod session;
 mod status;
 mod view;
@@ -67,10 +69,15 @@ enum Command {
     Explain(explain::Args),
     /// Restore Sites, Apps or individual objects, and show the progress.
     Restore(restore::Args),
+    /// Roll the volumes of an existing Site back to a backup, after a preview and confirmation.
+    ///
+    /// Stops the workloads that use the volumes, keeps the current volumes, binds the restored ones
+    /// and starts the workloads again.
+    Rollback(rollback::Args),
     /// Back up Sites now, or list, inspect and release Backups.
     Backup(backup::BackupArgs),
     /// Run a restore drill to test that backups can be restored.
-    Drill(backup::DrillArgs),
+    Drill(drill::Args),
     /// Check the installation and suggest fixes.
     Doctor,
     /// Create Sites for existing namespaces, after a preview and confirmation.
@@ -140,8 +147,9 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
         Command::Watch(args) => status::watch(&session().await?, args).await,
         Command::Explain(args) => explain::explain(&session().await?, args).await,
         Command::Restore(args) => restore::restore(&session().await?, args).await,
+        Command::Rollback(args) => rollback::rollback(&session().await?, args).await,
         Command::Backup(args) => backup::backup(&session().await?, args).await,
-        Command::Drill(args) => backup::drill(&session().await?, args).await,
+        Command::Drill(args) => drill::drill(&session().await?, args).await,
         Command::Doctor => doctor::doctor(&session().await?).await,
         Command::Completion => completion::print_script(),
         Command::Complete(args) => completion::complete(args).await,

@@ -1,15 +1,17 @@
 //! The `restore` command: creates a Restore and shows its progress.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone as _, Utc};
 use kube::ResourceExt as _;
+use kube::api::PostParams;
 use serde_json::json;
 
 use super::Exit;
 use super::output::{self, print};
-use super::session::Session;
+use super::session::{Session, with_operation};
 use super::view::advice::with_flags;
 use super::view::overview::progress;
 use crate::api::format::quoted;
@@ -58,6 +60,8 @@ pub struct Args {
     /// Whether to run the `afterRestore` hooks. By default they run unless --object is given.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     run_hooks: Option<bool>,
+    #[command(flatten)]
+    data: DataArgs,
     /// Name of the Restore. Default: a generated name that starts with `restore-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -69,8 +73,64 @@ pub struct Args {
     output: output::Args,
 }
 
+/// The flags for `spec.data` of a Restore.
+#[derive(Debug, clap::Args)]
+pub struct DataArgs {
+    /// Take the data of PVCs only from this source. By default, both are considered.
+    #[arg(long, value_enum, value_name = "SOURCE")]
+    from: Option<DataFrom>,
+    /// Use the StorageClass NEW wherever the backup has OLD. Can be repeated.
+    #[arg(long, value_name = "OLD=NEW", value_parser = class_pair)]
+    storage_class: Vec<(String, String)>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum, serde::Serialize)]
+enum DataFrom {
+    /// The volumes that the backup names. No other cluster may be using them.
+    Volume,
+    /// The CSI snapshots of the backup.
+    Snapshot,
+}
+
+impl DataArgs {
+    pub fn spec(&self) -> Result<Option<serde_json::Value>> {
+        let classes: BTreeMap<&String, &String> =
+            self.storage_class.iter().map(|(old, new)| (old, new)).collect();
+        if classes.len() < self.storage_class.len() {
+            bail!("--storage-class names the same old class twice");
+        }
+        let is_set = self.from.is_some() || !classes.is_empty();
+        Ok(is_set.then(|| json!({ "from": self.from, "storageClasses": classes })))
+    }
+}
+
+fn class_pair(text: &str) -> Result<(String, String)> {
+    match text.split_once('=') {
+        Some((old, new)) if !new.trim().is_empty() => {
+            Ok((old.trim().to_owned(), new.trim().to_owned()))
+        }
+        _ => bail!("expected OLD=NEW, such as gp2=standard"),
+    }
+}
+
+/// Creates a Restore, unless an older CRD would drop the fields that protect its volumes.
+pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
+    let (restore, operation): (Restore, _) = (serde_json::from_value(restore)?, "create a Restore");
+    if restore.spec.data.is_some() || restore.spec.rollback.is_some() {
+        let params = PostParams { dry_run: true, ..PostParams::default() };
+        let stored =
+            with_operation(session.all::<Restore>().create(&params, &restore).await, operation)?;
+        if (&stored.spec.data, &stored.spec.rollback)
+            != (&restore.spec.data, &restore.spec.rollback)
+        {
+            bail!("the Restore CRD in this cluster is too old for this command. Upgrade Reprieve");
+        }
+    }
+    session.create(&restore, operation).await
+}
+
 /// Parses an RFC 3339 time, or a date and time in the local time zone.
-fn time(text: &str) -> Result<Time> {
+pub fn time(text: &str) -> Result<Time> {
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Ok(time.to_utc().into());
     }
@@ -119,13 +179,13 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         "includePurged": args.include_purged,
         "acceptDataLoss": args.accept_data_loss,
         "runHooks": args.run_hooks,
+        "data": args.data.spec()?,
     },
     });
     if !include.is_empty() {
         restore["spec"]["include"] = json!(include);
     }
-    let restore: Restore = serde_json::from_value(restore)?;
-    let created = session.create(&restore, "create a Restore").await?;
+    let created = create(session, restore).await?;
     if print(std::slice::from_ref(&created), args.output.format)? {
         return Ok(Exit::Success);
     }
@@ -149,7 +209,7 @@ fn selector(object: &str) -> Result<serde_json::Value> {
 
 /// Prints the progress whenever it changes, until the Restore ends. An interrupt does not stop the
 /// Restore.
-async fn follow(session: &Session, name: &str) -> Result<Exit> {
+pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
     let mut printed = String::new();
     loop {
         let update = session.wait_until(name, Duration::from_secs(5), |live: &Restore| {
@@ -167,7 +227,7 @@ async fn follow(session: &Session, name: &str) -> Result<Exit> {
     }
 }
 
-fn report_result(restore: &Restore) -> Exit {
+pub fn report_result(restore: &Restore) -> Exit {
     let status = restore.status.clone().unwrap_or_default();
     print!("{}", describe_result(&status));
     if status.conditions.is_true(ConditionType::Succeeded) {

@@ -306,7 +306,7 @@ fn describe_failure(failure: &RestoreFailure) -> String {
     }
 }
 
-fn set_final_conditions(
+pub fn set_final_conditions(
     conditions: &mut Vec<Condition>,
     succeeded: bool,
     reason: Reason,

@@ -1,7 +1,8 @@
 //! The restore controller. It restores deleted sites and lost namespaces from their archives, then
 //! reads every object back and compares it with the backup.
 //!
-//! This controller must not overwrite or delete existing objects.
+//! This controller must not overwrite or delete existing objects. The exception is a confirmed
+//! [`rollback`], which replaces PVCs and keeps their volumes.
 
 mod archive;
 mod decide;
@@ -16,6 +17,7 @@ mod observe;
 mod orphans;
 mod policies;
 mod registry;
+mod rollback;
 mod scheduler;
 mod site;
 mod source;
@@ -31,6 +33,7 @@ use tokio::sync::watch;
 use self::objects::ReservedVolumes;
 use crate::api::{ConditionType, Conditions, Restore, RestoreSpec, Time};
 use crate::cluster::{Context, Result, Shutdown, controller, drive, write_status};
+use crate::snapshots::{cleanup, objects::Owner};
 use crate::store::Store;
 use archive::Selection;
 use decide::{Decision, Step};
@@ -77,6 +80,9 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
     let Some(mut facts) = observe::observe(ctx, &reconciler.store, &name).await? else {
         return Ok(Action::await_change());
     };
+    if facts.restore.spec.rollback.is_some() {
+        return rollback::reconcile(ctx, &reconciler.store, facts).await;
+    }
     let began = facts.restore.status.as_ref().is_some_and(|status| status.start_time.is_some());
     let decision = match decide::decide(&facts, ctx.now()) {
         Step::Report(decision) => {
@@ -99,6 +105,9 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
             }
             let decision = reconciler.resume(&uid, &mut facts, &scope).await?;
             let Some(decision) = decision else { return Ok(Action::await_change()) };
+            if decision.requeue.is_none() && facts.restore.spec.source.drill.is_none() {
+                remove_staged_snapshots(ctx, &Owner::restore(&name, &uid)).await;
+            }
             decision
         }
     };
@@ -106,6 +115,13 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
         reconciler.forget(&uid).await;
     }
     Ok(decision.requeue.map_or_else(Action::await_change, Action::requeue))
+}
+
+/// A failure is only logged, because housekeeping removes them too.
+async fn remove_staged_snapshots(ctx: &Context, owner: &Owner) {
+    if let Err(error) = cleanup::after(ctx, owner).await {
+        tracing::warn!(restore = owner.name, %error, "cannot delete the VolumeSnapshots of the Restore");
+    }
 }
 
 /// Returns the object selection of a Restore.
@@ -152,6 +168,7 @@ impl Reconciler {
             accept_data_loss: restore.spec.accept_data_loss,
             run_hooks: restore.spec.run_hooks.unwrap_or(restore.spec.include.is_none()),
             reserved: ReservedVolumes::default(),
+            data: restore.spec.data.clone().unwrap_or_default(),
         }
     }
 

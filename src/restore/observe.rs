@@ -6,7 +6,7 @@ use kube::{Api, ResourceExt};
 
 use super::source::Facts;
 use super::source::catalogue;
-use crate::api::{Backup, DeletionRequest, Restore};
+use crate::api::{Backup, DeletionRequest, Restore, RollbackStage};
 use crate::cluster::{Context, During, Result, by_name};
 use crate::store::Store;
 
@@ -17,7 +17,9 @@ pub async fn observe(ctx: &Context, store: &Store, name: &str) -> Result<Option<
     let Some(restore) = restores.get_opt(name).await.during(operation)? else {
         return Ok(None);
     };
-    if restore.has_ended() {
+    // A rollback that has started has everything it needs in its status.
+    let rollback = restore.status.as_ref().and_then(|status| status.rollback.as_ref());
+    if restore.has_ended() || rollback.is_some_and(|it| it.stage != RollbackStage::Planned) {
         return Ok(Some(Facts::of(restore)));
     }
     let mut request = None;

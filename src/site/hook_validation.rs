@@ -69,7 +69,9 @@ impl HookChecker {
 fn all(site: &Site) -> Vec<(&'static str, Hook)> {
     let hooks = site.hooks();
     let before = hooks.before_backup.into_iter().map(|hook| ("beforeBackup", hook));
-    before.chain(hooks.after_restore.into_iter().map(|it| ("afterRestore", it.hook))).collect()
+    let after = hooks.after_snapshot.into_iter().map(|hook| ("afterSnapshot", hook));
+    let restore = hooks.after_restore.into_iter().map(|it| ("afterRestore", it.hook));
+    before.chain(after).chain(restore).collect()
 }
 
 /// Returns the namespace that hooks run in, once the Site owns it and its ServiceAccount exists.

@@ -33,7 +33,7 @@ pub enum Damage {
     Trailing,
     #[error("has the unsupported format {0:?}; this version reads {read}", read = SUPPORTED_FORMATS.join(" and "))]
     Format(String),
-    #[error("has the unsupported format {0:?}; this version reads {read}", read = super::catalogue::entry::SUPPORTED_FORMATS.join(" and "))]
+    #[error("has the unsupported format {0:?}; this version reads {read}", read = super::catalogue::entry::SUPPORTED_FORMATS.join(", "))]
     UnknownEntry(String),
     #[error("belongs to {found}, not to {expected}")]
     ForeignSite { expected: Box<Identity>, found: Box<Identity> },

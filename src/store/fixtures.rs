@@ -101,6 +101,7 @@ pub fn catalogued(site: Identity, backup: &str, time: Time, location: &str) -> C
         objects_location: None,
         keys_digest: None,
         summary: None,
+        storage: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -52,6 +52,7 @@ pub use archive::reader::{ArchiveReader, Expected};
 pub use archive::writer::{ArchiveWriter, Written};
 pub use args::StoreArgs;
 pub use backend::Store;
+pub use backend::access::OtherCluster;
 pub use backend::options::Options;
 pub use catalogue::Listing;
 pub use catalogue::entry::{
@@ -59,6 +60,7 @@ pub use catalogue::entry::{
 };
 pub use catalogue::retention::{ExtraRetention, Hold};
 pub use catalogue::site_archives::{ArchiveFile, SiteArchives};
+pub use catalogue::storage::{CataloguedSnapshot, Storage, Volumes};
 pub use crypto::encryption::Encryption;
 pub use crypto::signing::Keys;
 pub use documents::drills::{DrillEvidence, DrilledBackup, DrilledSite};

@@ -9,8 +9,8 @@ use reprieve::api::{
 };
 use reprieve::cluster::ObjectVersion;
 use reprieve::deletion::facts::alerts::{Alert, AlertResponse};
-use reprieve::deletion::facts::workload::{Claim, ClaimSnapshot, Disk, HeldKind, HeldObject};
 use reprieve::deletion::facts::{PolicyFacts, SiteFacts};
+use reprieve::hold::workload::{Claim, ClaimSnapshot, Disk, HeldKind, HeldObject};
 use serde_json::{Value, json};
 
 pub const SITES: [&str; 2] = ["a", "b"];

@@ -10,7 +10,7 @@ use reprieve::deletion::decide::decision::Effect;
 use reprieve::deletion::decide::step::Step;
 use reprieve::deletion::facts::SiteFacts;
 use reprieve::deletion::facts::purge_ledger;
-use reprieve::deletion::facts::workload::Disk;
+use reprieve::hold::workload::Disk;
 use serde_json::json;
 
 use crate::invariants::{I1, I6, I8};

@@ -202,7 +202,7 @@ pub fn without_operator_state(site: &SiteFacts) -> SiteFacts {
 }
 
 pub fn values(site: &mut SiteFacts) -> impl Iterator<Item = &mut Value> {
-    use reprieve::deletion::facts::workload::Disk;
+    use reprieve::hold::workload::Disk;
     let volumes = site.claims.iter_mut().filter_map(|c| match &mut c.disk {
         Disk::Volume(volume) => Some(&mut volume.value),
         Disk::Unbound | Disk::Lost => None,

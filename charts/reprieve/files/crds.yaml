@@ -142,6 +142,39 @@ spec:
                 nullable: true
                 type: array
                 x-kubernetes-list-type: atomic
+              data:
+                description: "How backups protect the data in the Site's volumes. Example: `{\"snapshots\": true}`."
+                nullable: true
+                properties:
+                  exclude:
+                    description: |-
+                      The PVCs to leave out, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
+                      PVCs that `spec.claims` declares as `Scratch` are always left out. Example:
+                      `["acme/shared-*"]`.
+                    items:
+                      maxLength: 317
+                      pattern: ^[-a-z0-9]+/([-.a-z0-9]+\*?|\*)$
+                      type: string
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  snapshotTimeoutSeconds:
+                    description: |-
+                      How long a snapshot may take to become ready before its backup fails, in seconds: 10 to
+                      86400. Defaults to 14400 (4 hours).
+                    format: int64
+                    maximum: 86400.0
+                    minimum: 10.0
+                    nullable: true
+                    type: integer
+                  snapshots:
+                    description: |-
+                      If true, every backup takes a CSI snapshot of each PVC, and is verified only when all are
+                      ready. The Site's DeletionPolicy can also turn this on. Defaults to false.
+                    nullable: true
+                    type: boolean
+                type: object
               hooks:
                 description: |-
                   Jobs that run before backups and after restores, for example to dump a database or reconnect
@@ -183,6 +216,83 @@ spec:
                             Defaults to false.
                           nullable: true
                           type: boolean
+                        template:
+                          description: The Job to run, in the same format as the `jobTemplate` of a CronJob.
+                          properties:
+                            metadata:
+                              description: The labels and annotations of the Job.
+                              nullable: true
+                              properties:
+                                annotations:
+                                  additionalProperties:
+                                    type: string
+                                  description: The annotations to set on the Job.
+                                  nullable: true
+                                  type: object
+                                labels:
+                                  additionalProperties:
+                                    type: string
+                                  description: The labels to set on the Job.
+                                  nullable: true
+                                  type: object
+                              type: object
+                            spec:
+                              description: |-
+                                The `spec` of a `batch/v1` Job. The operator validates it with a dry run when the Site
+                                changes, and reports the result in the Site's `HooksValid` condition. The operator sets
+                                `suspend`, `activeDeadlineSeconds` (at most `timeoutSeconds`) and `ttlSecondsAfterFinished`.
+                                `backoffLimit` defaults to 0, and the Pod's `serviceAccountName` defaults to `reprieve-app`.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                          required:
+                          - spec
+                          type: object
+                        timeoutSeconds:
+                          description: |-
+                            The maximum time from the start of the hook to its completion, including scheduling, in
+                            seconds: 1 to 86400. It becomes the Job's `activeDeadlineSeconds`. Defaults to 600.
+                          format: int64
+                          maximum: 86400.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - name
+                      - template
+                      type: object
+                    maxItems: 8
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  afterSnapshot:
+                    description: |-
+                      Hooks that run in order once the snapshots of a backup are taken, at most 8. Use them to undo
+                      what `beforeBackup` hooks did, such as a database lock. All of them run even if a snapshot or
+                      another hook has failed, and even if snapshots are turned off.
+                    items:
+                      description: A Job that runs once for each backup or restore.
+                      properties:
+                        name:
+                          description: |-
+                            The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
+                            name of the Job is derived from it. Example: `dump-database`.
+                          maxLength: 40
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        onError:
+                          anyOf:
+                          - enum:
+                            - Fail
+                            - Continue
+                          description: |-
+                            What happens if the hook fails, times out, cannot be created or is lost. `Fail` fails the
+                            backup or the restore of the Site. `Continue` proceeds and records the error in the status.
+                            Defaults to `Fail`.
+                          nullable: true
+                          type: string
                         template:
                           description: The Job to run, in the same format as the `jobTemplate` of a CronJob.
                           properties:
@@ -1876,9 +1986,9 @@ spec:
                                 - None
                                 type: string
                               snapshot:
-                                description: >-
-                                  The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is
-                                  `Snapshot`.
+                                description: |-
+                                  The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
+                                  unless the Backup took the snapshot itself. See `status.snapshots` for those.
                                 nullable: true
                                 type: string
                             required:
@@ -2332,6 +2442,11 @@ spec:
                                 minimum: 60.0
                                 nullable: true
                                 type: integer
+                              snapshots:
+                                description: |-
+                                  If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
+                                  `spec.data.snapshots`. Defaults to false.
+                                type: boolean
                             type: object
                           blastRadius:
                             default:
@@ -3017,6 +3132,12 @@ spec:
                     minimum: 60.0
                     nullable: true
                     type: integer
+                  snapshots:
+                    description: |-
+                      If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
+                      `spec.data.snapshots`. Defaults to false.
+                    nullable: true
+                    type: boolean
                 type: object
               blastRadius:
                 description: Limits on the number of entities that can be deleted.
@@ -3396,8 +3517,8 @@ spec:
       openAPIV3Schema:
         description: >-
           A Backup saves the objects in the namespaces of one Site to the backup store.
-          The operator verifies the archive by reading it back. A Backup does not contain
-          volume data.
+          The operator verifies the archive by reading it back. Volume data is not in the
+          archive, but a Backup can take CSI snapshots.
         properties:
           spec:
             description: The Site to back up and the purpose of the backup.
@@ -3454,6 +3575,58 @@ spec:
             description: The observed state of a Backup.
             nullable: true
             properties:
+              afterSnapshotHooks:
+                description: The results of the Site's `afterSnapshot` hooks, including skipped hooks.
+                items:
+                  description: The observed state of a hook.
+                  properties:
+                    completionTime:
+                      description: When the operator observed the outcome.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    job:
+                      description: The hook's Job, as `namespace/name`. Unset if the hook was skipped.
+                      nullable: true
+                      type: string
+                    jobUid:
+                      description: |-
+                        The UID of the Job. Once it is recorded, the Job may have run, so the operator never creates
+                        another.
+                      nullable: true
+                      type: string
+                    message:
+                      description: A human-readable description of the outcome.
+                      nullable: true
+                      type: string
+                    name:
+                      description: The name of the hook.
+                      type: string
+                    startTime:
+                      description: When the hook started.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    state:
+                      description: The state of the hook.
+                      enum:
+                      - Running
+                      - Succeeded
+                      - Failed
+                      - TimedOut
+                      - Refused
+                      - Lost
+                      - Skipped
+                      type: string
+                  required:
+                  - name
+                  - state
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               bytes:
                 description: >-
                   The size of the archive, in bytes. Backups of an unchanged Site share one
@@ -3492,7 +3665,7 @@ spec:
                   The conditions of the Backup. `Succeeded`: the archive is written. `Verified`: the archive
                   was read back, and every digest and count matched. `Encrypted`: reading the archive requires
                   a key. `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
-                  `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
+                  `SnapshotsReady`: every CSI snapshot can be restored. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
                   progress.
                 items:
                   description: One aspect of the observed state of an object.
@@ -3661,6 +3834,68 @@ spec:
                 required:
                 - name
                 type: object
+              snapshots:
+                description: >-
+                  The CSI snapshots of the Site's PVCs. They are deleted when the backup expires
+                  or fails.
+                items:
+                  description: The CSI snapshot of one PVC in a Backup.
+                  properties:
+                    claim:
+                      description: The PVC, as `namespace/name`.
+                      type: string
+                    className:
+                      description: The VolumeSnapshotClass.
+                      type: string
+                    consistency:
+                      description: The state of the data in a copy of a volume.
+                      enum:
+                      - Stopped
+                      - Quiesced
+                      - Snapshot
+                      nullable: true
+                      type: string
+                    content:
+                      description: The VolumeSnapshotContent. It has no VolumeSnapshot once it is ready.
+                      nullable: true
+                      type: string
+                    handle:
+                      description: The CSI driver's ID of the snapshot.
+                      nullable: true
+                      type: string
+                    message:
+                      description: >-
+                        The last error, such as an exceeded quota. The snapshot is retried unless it is
+                        `Failed`.
+                      nullable: true
+                      type: string
+                    startTime:
+                      description: When the operator requested the snapshot.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    state:
+                      description: "The state of the snapshot: `Pending`, `Taken`, `Ready` or `Failed`."
+                      enum:
+                      - Pending
+                      - Taken
+                      - Ready
+                      - Failed
+                      type: string
+                    volume:
+                      description: The PersistentVolume of the PVC.
+                      type: string
+                    volumeHandle:
+                      description: The CSI driver's ID of that volume.
+                      type: string
+                  required:
+                  - claim
+                  - className
+                  - state
+                  - volume
+                  - volumeHandle
+                  type: object
+                type: array
               volumes:
                 description: |-
                   The Site's PVCs and how the volume of each is protected. The archive does not contain volume
@@ -3679,9 +3914,9 @@ spec:
                       - None
                       type: string
                     snapshot:
-                      description: >-
-                        The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is
-                        `Snapshot`.
+                      description: |-
+                        The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
+                        unless the Backup took the snapshot itself. See `status.snapshots` for those.
                       nullable: true
                       type: string
                   required:
@@ -3762,7 +3997,8 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It never overwrites an existing object.
+          by reading it back. It never overwrites an existing object. With `spec.rollback`,
+          it replaces the volumes of an existing Site instead, and keeps the previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -3781,6 +4017,31 @@ spec:
                   be undone.
                 nullable: true
                 type: boolean
+              data:
+                description: Where the data of PVCs comes from, and which StorageClasses they use. Immutable.
+                nullable: true
+                properties:
+                  from:
+                    anyOf:
+                    - enum:
+                      - Best
+                      - Volume
+                      - Snapshot
+                    description: The source of the data of restored PVCs.
+                    nullable: true
+                    type: string
+                  storageClasses:
+                    additionalProperties:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    description: |-
+                      Replaces StorageClass names in every `storageClassName` field of the restored objects, at
+                      most 32. Example: `{"gp2": "standard"}`.
+                    maxProperties: 32
+                    nullable: true
+                    type: object
+                type: object
               exclude:
                 description: |-
                   Skips the matching objects, for example unneeded objects that the cluster rejects. Excluding
@@ -3892,6 +4153,48 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              rollback:
+                description: |-
+                  Rolls the volumes of one existing Site back to the backup. The workloads that use them are
+                  stopped, the current volumes are kept, and no other object is restored. The operator writes a
+                  plan to `status.rollback` and waits for its confirmation. Example: `{}`.
+                nullable: true
+                properties:
+                  claims:
+                    description: |-
+                      The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot in the backup is
+                      rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
+                    items:
+                      description: A PVC to roll back.
+                      properties:
+                        claim:
+                          description: The PVC, as `namespace/name`.
+                          maxLength: 317
+                          pattern: ^[-a-z0-9]+/[-.a-z0-9]+$
+                          type: string
+                        volume:
+                          description: |-
+                            A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. This
+                            undoes an earlier rollback.
+                          maxLength: 253
+                          nullable: true
+                          pattern: ^[-.a-z0-9]+$
+                          type: string
+                      required:
+                      - claim
+                      type: object
+                    maxItems: 32
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  confirm:
+                    description: |-
+                      Set this to `status.rollback.digest` to start the rollback. Nothing is changed before that.
+                      A plan that is not confirmed expires after one hour.
+                    maxLength: 71
+                    nullable: true
+                    type: string
+                type: object
               runHooks:
                 description: |-
                   Whether to run the `afterRestore` hooks of the Sites. If unset, they run unless `include` is
@@ -4106,6 +4409,23 @@ spec:
               rule: "!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef)"
             - message: onConflict is immutable; create a new Restore
               rule: "(has(self.onConflict) ? self.onConflict : 'Fail') == (has(oldSelf.onConflict) ? oldSelf.onConflict : 'Fail')"
+            - message: data is immutable; create a new Restore
+              rule: >-
+                (has(self.data) && has(self.data.from)) == (has(oldSelf.data) &&
+                has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from ==
+                oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) ==
+                (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) &&
+                has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses)
+            - message: only rollback.confirm can be changed; create a new Restore
+              rule: >-
+                has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) &&
+                has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) &&
+                (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims ==
+                oldSelf.rollback.claims)
+            - message: >-
+                rollback requires exactly one Site ID or Backup as the source, and no include
+                or exclude
+              rule: "!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -4470,6 +4790,106 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              rollback:
+                description: The plan and the progress of a rollback.
+                nullable: true
+                properties:
+                  backup:
+                    description: The name of the backup.
+                    type: string
+                  digest:
+                    description: The digest of this plan, for `spec.rollback.confirm`.
+                    type: string
+                  location:
+                    description: The path of its archive, relative to the backup store.
+                    type: string
+                  revertCause:
+                    description: Why the rollback is being reverted, or was reverted.
+                    nullable: true
+                    type: string
+                  site:
+                    description: The name of the Site.
+                    type: string
+                  siteId:
+                    description: The ID of the Site.
+                    type: string
+                  stage:
+                    description: "The stage: `Planned`, `Preparing`, `Replacing`, `Reverting`, `Starting` or `Finished`."
+                    enum:
+                    - Planned
+                    - Preparing
+                    - Replacing
+                    - Reverting
+                    - Starting
+                    - Finished
+                    type: string
+                  stageTime:
+                    description: When the stage began.
+                    format: date-time
+                    type: string
+                  volumes:
+                    description: The PVCs that get another volume.
+                    items:
+                      description: A PVC in the plan of a rollback.
+                      properties:
+                        backupVolume:
+                          description: The PersistentVolume that the PVC had in the backup.
+                          nullable: true
+                          type: string
+                        bytes:
+                          description: The minimum size of a volume for that snapshot.
+                          format: int64
+                          nullable: true
+                          type: integer
+                        claim:
+                          description: The PVC, as `namespace/name`.
+                          type: string
+                        consistency:
+                          description: The state of the data in a copy of a volume.
+                          enum:
+                          - Stopped
+                          - Quiesced
+                          - Snapshot
+                          nullable: true
+                          type: string
+                        keptVolume:
+                          description: The PersistentVolume that the PVC has before the rollback, if any. It is kept.
+                          nullable: true
+                          type: string
+                        manifest:
+                          description: The PVC as JSON. The operator deletes the PVC and creates it again from this.
+                          type: string
+                        snapshotTime:
+                          description: When that snapshot was taken.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        volume:
+                          description: |-
+                            The existing PersistentVolume that the PVC gets. If unset, it gets a new volume from the
+                            backup's snapshot.
+                          nullable: true
+                          type: string
+                      required:
+                      - claim
+                      - manifest
+                      type: object
+                    type: array
+                  workloads:
+                    description: "The workloads that are stopped and started again. Example: `StatefulSet/acme/db`."
+                    items:
+                      type: string
+                    type: array
+                required:
+                - backup
+                - digest
+                - location
+                - site
+                - siteId
+                - stage
+                - stageTime
+                - volumes
+                type: object
               sites:
                 description: The number of Sites in each stage.
                 nullable: true

@@ -72,3 +72,20 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- fail (printf "Reprieve is already installed as release %s, and a cluster can have only one. To change it, run: helm upgrade %s" $release $release) }}
 {{- end }}
 {{- end }}
+
+{{- define "reprieve.drill" -}}
+{{- $drill := fromYaml (.Files.Get "files/drill.yaml") }}
+{{- $_ := set $drill.spec "schedule" .Values.drill.schedule }}
+{{- $_ := set $drill.spec "timeZone" .Values.drill.timeZone }}
+{{- $_ := set $drill.spec.sample "sites" .Values.drill.sites }}
+{{- toYaml $drill }}
+{{- end }}
+
+{{- /* The drill with the metadata by which Helm recognizes it as part of this release. */}}
+{{- define "reprieve.initialDrill" -}}
+{{- $drill := fromYaml (include "reprieve.drill" .) }}
+{{- $_ := set $drill.metadata "labels" (dict "app.kubernetes.io/managed-by" "Helm") }}
+{{- $_ := set $drill.metadata.annotations "meta.helm.sh/release-name" .Release.Name }}
+{{- $_ := set $drill.metadata.annotations "meta.helm.sh/release-namespace" .Release.Namespace }}
+{{- toJson $drill }}
+{{- end }}

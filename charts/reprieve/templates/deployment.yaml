@@ -80,6 +80,10 @@ spec:
             # Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
             - name: MALLOC_MMAP_THRESHOLD_
               value: "1048576"
+            {{- if and .Values.drill.enabled (not (.Capabilities.APIVersions.Has "reprieve.dev/v1alpha1/RestoreDrill")) }}
+            - name: REPRIEVE_INITIAL_DRILL
+              value: {{ include "reprieve.initialDrill" . | quote }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -1,10 +1,9 @@
-{{- /* Helm cannot install a CRD and its objects together, so the first upgrade creates the drill. */}}
+{{- /* Helm cannot install a CRD and its objects together. Until the CRD exists, the operator creates the drill. */}}
 {{- if and .Values.drill.enabled (.Capabilities.APIVersions.Has "reprieve.dev/v1alpha1/RestoreDrill") }}
-{{- $drill := fromYaml (.Files.Get "files/drill.yaml") }}
-{{- $_ := set $drill.spec "schedule" .Values.drill.schedule }}
-{{- $_ := set $drill.spec "timeZone" .Values.drill.timeZone }}
-{{- $_ := set $drill.spec.sample "sites" .Values.drill.sites }}
-{{- /* An uninstall must keep the drill, because its finalizer would wait for the removed operator. */}}
-{{- $_ := set $drill.metadata "annotations" (dict "helm.sh/resource-policy" "keep") }}
+{{- $drill := fromYaml (include "reprieve.drill" .) }}
+{{- $live := lookup "reprieve.dev/v1alpha1" "RestoreDrill" "" $drill.metadata.name }}
+{{- /* Helm would refuse the whole upgrade because of a drill that a user has created. */}}
+{{- if or (not $live) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $live) .Release.Name) }}
 {{- toYaml $drill }}
+{{- end }}
 {{- end }}

@@ -309,6 +309,10 @@ pub struct BackupRequirement {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 60, max = 31536000))]
     pub max_age_seconds: Option<i64>,
+    /// If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
+    /// `spec.data.snapshots`. Defaults to false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub snapshots: bool,
 }
 
 impl Default for BackupRequirement {
@@ -318,6 +322,7 @@ impl Default for BackupRequirement {
             drill_before_purge: false,
             drilled_within_seconds: None,
             max_age_seconds: None,
+            snapshots: false,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The Restore kind: restores deleted Sites and Apps, lost namespaces and individual objects.
 
+pub mod data;
 pub mod drill;
 pub mod report;
 
@@ -10,6 +11,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use self::data::{RestoreData, Rollback, RollbackStatus};
 use self::report::{
     EstimateBasis, ObjectCounts, RestoreFailure, SiteCounts, StageEstimate, VerifiedSite,
 };
@@ -34,7 +36,8 @@ use crate::api::time::Time;
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new Restore"),
     doc = "A Restore recreates deleted Sites and Apps, lost namespaces or individual objects from \
          backups. It restores several Sites in parallel and verifies every object by reading it \
-         back. It never overwrites an existing object.",
+         back. It never overwrites an existing object. With `spec.rollback`, it replaces the volumes of \
+         an existing Site instead, and keeps the previous ones.",
     printcolumn(
         name = "Sites",
         type_ = "integer",
@@ -95,6 +98,9 @@ use crate::api::time::Time;
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef)").message("include and exclude require the source deletionRequestRef, backupRefs or sites"))]
 #[x_kube(validation = Rule::new("(has(self.onConflict) ? self.onConflict : 'Fail') == (has(oldSelf.onConflict) ? oldSelf.onConflict : 'Fail')").message("onConflict is immutable; create a new Restore"))]
+#[x_kube(validation = Rule::new("(has(self.data) && has(self.data.from)) == (has(oldSelf.data) && has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from == oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) == (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) && has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses)").message("data is immutable; create a new Restore"))]
+#[x_kube(validation = Rule::new("has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) && has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) && (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims == oldSelf.rollback.claims)").message("only rollback.confirm can be changed; create a new Restore"))]
+#[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("rollback requires exactly one Site ID or Backup as the source, and no include or exclude"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.
     #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill)").message("source is immutable; create a new Restore"))]
@@ -151,6 +157,22 @@ pub struct RestoreSpec {
     /// set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_hooks: Option<bool>,
+    /// Where the data of PVCs comes from, and which StorageClasses they use. Immutable.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub data: Option<RestoreData>,
+    /// Rolls the volumes of one existing Site back to the backup. The workloads that use them are
+    /// stopped, the current volumes are kept, and no other object is restored. The operator writes a
+    /// plan to `status.rollback` and waits for its confirmation. Example: `{}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub rollback: Option<Rollback>,
     /// Set to true to stop the Restore before the next object. Restored objects are kept.
     /// Incomplete Sites report this in their status, and a new Restore can resume them. This cannot
     /// be undone.
@@ -393,6 +415,9 @@ pub struct RestoreStatus {
     /// restores record hooks in the Site's `status.restoreHooks`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub drill_hooks: BTreeMap<String, RestoreHooks>,
+    /// The plan and the progress of a rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackStatus>,
     /// When the restore started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,

@@ -5,6 +5,7 @@ use kube::Api;
 use super::observe::Facts;
 use crate::api::{Backup, Reason};
 use crate::backup::lists::running_restore;
+use crate::backup::snapshots::lifetime;
 use crate::cluster::{Context, Error, EventRecord, ObjectVersion, Result, delete_if_unchanged};
 use crate::store::{CatalogueEntry, Store, StoreError};
 
@@ -13,6 +14,7 @@ pub async fn expire(
     store: &Store,
     facts: &Facts,
     entry: &CatalogueEntry,
+    remaining: &[&CatalogueEntry],
 ) -> Result<()> {
     let matches_entry = |backup: &&Backup| {
         backup.status.as_ref().is_some_and(|s| s.location.as_ref() == Some(&entry.location))
@@ -30,6 +32,8 @@ pub async fn expire(
         store.unmark_expired(location).await.map_err(&failed)?;
         return Err(error);
     }
+    // Only the entry knows the snapshots, so mark them while it exists.
+    lifetime::expire(ctx, store, entry, remaining).await?;
     store.delete_marked_archive(location).await.map_err(&failed)?;
     ctx.metrics.expired_archives.inc();
     let text = format!("deleted expired backup {} from {}", entry.backup, entry.time);

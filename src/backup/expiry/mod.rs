@@ -101,7 +101,9 @@ impl Sweep<'_> {
                 swept.left_over.push(location);
             }
             for entry in verdict.expired {
-                act::expire(ctx, store, &facts, &entry).await?;
+                let remains = |it: &&CatalogueEntry| **it != entry && !swept.expired.contains(it);
+                let remaining: Vec<_> = archives.listing.entries.iter().filter(remains).collect();
+                act::expire(ctx, store, &facts, &entry, &remaining).await?;
                 swept.expired.push(entry);
             }
             Ok(())

@@ -1,6 +1,6 @@
 //! Compares a backup with an earlier backup of the same Site. Pure functions.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 
 use serde_json::{Value, json};
 
@@ -48,12 +48,12 @@ pub fn objects_lost(before: &Summary, now: &Summary) -> Option<(Reason, String)>
     })
 }
 
-/// Reports PVCs that are missing or have lost their volume. `replaced` maps a PVC to the volume
-/// whose data it has taken over.
+/// Reports PVCs that are missing or have lost their volume. `replaced` has each PVC with the
+/// volumes that its current one replaces.
 pub fn volumes_lost(
     before: &Summary,
     now: &Summary,
-    replaced: &BTreeMap<String, String>,
+    replaced: &BTreeSet<(String, String)>,
     rules: &[ClaimRule],
 ) -> Option<(Reason, String)> {
     let lost = |(claim, old): (&String, &String)| {
@@ -63,7 +63,7 @@ pub fn volumes_lost(
         }
         match now.volumes.get(claim) {
             Some(new) if new == old => None,
-            _ if replaced.get(claim) == Some(old) => None,
+            _ if replaced.contains(&(claim.clone(), old.clone())) => None,
             Some(new) => Some(format!("PVC {claim} was bound to {old} and is now bound to {new}")),
             None => Some(format!("PVC {claim} was bound to {old} and is now missing or unbound")),
         }
@@ -136,7 +136,7 @@ mod tests {
     fn reports_a_lost_volume_by_name() {
         let before = site(&[], &[("acme/data-0", "pv-old")]);
         let (gone, swapped) = (site(&[], &[]), site(&[], &[("acme/data-0", "pv-new")]));
-        let none = BTreeMap::new();
+        let none = BTreeSet::new();
         assert_eq!(volumes_lost(&before, &before, &none, &[]), None);
         for now in [&gone, &swapped] {
             let (reason, message) = volumes_lost(&before, now, &none, &[]).unwrap();

@@ -36,7 +36,7 @@ impl Tally {
     ) {
         let kind = format!("{}.{}", key.kind, key.group);
         *self.kinds.entry(kind.trim_end_matches('.').to_owned()).or_default() += 1;
-        if Claim::is(key) {
+        if key.is_pvc() {
             let object = live.and_then(JsonText::read).unwrap_or_else(object);
             self.claims.push(Claim::of(key, &object, state));
         }
@@ -70,7 +70,7 @@ pub async fn compare(
         None => None,
     };
     let peak = peak.filter(|peak| entry.time.seconds_since(peak.time) < PEAK_SECONDS);
-    let replaced = tally.claims.iter().filter_map(Claim::replaced_volume).collect();
+    let replaced = tally.claims.iter().flat_map(Claim::replaced_volumes).collect();
 
     let mut loss = incomplete_restore(store, job, &last).await?.or_else(|| {
         let volumes = decide::volumes_lost(&before, &summary, &replaced, &job.claim_rules);

@@ -66,8 +66,10 @@ async fn list_retained(ctx: &Context, kind: &ApiResource) -> kube::Result<Vec<Re
     let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), kind);
     let mut kept = vec![];
     let mut pages = Pages::of(PAGE);
+    // The operator's own snapshots expire with their backups instead.
+    let labels = format!("{},{}", names::LABEL_KEPT, snapshot_lists::not_ours());
     while let Some(params) = pages.next() {
-        let page = api.list(&params.clone().labels(names::LABEL_KEPT)).await?;
+        let page = api.list(&params.clone().labels(&labels)).await?;
         pages.advance(&page.metadata);
         kept.extend(page.iter().map(|live| from_live(kind, live)));
     }

@@ -1,5 +1,5 @@
 //! Keeps the `Verified` condition consistent with the backup store. It becomes false if the archive
-//! cannot be read with the current keys, and true when the archive is readable again.
+//! cannot be read with the current keys or a snapshot is missing, and true when that is repaired.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +8,12 @@ use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use crate::api::{Backup, ConditionType, Conditions, LastBackup, Reason, Site};
+use crate::api::{Backup, LastBackup, Reason, Site};
 use crate::backup::decide::reverified;
 use crate::backup::lists::{PAGE, backups_of};
-
+use crate::backup::snapshots::lifetime as snapshots;
 use crate::cluster::{Context, During, Error, Pages, Result, patch_site_status, write_status};
+use crate::snapshots::staging::Availability;
 use crate::store::{Damage, Expected, Identity, Store, StoreError};
 
 const MAX_IN_FLIGHT: usize = 8;
@@ -28,8 +29,9 @@ pub async fn all(ctx: &Context, store: &Store) -> Result<()> {
         let checks = backups.map(|backup| async move {
             let (location, expected) = archive_of(&backup)?;
             let id = expected.site.id.clone();
-            let is_sound =
-                backup.is_verified() && passes_quick_check(store, &location, expected).await;
+            let is_sound = backup.is_verified()
+                && passes_quick_check(store, &location, expected).await
+                && matches!(snapshots::check(ctx, store, &backup).await, Ok(Availability::Ready));
             (!is_sound).then_some(id)
         });
         let checks: Vec<_> = checks.collect();
@@ -54,8 +56,7 @@ async fn passes_quick_check(store: &Store, location: &str, expected: Expected) -
 /// Returns the archive of a Backup that is or once was verified.
 fn archive_of(backup: &Backup) -> Option<(String, Expected)> {
     let status = backup.status.as_ref()?;
-    let verified = status.conditions.get(ConditionType::Verified)?;
-    if !backup.is_verified() && verified.reason != Reason::ArchiveInvalid.as_str() {
+    if !backup.is_verified() && backup.damage().is_none() {
         return None;
     }
     let site = status.site.clone()?;
@@ -92,9 +93,20 @@ pub async fn site(ctx: &Context, store: &Store, id: &str) -> Result<()> {
             }
             // A newer release wrote the archive.
             Err(StoreError::Archive { damage: Damage::Format(_), .. }) => continue,
-            read => read.err(),
+            Err(damage) => Some((Reason::ArchiveInvalid, damage.to_string())),
+            Ok(_) => match snapshots::check(ctx, store, backup).await? {
+                Availability::Ready => None,
+                Availability::Missing(why) => Some((Reason::SnapshotMissing, why)),
+                Availability::Unknown(why) => {
+                    tracing::warn!(
+                        "cannot check the snapshots of Backup {}: {why}",
+                        backup.name_any()
+                    );
+                    continue;
+                }
+            },
         };
-        if let Some((status, event)) = reverified(old, damage.as_ref(), ctx.now()) {
+        if let Some((status, event)) = reverified(old, damage, ctx.now()) {
             write_status(&api, backup, Some(old), &status, false).await?;
             ctx.record_event(backup, &event).await;
             backup.status = Some(status);

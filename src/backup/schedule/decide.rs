@@ -199,7 +199,7 @@ fn parse_schedule(spec: &BackupSchedule, site: &Site) -> Result<Schedule, String
     let table =
         Schedule::new("spec.backup", &spec.schedule, spec.time_zone.as_deref(), Some(&uid))?;
     // Hooks typically dump databases, so spread Sites with hooks individually instead of in groups.
-    Ok(if site.hooks().before_backup.is_empty() { table.in_groups(GROUPS) } else { table })
+    Ok(if site.hooks().run_in_backups() { table } else { table.in_groups(GROUPS) })
 }
 
 #[cfg(test)]

@@ -153,7 +153,11 @@ pub fn monthly_drill() -> api::RestoreDrill {
         sample,
         timeout_seconds: 3600,
     };
-    api::RestoreDrill::new("monthly", spec)
+    let mut drill = api::RestoreDrill::new("monthly", spec);
+    // Helm must never delete it. It may be a user's copy, and after an uninstall its finalizer would
+    // wait for the removed operator.
+    drill.metadata.annotations = Some([("helm.sh/resource-policy".into(), "keep".into())].into());
+    drill
 }
 
 fn chart() -> Value {

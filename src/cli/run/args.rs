@@ -7,8 +7,10 @@ use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 use url::Url;
 
+use crate::api::RestoreDrill;
 use crate::cluster::runtime::leader_election::LeaseConfig;
 use crate::cluster::{DEFAULT_CONCURRENCY, chain};
+use crate::drill;
 use crate::notify::PageSettings;
 use crate::store::{PageFiles, StoreArgs, StoreError};
 
@@ -64,6 +66,22 @@ pub struct Args {
         value_parser = clap::value_parser!(u16).range(1..=256)
     )]
     pub(super) concurrency: u16,
+
+    /// The number of CSI snapshots that may be in progress, from 1 to 10000. Other backups wait. A
+    /// Site with more PVCs than this is backed up alone.
+    #[arg(
+        long,
+        env = "REPRIEVE_MAX_SNAPSHOTS",
+        value_name = "NUMBER",
+        default_value_t = 32,
+        value_parser = clap::value_parser!(u16).range(1..=10_000)
+    )]
+    pub(super) max_snapshots: u16,
+
+    /// A RestoreDrill, as JSON, to create if none has its name. The Helm chart sets this until its
+    /// first upgrade.
+    #[arg(long, env = "REPRIEVE_INITIAL_DRILL", value_name = "JSON", value_parser = drill::initial::parse)]
+    pub(super) initial_drill: Option<Box<RestoreDrill>>,
 
     /// How long standby operators wait after the leader's last renewal before they take over. Use
     /// whole seconds, such as 15s. Leader election cannot be disabled.

@@ -21,6 +21,7 @@ use tracing_subscriber::EnvFilter;
 use self::args::LogFormat;
 use self::health::{Readiness, Stage};
 use self::ownership::StoreMetrics;
+use crate::api::RestoreDrill;
 use crate::cli::kubeconfig;
 use crate::cluster::client::concurrency_limit::Limiter;
 use crate::cluster::client::fence::{Term, client_without_retries, fenced_client, limited_client};
@@ -104,6 +105,8 @@ async fn run(args: &Args) -> Result<ExitCode> {
             pages,
             takeover_after: Duration::from_secs(args.store_takeover_seconds),
             keys_secret: args.keys_secret.clone(),
+            max_snapshots: args.max_snapshots,
+            initial_drill: args.initial_drill.clone(),
         },
         ready: ready.clone(),
         metrics,
@@ -136,6 +139,8 @@ struct Settings {
     pages: Option<PageSettings>,
     takeover_after: Duration,
     keys_secret: Option<String>,
+    max_snapshots: u16,
+    initial_drill: Option<Box<RestoreDrill>>,
 }
 
 struct Operator {
@@ -274,7 +279,7 @@ impl Drop for ControllerTasks {
 }
 
 async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: Shutdown) {
-    let Settings { pages, takeover_after, keys_secret } = settings;
+    let Settings { pages, takeover_after, keys_secret, max_snapshots, initial_drill } = settings;
     let mut owner = ownership::Controller::new(&ctx, &store, takeover_after);
     let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
     spawn_all([
@@ -283,9 +288,10 @@ async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: S
         site::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         site::recreate::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         deletion::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        backup::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        backup::run(ctx.clone(), store.clone(), max_snapshots, down.clone()).boxed(),
         restore::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         drill::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        drill::initial::create(ctx.clone(), initial_drill, down.clone()).boxed(),
         notify::run(ctx, store, pages, down).boxed(),
     ])
     .await;

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use prometheus_client::metrics::gauge::Gauge;
@@ -118,7 +117,7 @@ impl Controller {
         let ownership = match &mut self.ownership {
             Some(ownership) => ownership,
             missing @ None => {
-                let cluster = cluster_id(&self.ctx).await?;
+                let cluster = self.ctx.cluster_id().await?;
                 tracing::info!(%cluster, "identified this cluster by the UID of kube-system");
                 let seen = seen_owner(before);
                 missing.insert(Ownership::new(&self.store, &cluster, self.takeover_after, seen))
@@ -194,11 +193,4 @@ async fn read_or_create(api: &Api<Lease>) -> Result<Lease> {
     lease.metadata.name = Some(names::STORE_LEASE.to_owned());
     create_if_absent(api, &lease).await?;
     api.get(names::STORE_LEASE).await.during(operation)
-}
-
-async fn cluster_id(ctx: &Context) -> Result<String> {
-    let operation = "read the UID of the namespace kube-system";
-    let api: Api<Namespace> = Api::all(ctx.client.clone());
-    let namespace = api.get("kube-system").await.during(operation)?;
-    namespace.uid().ok_or_else(|| Error::other(operation, "the UID is missing"))
 }

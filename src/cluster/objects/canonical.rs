@@ -41,8 +41,13 @@ const DERIVED_ANNOTATIONS: [&str; 12] = [
     "volume.beta.kubernetes.io/storage-provisioner",
 ];
 
-/// Finalizers that indicate a deletion in progress, or that the operator adds automatically.
-const DERIVED_FINALIZERS: [&str; 3] = [names::FINALIZER, "foregroundDeletion", "orphan"];
+/// The finalizer that a PVC has while a snapshot of it is being taken.
+pub const SNAPSHOT_SOURCE_FINALIZER: &str =
+    "snapshot.storage.kubernetes.io/pvc-as-source-protection";
+
+/// Finalizers that indicate an operation in progress, or that the operator adds automatically.
+const DERIVED_FINALIZERS: [&str; 4] =
+    [names::FINALIZER, "foregroundDeletion", "orphan", SNAPSHOT_SOURCE_FINALIZER];
 
 /// Labels on a Job's Pods that contain the Job's UID or name.
 const JOB_LABELS: [&str; 4] = [

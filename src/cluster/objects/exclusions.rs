@@ -5,6 +5,7 @@
 use serde_json::Value;
 
 use crate::api::names;
+use crate::cluster::objects::disks::snapshots::{GROUP, SNAPSHOT};
 use crate::cluster::objects::key::group_of;
 
 /// Kinds that the cluster generates to describe other objects.
@@ -65,17 +66,18 @@ pub fn is_derived(live: &Value) -> bool {
             let by = labels["endpointslice.kubernetes.io/managed-by"].as_str().unwrap_or_default();
             by.ends_with("-controller.k8s.io")
         }
+        (GROUP, SNAPSHOT) => !labels[names::LABEL_SNAPSHOT_FOR].is_null(),
         ("", "ConfigMap") => name == "kube-root-ca.crt",
         (group, TARGET_GROUP_BINDING) => has_stack_label(group, labels),
         _ => false,
     }
 }
 
-/// Whether the object is a CronJob's or hook's Job, or the Pod of a Job. These appear and disappear
-/// while the site is unchanged, and restores do not need them.
+/// Whether the object is a CronJob's or hook's Job, the Pod of a Job, or one of the operator's
+/// VolumeSnapshots. These appear and disappear while the site is unchanged, and restores do not need them.
 pub fn is_ephemeral(live: &Value) -> bool {
     match (group_of(live), live["kind"].as_str().unwrap_or_default()) {
-        ("batch", "Job") => is_derived(live),
+        ("batch", "Job") | (GROUP, SNAPSHOT) => is_derived(live),
         ("", "Pod") => controller(live) == Some("Job"),
         _ => false,
     }

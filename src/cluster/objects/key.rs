@@ -48,6 +48,10 @@ impl ObjectKey {
     pub fn is(&self, group: &str, kind: &str) -> bool {
         self.group == group && self.kind == kind
     }
+
+    pub fn is_pvc(&self) -> bool {
+        self.is("", "PersistentVolumeClaim")
+    }
 }
 
 impl fmt::Display for ObjectKey {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{TimeDelta, Utc};
-use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use kube::{Client, Resource};
-use tokio::sync::Mutex;
+use kube::{Api, Client, Resource};
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::api::Time;
 use crate::cluster::client::clock::api_server_time;
-use crate::cluster::client::error::{Error, Result};
+use crate::cluster::client::error::{During, Error, Result};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::{Kinds, discover};
 use crate::cluster::objects::pages::Lists;
@@ -50,6 +50,7 @@ pub struct Context {
     recorders: Arc<[Recorder]>,
     kinds: Arc<Mutex<Option<Discovered>>>,
     api_time: Arc<Mutex<Option<(Instant, Time)>>>,
+    cluster_id: Arc<OnceCell<String>>,
     ahead: TimeDelta,
 }
 
@@ -81,6 +82,7 @@ impl Context {
             recorders,
             kinds: Arc::default(),
             api_time: Arc::default(),
+            cluster_id: Arc::default(),
             ahead: TimeDelta::zero(),
         }
     }
@@ -110,6 +112,17 @@ impl Context {
         let (requested, time) = (Instant::now(), api_server_time(&self.client).await?);
         *self.api_time.lock().await = Some((requested, time));
         Ok(time)
+    }
+
+    /// Returns the UID of the namespace `kube-system`, which identifies the cluster.
+    pub async fn cluster_id(&self) -> Result<String> {
+        let read = async || {
+            let operation = "read the UID of the namespace kube-system";
+            let api: Api<Namespace> = Api::all(self.client.clone());
+            let namespace = api.get("kube-system").await.during(operation)?;
+            namespace.metadata.uid.ok_or_else(|| Error::other(operation, "the UID is missing"))
+        };
+        self.cluster_id.get_or_try_init(read).await.cloned()
     }
 
     /// Returns the served kinds, discovered at most `max_age` ago. Backups and irreversible steps

@@ -55,6 +55,10 @@ metrics! {
         pub expiry_failures: Counter = "expiry_failures",
         /// Backups that refer to an earlier archive because the site had not changed
         pub unchanged_backups: Counter = "unchanged_backups",
+        /// CSI snapshots that backups have taken and that became ready
+        pub snapshots: Counter = "snapshots",
+        /// CSI snapshots that count towards the limit of snapshots in progress
+        pub snapshots_in_progress: Gauge = "snapshots_in_progress",
         /// Deletions of Sites, Apps and CustomResourceDefinitions that had no DeletionRequest and
         /// bypassed the guard
         pub unexpected_deletes: Family<Kind, Counter> = "unexpected_deletes",

@@ -12,13 +12,13 @@ use crate::api::{
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{Ending, rejections, unmet_condition};
-use crate::deletion::facts::workload::Edit;
 use crate::deletion::facts::{Facts, count};
 use crate::deletion::gates::GATES;
 use crate::deletion::gates::approvals::record_rejections;
 use crate::deletion::gates::input::{GateInput, Verdict, window_end};
 use crate::deletion::gates::token::PurgeToken;
 use crate::deletion::plan::digest::digest;
+use crate::hold::workload::Edit;
 
 /// The requeue interval of an open request. The guard and the alerts can change at any time.
 pub(super) const REQUEUE_IDLE: Duration = Duration::from_secs(10);
@@ -138,6 +138,7 @@ pub(super) fn evaluate_gates(
                 reason,
                 Reason::AwaitingApprovals
                     | Reason::BackingUp
+                    | Reason::WaitingForSnapshots
                     | Reason::NotConfirmed
                     | Reason::VolumeNotRetained
                     | Reason::ExternalNotRetained
@@ -151,6 +152,7 @@ pub(super) fn evaluate_gates(
                 | Reason::WithinLimits
                 | Reason::AwaitingApprovals
                 | Reason::BackingUp
+                | Reason::WaitingForSnapshots
                 | Reason::NotConfirmed
                 | Reason::VolumeNotRetained
                 | Reason::ExternalNotRetained

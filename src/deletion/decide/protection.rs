@@ -12,9 +12,9 @@ use crate::deletion::facts::SiteFacts;
 use crate::deletion::facts::backup::{
     backup_of, initial_backup_of, is_verified, needs_new_backup, sequence_number,
 };
-use crate::deletion::facts::workload::Edit;
 use crate::deletion::gates::backups::{expires_early, keep_until, next_backup_at};
 use crate::deletion::gates::input::{GateInput, effective_policies, pending_entities};
+use crate::hold::workload::Edit;
 
 /// Extra time for which a backup is kept, so that its expiry need not be extended for each purge.
 const KEEP_MARGIN_SECONDS: i64 = 86_400;

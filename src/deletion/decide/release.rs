@@ -16,9 +16,9 @@ use crate::cluster::EventRecord;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::external::object::ExternalObject;
 use crate::deletion::facts::request::{Ending, recorded_ending};
-use crate::deletion::facts::workload::{Edit, HeldKind, HeldObject};
 use crate::deletion::gates::approvals::record_rejections;
 use crate::deletion::gates::input::GateInput;
+use crate::hold::workload::{Edit, HeldKind, HeldObject};
 
 pub(super) fn release(
     input: &GateInput<'_>,

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 
 use super::entity::LiveEntity;
-use super::{ArchiveState, SiteFacts};
+use super::{ArchiveState, Shutdown, SiteFacts};
 use crate::api::{Backup, ConditionType, Conditions, PlanBackup, PlanEntity, Reason};
 
 /// Returns the newest Backup of a Site that was created for this request.
@@ -52,13 +52,22 @@ pub(crate) fn backup_damage(site: &SiteFacts) -> Option<&str> {
     if let ArchiveState::Damaged(why) = &site.archive {
         return Some(why);
     }
-    let verified = backup_of(site)?.status.as_ref()?.conditions.get(ConditionType::Verified)?;
-    (verified.reason == Reason::ArchiveInvalid.as_str()).then_some(verified.message.as_str())
+    backup_of(site)?.damage()
 }
 
 /// Whether the newest Backup must be replaced before the entity is purged.
 pub(crate) fn needs_new_backup(live: LiveEntity<'_>) -> bool {
-    backup_is_outdated(live) || backup_damage(live.site()).is_some()
+    backup_is_outdated(live)
+        || backup_damage(live.site()).is_some()
+        || backup_of(live.site()).is_some_and(lacks_snapshots)
+        || pending_final_snapshot(live).is_some_and(|(_, state)| state == Shutdown::Stopped)
+}
+
+/// Whether a Backup failed because of its snapshots. Unlike a hook, they can be tried again.
+fn lacks_snapshots(backup: &Backup) -> bool {
+    let stalled = backup.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Stalled));
+    let reasons = [Reason::SnapshotFailed, Reason::SnapshotUnsupported].map(Reason::as_str);
+    stalled.is_some_and(|it| reasons.contains(&it.reason.as_str()))
 }
 
 /// Converts a Backup to its record in the plan. Returns `None` unless it is verified.
@@ -105,4 +114,14 @@ pub(crate) fn record_backups(site: &SiteFacts, entity: &mut PlanEntity) {
     let initial = recorded.filter(still_best).unwrap_or_else(|| first.clone());
     entity.initial_backup = (initial.digest != newest.digest).then_some(initial);
     entity.backup = Some(newest);
+}
+
+/// Returns a PVC of the entity that needs a final snapshot. One that is still stopping comes first.
+pub(crate) fn pending_final_snapshot(live: LiveEntity<'_>) -> Option<(&str, Shutdown)> {
+    let all = &live.site().shutdowns;
+    if all.is_empty() {
+        return None;
+    }
+    let own = live.claims().filter_map(|claim| Some((claim.name.as_str(), *all.get(&claim.name)?)));
+    own.min_by_key(|(_, state)| *state == Shutdown::Stopped)
 }

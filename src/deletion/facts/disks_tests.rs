@@ -7,10 +7,10 @@ use crate::api::{EntityPhase, Reason, RequestState, names};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Effect;
 use crate::deletion::facts::Facts;
-use crate::deletion::facts::workload::Disk;
 use crate::deletion::tests::fixtures::{
     Gated, app_facts, at, claim, edited, keep, owner, workload,
 };
+use crate::hold::workload::Disk;
 
 /// A VolumeSnapshotContent for a snapshot in namespace `a`.
 fn content(name: &str, owners: &[&str], claim: Option<&str>) -> HeldObject {

@@ -7,13 +7,13 @@ use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 
-use super::workload::{HeldKind, HeldObject};
 use super::{AppFacts, Facts, SiteFacts};
 use crate::api::{
     App, AppliedObject, Deletion, DeletionPhase, NamespaceRef, PlanApp, PlanEntity, TargetKind,
     Time, names,
 };
 use crate::cluster::ObjectVersion;
+use crate::hold::workload::{HeldKind, HeldObject};
 
 #[derive(Clone, Copy, Debug)]
 pub enum LiveEntity<'a> {

@@ -6,12 +6,12 @@ pub(crate) mod backup;
 mod disks;
 pub mod entity;
 pub mod external;
+pub mod final_snapshot;
 pub mod finalizers;
 pub mod matchers;
 mod planned;
 pub mod purge_ledger;
 pub mod request;
-pub mod workload;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -23,12 +23,12 @@ use self::api_backends::ApiBackend;
 use self::external::object::ExternalObject;
 use self::finalizers::WithFinalizers;
 use self::purge_ledger::RollingFacts;
-use self::workload::{Claim, HeldObject};
 use crate::api::{
     App, Backup, Deletion, DeletionPolicySpec, DeletionRequest, PlanEntity, Site, Target, Time,
     names,
 };
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
+use crate::hold::workload::{Claim, HeldObject};
 
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -128,6 +128,8 @@ pub struct SiteFacts {
     pub backups: Vec<Backup>,
     pub archive: ArchiveState,
     pub claims: Vec<Claim>,
+    /// The PVCs whose Pods have begun to stop since the newest Backup took their snapshots.
+    pub shutdowns: BTreeMap<String, Shutdown>,
     /// The custom resources that own data outside the cluster.
     pub external: Vec<ExternalObject>,
     /// Why that list may be incomplete.
@@ -148,6 +150,13 @@ pub struct SiteFacts {
     pub bypassed_guard: bool,
 }
 
+/// The state of a PVC that was in use when its last snapshot was taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shutdown {
+    Stopping,
+    Stopped,
+}
+
 impl SiteFacts {
     /// Creates facts that contain only the Site and its namespaces.
     pub fn of(site: Site, namespaces: Vec<Namespace>) -> Self {
@@ -158,6 +167,7 @@ impl SiteFacts {
             backups: vec![],
             archive: ArchiveState::NotRead,
             claims: vec![],
+            shutdowns: BTreeMap::new(),
             external: vec![],
             external_read_error: None,
             held: vec![],

@@ -5,13 +5,13 @@ use kube::ResourceExt;
 use super::api_backends::ApiBackend;
 use super::entity::LiveEntity;
 use super::finalizers::WithFinalizers;
-use super::workload::{Claim, HeldObject};
 use super::{SiteFacts, count};
 use crate::api::{
     App, AppliedObject, EntityPhase, NamespaceRef, PlanApp, PlanApplied, PlanEntity, PlanServed,
     PlanSite, Protection, TargetKind, VolumeProtection,
 };
 use crate::cluster::objects::digest::digest_of;
+use crate::hold::workload::{Claim, HeldObject};
 
 impl SiteFacts {
     pub fn planned(&self) -> PlanEntity {

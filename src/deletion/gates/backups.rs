@@ -10,10 +10,10 @@ use crate::api::{
 };
 use crate::deletion::facts::backup::{
     backup_damage, backup_is_outdated, backup_of, initial_backup_of, is_verified, needs_new_backup,
-    sequence_number,
+    pending_final_snapshot, sequence_number,
 };
 use crate::deletion::facts::entity::LiveEntity;
-use crate::deletion::facts::{ArchiveState, PriorPurge};
+use crate::deletion::facts::{ArchiveState, PriorPurge, Shutdown};
 
 /// The number of Backups that are created without a delay when they keep becoming outdated.
 const IMMEDIATE_BACKUPS: u64 = 4;
@@ -119,6 +119,15 @@ pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
         }
         if backup_is_outdated(live) {
             return Verdict::closed(Reason::BackupOutdated, outdated(input, live, entity));
+        }
+        if let Some((claim, state)) = pending_final_snapshot(live) {
+            let message = match state {
+                Shutdown::Stopping => {
+                    format!("waiting for the Pods of PVC {claim} to stop before its final snapshot")
+                }
+                Shutdown::Stopped => format!("taking the final snapshot of PVC {claim}"),
+            };
+            return Verdict::closed(Reason::WaitingForSnapshots, message);
         }
         match backup_of(live.site()) {
             Some(backup) if is_verified(backup) => {

@@ -9,7 +9,7 @@ use crate::api::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestState};
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::count;
 use crate::deletion::facts::request::next_entity;
-use crate::deletion::facts::workload::Claim;
+use crate::hold::workload::Claim;
 
 /// Words a fix to the immutable spec. A request that holds entities must be cancelled first.
 fn advice(input: &GateInput<'_>, fix: &str) -> String {

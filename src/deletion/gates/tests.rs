@@ -10,13 +10,13 @@ use crate::api::{
 };
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::purge_ledger::Ledger;
-use crate::deletion::facts::workload::Disk;
 use crate::deletion::facts::{PriorPurge, SiteFacts};
 use crate::deletion::gates::approvals::{approvals_required, count_approvals};
 use crate::deletion::gates::backups::keep_until;
 use crate::deletion::gates::input::window_end;
 use crate::deletion::gates::token::{PurgeToken, finish, permit};
 use crate::deletion::tests::fixtures::*;
+use crate::hold::workload::Disk;
 
 const ALL: [ConditionType; 7] = [
     ConditionType::ScopeValid,

@@ -10,13 +10,14 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::cache::Cache;
-use super::workloads::{Sites, api_kind, list_error, owners};
+use super::workloads::{Sites, list_error, owners};
 use crate::cluster::client::request;
 use crate::cluster::objects::pages::{Freshness, list};
 use crate::cluster::{Context, During, Result};
 use crate::deletion::facts::api_backends::{
     ApiBackend, aggregated_api_backend, conversion_backend, webhook_backends,
 };
+use crate::hold::read::api_kind;
 
 const WEBHOOKS: [(&str, &str); 2] = [
     ("ValidatingWebhookConfiguration", "validatingwebhookconfigurations"),

@@ -10,7 +10,7 @@ use kube::{Resource, ResourceExt};
 use serde_json::Value;
 
 use super::backup_diff::archived;
-use super::workloads::{CONCURRENCY, version_of};
+use super::workloads::CONCURRENCY;
 use crate::api::{App, DeletionRequest, TargetKind, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::canonical::canonical_form;
@@ -21,6 +21,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::unapproved_delete::is_request_for;
 use crate::cluster::{Context, During, Error, Pages, Result};
 use crate::deletion::facts::{AppFacts, OwnObject, SiteFacts};
+use crate::hold::read::version_of;
 use crate::store::Store;
 
 /// The page size, which is small because one object can have 256 KiB of annotations.

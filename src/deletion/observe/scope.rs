@@ -10,13 +10,16 @@ use super::apps::observe_apps;
 use super::memory::Memory;
 use super::{api_backends, finalizers, sites, workloads};
 use crate::api::{DeletionRequest, PlanEntity, Site, Target, TargetKind, Time};
+use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::{
     Context, During, EntityRef, EntityRow, FEW_IDS, Result, by_id, by_name, list_entities, lookup,
 };
+use crate::deletion::facts::final_snapshot;
 use crate::deletion::facts::request::just_confirmed;
-use crate::deletion::facts::workload::HeldObject;
 use crate::deletion::facts::{AppFacts, OpenRequest, SiteFacts, app_key};
 use crate::deletion::plan::are_too_many;
+use crate::hold::workload::HeldObject;
 
 /// The maximum number of IDs for which a plan lists individual workloads.
 const MAX_DETAILED_IDS: usize = 100;
@@ -53,9 +56,20 @@ pub(super) async fn observe_planned(
     sites::read_claims(ctx, &mut sites).await?;
     sites::read_backups(ctx, &mut sites, request).await?;
     workloads::read(ctx, &mut sites).await?;
+    read_shutdowns(ctx, &mut sites).await?;
     finalizers::read_where_stuck(ctx, &memory.finalizers, &mut sites).await;
     let left_behind = workloads::left_behind(ctx, planned, &sites).await?;
     Ok(ScopeFacts { sites, apps, left_behind, ..Default::default() })
+}
+
+async fn read_shutdowns(ctx: &Context, sites: &mut BTreeMap<String, SiteFacts>) -> Result<()> {
+    let claims = sites.values().flat_map(final_snapshot::claims_in_use);
+    let namespaces = claims.map(|claim| split_claim(claim).0.to_owned()).collect();
+    let users = ClaimUsers::read(&ctx.client, &namespaces).await?;
+    for site in sites.values_mut() {
+        site.shutdowns = final_snapshot::shutdowns(site, &users, ctx.now());
+    }
+    Ok(())
 }
 
 fn sites_of(apps: &BTreeMap<(String, String), AppFacts>) -> impl Iterator<Item = String> {

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::cache::Cache;
-use super::workloads::{CONCURRENCY, Sites, owners, parse_workload, read_snapshots};
+use super::workloads::{CONCURRENCY, Sites, owners, read_snapshots};
 use crate::api::{App, AppSpec, Backup, DeletionRequest, Inventory, Site, TargetKind, Time, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
@@ -22,7 +22,8 @@ use crate::cluster::objects::site_objects::{self, Count};
 use crate::cluster::objects::unapproved_delete::is_request_for;
 use crate::cluster::{Context, During, EntityRow, Error, ObjectVersion, Result, by_name};
 use crate::deletion::facts::SiteFacts;
-use crate::deletion::facts::workload::{Claim, Disk, HeldKind};
+use crate::hold::read::parse_workload;
+use crate::hold::workload::{Claim, Disk, HeldKind};
 
 /// The number of names per label selector. Selectors are part of the URL, which is only safe up to
 /// a few kB.

@@ -3,31 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 use kube::api::Api;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::api::{EntityPhase, NamespaceRef, PlanEntity, TargetKind, names};
-use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::disks::volumes::claim_templates;
+use crate::api::{EntityPhase, NamespaceRef, PlanEntity, TargetKind};
 use crate::cluster::objects::disks::{snapshot_lists, snapshots};
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
-use crate::cluster::{Context, Error, ObjectVersion, Result, by_name, is_not_found};
+use crate::cluster::{Context, Error, Result, by_name, is_not_found};
 use crate::deletion::facts::SiteFacts;
-use crate::deletion::facts::workload::{Claim, Disk, HeldKind, HeldObject};
+use crate::hold::read::{list_workloads, owner_uids, parse_workload};
+use crate::hold::workload::{Claim, Disk, HeldKind, HeldObject};
 
 pub(super) const CONCURRENCY: usize = 16;
-/// The workload kinds to read: API version, kind, plural and hold category.
-const WORKLOADS: [(&str, &str, &str, HeldKind); 5] = [
-    ("apps/v1", "Deployment", "deployments", HeldKind::Deployment),
-    ("apps/v1", "StatefulSet", "statefulsets", HeldKind::StatefulSet),
-    ("apps/v1", "ReplicaSet", "replicasets", HeldKind::ReplicaSet),
-    ("apps/v1", "DaemonSet", "daemonsets", HeldKind::KeepsRunning),
-    ("batch/v1", "CronJob", "cronjobs", HeldKind::CronJob),
-];
-
 pub(super) type Sites = BTreeMap<String, SiteFacts>;
 
 /// Adds its workloads and snapshot contents to each Site. Volumes are read with the PVCs.
@@ -78,54 +67,17 @@ pub(super) async fn left_behind(
     Ok(left)
 }
 
-/// Lists the workloads in these namespaces, in the order of [`WORKLOADS`], which the plan
-/// preserves.
 async fn workloads(
     ctx: &Context,
     owners: &HashMap<String, Vec<String>>,
 ) -> Result<Vec<HeldObject>> {
-    let namespaces = &owners.keys().cloned().collect();
-    let lists = WORKLOADS.map(|(api_version, kind_name, plural, held)| async move {
-        let kind = api_kind(api_version, kind_name, plural, true);
-        in_namespaces(&ctx.client, &kind, namespaces, |live| workload(held, kind_name, &live)).await
-    });
-    Ok(try_join_all(lists).await.map_err(list_error)?.into_iter().flatten().flatten().collect())
+    let namespaces = owners.keys().cloned().collect();
+    let all = list_workloads(&ctx.client, &namespaces, |held, _| held).await;
+    all.map_err(list_error)
 }
 
 pub(super) fn list_error(error: CollectError) -> Error {
     Error::other("list the objects that a hold affects", error)
-}
-
-pub(super) fn api_kind(api_version: &str, kind: &str, plural: &str, namespaced: bool) -> Kind {
-    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let resource = kube::discovery::ApiResource {
-        group: group.to_owned(),
-        version: version.to_owned(),
-        api_version: api_version.to_owned(),
-        kind: kind.to_owned(),
-        plural: plural.to_owned(),
-    };
-    Kind { resource, namespaced }
-}
-
-/// Classifies a workload. Returns `None` for a Deployment's ReplicaSet that has no hold record.
-fn workload(kind: HeldKind, kind_name: &str, live: &Value) -> Option<HeldObject> {
-    let owners = live["metadata"]["ownerReferences"].as_array();
-    let controller = owners.into_iter().flatten().find(|o| o["controller"] == true);
-    let recorded = !live["metadata"]["annotations"][names::ANNOTATION_FORMER].is_null();
-    let kind = match (kind, controller) {
-        (HeldKind::ReplicaSet, Some(of)) if of["kind"] == "Deployment" => {
-            if !recorded {
-                return None;
-            }
-            HeldKind::Copy
-        }
-        // Its controller would revert any change, so it keeps running and the plan lists it. The
-        // volumes of its PVCs are still retained.
-        (_, Some(_)) => HeldKind::KeepsRunning,
-        (kind, None) => kind,
-    };
-    Some(parse_workload(kind, kind_name, live))
 }
 
 /// Reads the snapshot contents of these Sites, if the cluster has the snapshot API. Queries it
@@ -183,11 +135,6 @@ struct Snapshot {
     terminating: bool,
 }
 
-fn owner_uids(live: &Value) -> Vec<String> {
-    let owners = live["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-    owners.filter_map(|owner| owner["uid"].as_str().map(str::to_owned)).collect()
-}
-
 /// Looks up a snapshot for each PVC whose volume is lost or terminating.
 pub(super) async fn read_snapshots(ctx: &Context, sites: &mut Sites) -> Result<()> {
     let claims = sites.values_mut().flat_map(|site| &mut site.claims);
@@ -201,70 +148,6 @@ pub(super) async fn read_snapshots(ctx: &Context, sites: &mut Sites) -> Result<(
         claim.snapshot = snapshot;
     }
     Ok(())
-}
-
-/// Extracts the fields that hold decisions need from a live object.
-pub(super) fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObject {
-    let metadata = &live["metadata"];
-    let mut spec = json!({});
-    for field in [
-        "replicas",
-        "suspend",
-        "persistentVolumeClaimRetentionPolicy",
-        "persistentVolumeReclaimPolicy",
-        "deletionPolicy",
-        "volumeSnapshotRef",
-    ] {
-        if !live["spec"][field].is_null() {
-            spec[field] = live["spec"][field].clone();
-        }
-    }
-    let mut own = json!({ "uid": metadata["uid"] });
-    if !metadata["deletionTimestamp"].is_null() {
-        own["deletionTimestamp"] = metadata["deletionTimestamp"].clone();
-    }
-    if let Some(record) = metadata["annotations"][names::ANNOTATION_FORMER].as_str() {
-        own["annotations"] = json!({ (names::ANNOTATION_FORMER): record });
-    }
-    if let Some(label) = metadata["labels"][names::LABEL_KEPT].as_str() {
-        own["labels"] = json!({ (names::LABEL_KEPT): label });
-    }
-    let pods = |field: &str| live["status"][field].as_i64().unwrap_or_default();
-    let rolls = matches!(kind, HeldKind::Deployment | HeldKind::StatefulSet);
-    let volumes = live["spec"]["template"]["spec"]["volumes"].as_array();
-    let is_scratch = |v: &Value| !v["emptyDir"].is_null() || !v["ephemeral"].is_null();
-    HeldObject {
-        kind,
-        namespace: metadata["namespace"].as_str().map(str::to_owned),
-        precondition: version_of(metadata),
-        value: json!({ "kind": kind_name, "metadata": own, "spec": spec }),
-        last_manager: last_writer(metadata),
-        claim_templates: claim_templates(live),
-        between_revisions: rolls && pods("updatedReplicas") < pods("replicas"),
-        scratch: volumes.into_iter().flatten().any(is_scratch),
-        owners: owner_uids(live),
-        claim: None,
-        claim_terminating: false,
-        site_id: None,
-    }
-}
-
-pub(super) fn version_of(metadata: &Value) -> ObjectVersion {
-    let text = |field: &str| metadata[field].as_str().unwrap_or_default().to_owned();
-    ObjectVersion {
-        name: text("name"),
-        uid: text("uid"),
-        resource_version: text("resourceVersion"),
-    }
-}
-
-/// Returns the last field manager of an object, ignoring status updates and the hold.
-fn last_writer(metadata: &Value) -> Option<String> {
-    let entries = metadata["managedFields"].as_array()?.iter().filter(|entry| {
-        entry["manager"] != names::HOLD_MANAGER && entry["subresource"] != "status"
-    });
-    let last = entries.max_by_key(|entry| entry["time"].as_str().unwrap_or_default())?;
-    last["manager"].as_str().map(str::to_owned)
 }
 
 /// Maps each namespace to the Sites that list it, which may be more than one.

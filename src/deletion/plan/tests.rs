@@ -10,8 +10,8 @@ use crate::api::{
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::api_backends::webhook_backends;
 use crate::deletion::facts::finalizers::WithFinalizers;
-use crate::deletion::facts::workload::{Claim, Disk};
 use crate::deletion::tests::fixtures::*;
+use crate::hold::workload::{Claim, Disk};
 
 fn refused_for(facts: &Facts) -> Refused {
     scope(facts).expect_err("not refused")

@@ -9,17 +9,16 @@ use crate::api::{
     Environment, Plan, PlanHead, RequestState, RetentionWindow, Site, Target, TargetKind, Time,
     names,
 };
-use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
-use crate::cluster::objects::hold_record::apply_patch;
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Decision;
 use crate::deletion::facts::purge_ledger::{Entry, Ledger, RollingFacts};
-use crate::deletion::facts::workload::{Claim, Disk, Edit, HeldKind, HeldObject};
 use crate::deletion::facts::{AppFacts, ArchiveState, Facts, OpenRequest, PolicyFacts, SiteFacts};
 use crate::deletion::gates::GATES;
 use crate::deletion::gates::input::{GateInput, Verdict};
 use crate::deletion::plan::digest::digest;
+pub use crate::hold::fixtures::{claim, edited, workload};
+use crate::hold::workload::Disk;
 
 pub use crate::cluster::objects::hold_record::merge;
 
@@ -63,24 +62,6 @@ pub fn site_with(name: &str, extra: Value) -> SiteFacts {
     }
 }
 
-/// A PVC whose volume has this reclaim policy and no hold record.
-pub fn claim(namespace: &str, name: &str, reclaim_policy: &str) -> Claim {
-    let spec = json!({ "persistentVolumeReclaimPolicy": reclaim_policy });
-    let mut volume = workload("PersistentVolume", namespace, name, spec);
-    volume.namespace = None;
-    Claim {
-        name: format!("{namespace}/{name}"),
-        precondition: ObjectVersion {
-            name: name.to_owned(),
-            uid: format!("cu-{namespace}-{name}"),
-            resource_version: "1".to_owned(),
-        },
-        owners: vec![],
-        disk: Disk::Volume(Box::new(volume)),
-        snapshot: ClaimSnapshot::None,
-    }
-}
-
 /// Sets the reclaim policy of the volume of a Site's first PVC.
 pub fn reclaim(live: &mut SiteFacts, policy: &str) {
     if let Disk::Volume(volume) = &mut live.claims[0].disk {
@@ -88,40 +69,6 @@ pub fn reclaim(live: &mut SiteFacts, policy: &str) {
         volume.precondition.resource_version =
             format!("{policy}-{}", volume.precondition.resource_version);
     }
-}
-
-pub fn workload(kind: &str, namespace: &str, name: &str, spec: Value) -> HeldObject {
-    let uid = format!("wu-{namespace}-{name}");
-    HeldObject {
-        kind: match kind {
-            "Deployment" => HeldKind::Deployment,
-            "StatefulSet" => HeldKind::StatefulSet,
-            "ReplicaSet" => HeldKind::ReplicaSet,
-            "CronJob" => HeldKind::CronJob,
-            "PersistentVolume" => HeldKind::Volume,
-            "VolumeSnapshotContent" => HeldKind::SnapshotContent,
-            _ => HeldKind::KeepsRunning,
-        },
-        namespace: Some(namespace.to_owned()),
-        precondition: ObjectVersion {
-            name: name.to_owned(),
-            uid: uid.clone(),
-            resource_version: "1".to_owned(),
-        },
-        value: json!({ "kind": kind, "metadata": { "uid": uid }, "spec": spec }),
-        last_manager: Some("argocd".to_owned()),
-        claim_templates: vec![],
-        scratch: false,
-        between_revisions: false,
-        owners: vec![],
-        claim: None,
-        claim_terminating: false,
-        site_id: None,
-    }
-}
-
-pub fn edited(held: &mut HeldObject, edit: &Edit) {
-    apply_patch(&mut held.value, &edit.patch);
 }
 
 pub fn namespace(site: &str, name: &str) -> k8s_openapi::api::core::v1::Namespace {

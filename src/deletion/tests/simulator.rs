@@ -18,8 +18,8 @@ use crate::deletion::decide::decision::{Decision, Effect};
 use crate::deletion::decide::step::Step;
 use crate::deletion::facts::purge_ledger::Ledger;
 use crate::deletion::facts::request::{next_entity, purging_entity};
-use crate::deletion::facts::workload::{Claim, Disk, Edit, HeldObject};
 use crate::deletion::facts::{ArchiveState, Facts, PolicyFacts, SiteFacts, purge_ledger};
+use crate::hold::workload::{Claim, Disk, Edit, HeldObject};
 
 type Meta = k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 

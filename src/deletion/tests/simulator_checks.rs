@@ -9,7 +9,7 @@ use crate::deletion::decide::step::Step;
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::purge_ledger::Ledger;
-use crate::deletion::facts::workload::{Claim, HeldObject};
+use crate::hold::workload::{Claim, HeldObject};
 
 impl Simulator {
     pub fn check_delete(&self, facts: &Facts, site: &str, step: &Step) {

@@ -57,6 +57,13 @@ const PERMISSIONS: &[Permission] = &[
              its archive expires",
     },
     Permission {
+        groups: &["snapshot.storage.k8s.io"],
+        resources: &["volumesnapshots", "volumesnapshotcontents"],
+        verbs: &["delete"],
+        why: "the snapshots of a backup are deleted when it expires or fails; the guard prevents \
+             the operator from deleting other snapshots",
+    },
+    Permission {
         groups: &[""],
         resources: &["serviceaccounts"],
         verbs: &["impersonate"],

@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 34] {
+fn constants() -> [(&'static str, String); 37] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -24,6 +24,9 @@ fn constants() -> [(&'static str, String); 34] {
         text("$FINALIZER", names::FINALIZER),
         text("$LABEL_SITE", names::LABEL_SITE),
         text("$LABEL_KEPT", names::LABEL_KEPT),
+        text("$LABEL_SNAPSHOT_FOR", names::LABEL_SNAPSHOT_FOR),
+        text("$LABEL_EXPIRED", names::LABEL_EXPIRED),
+        text("$SNAPSHOT_PREFIX", names::SNAPSHOT_PREFIX),
         text("$LABEL_DRILL", names::LABEL_DRILL),
         text("$ANNOTATION_FORMER", names::ANNOTATION_FORMER),
         text("$ANNOTATION_PURGE", names::ANNOTATION_PURGE),

@@ -14,6 +14,7 @@ mod literal;
 mod namespaces;
 mod requests;
 mod retained;
+mod snapshots;
 mod weaken;
 mod weaker;
 
@@ -34,6 +35,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         namespaces::marks(),
         retained::delete_backups(),
         retained::kept_volumes(),
+        snapshots::snapshots(),
         retained::purge_ledger(),
         retained::delete_keys(),
         drills::restores(),

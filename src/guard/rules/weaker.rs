@@ -17,6 +17,7 @@ pub(super) const WHEN_LOWER: &[&str] = &[
     "quorum.overrideApprovals",
     "backup.keepSeconds",
     "backup.drillBeforePurge",
+    "backup.snapshots",
     "waves.pauseSeconds",
 ];
 
@@ -48,7 +49,8 @@ pub(super) fn weaker() -> String {
     for (fields, comparison) in [(WHEN_LOWER, '<'), (WHEN_HIGHER, '>')] {
         for f in fields {
             let default = defaults.pointer(&format!("/{}", f.replace('.', "/")));
-            let default = literal(default.unwrap_or(&Value::Null));
+            // A switch that is off is omitted, so that it does not change the digests of plans.
+            let default = literal(default.unwrap_or(&Value::Bool(false)));
             let [before, after] = SIDES.map(|side| {
                 let optional = f.replace('.', ".?");
                 format!("({side}.?{optional}.orValue(null) == null ? {default} : {side}.{f})")
@@ -148,7 +150,9 @@ mod tests {
     /// change weakens the policy.
     #[test]
     fn policy_fields_declare_their_weaker_direction() {
-        let spec = json!(DeletionPolicySpec::built_in());
+        let mut spec = DeletionPolicySpec::built_in();
+        spec.backup.snapshots = true;
+        let spec = json!(spec);
         assert_eq!(spec["environment"], json!(Environment::Production));
         let known: Vec<_> = WHEN_LOWER.iter().chain(WHEN_HIGHER).collect();
         for field in &known {

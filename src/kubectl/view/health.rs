@@ -140,11 +140,7 @@ fn protection(facts: &Facts) -> Vec<Finding> {
             )
         });
     let mut all: Vec<Finding> = problems.collect();
-    let unreadable = facts.backups.iter().filter(|backup| {
-        let verified =
-            backup.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Verified));
-        verified.is_some_and(|it| it.reason == Reason::ArchiveInvalid.as_str())
-    });
+    let unreadable = facts.backups.iter().filter(|backup| backup.damage().is_some());
     let unreadable: Vec<String> = unreadable.map(ResourceExt::name_any).collect();
     if let Some(first) = unreadable.first() {
         let what = format!(
@@ -333,8 +329,8 @@ fn volume_protection(facts: &Facts) -> Finding {
     }
     bad(
         format!("volumes would be deleted with their PVCs in {}", listed(&names, MAX_LISTED)),
-        "Set the reclaim policy of the volumes to Retain, or take CSI snapshots. See \
-         docs/backups.md",
+        "Set the reclaim policy of the volumes to Retain, or set spec.data.snapshots on the Site, and \
+         take a new backup. See docs/snapshots.md",
     )
 }
 

@@ -70,6 +70,11 @@ pub fn overview(facts: &Facts, reader: &Reader) -> String {
 /// Describes the progress and estimated completion time of a Restore.
 pub fn progress(restore: &Restore, reader: &Reader) -> String {
     let status = restore.status.clone().unwrap_or_default();
+    if let Some(plan) = &status.rollback {
+        let latest = status.conditions.get(ConditionType::Reconciling);
+        let detail = latest.map(|it| format!(": {}", it.message)).unwrap_or_default();
+        return format!("rollback of Site {} ({:?}){detail}", plan.site, plan.stage);
+    }
     let Some(sites) = status.sites.filter(|sites| sites.total > 0) else {
         return "looking up backups".to_owned();
     };

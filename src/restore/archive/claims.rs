@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use crate::api::{ClaimContent, ClaimRule, RestoredVolume, Site, VolumeSource, names};
-use crate::cluster::objects::disks::snapshots::SNAPSHOT;
+use crate::cluster::objects::disks::snapshots::{SNAPSHOT, is_reserved_name};
+use crate::cluster::objects::disks::volumes;
 
 /// The rules of a Site and a Restore for PVCs whose data is lost.
 #[derive(Clone, Debug, Default)]
@@ -66,12 +67,14 @@ impl ClaimPolicy {
 /// it since.
 pub fn source_of(live: &Value, old: &str, seed: Option<&str>, is_ours: bool) -> VolumeSource {
     let (spec, from) = (&live["spec"], &live["spec"]["dataSource"]);
-    let replaces = live["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] == old;
+    let replaces = volumes::replaces(live, old);
+    // A PVC that was restored from one of the operator's snapshots lists every volume it replaces.
+    let is_users_choice = from["name"].as_str() != seed && !is_reserved_name(&from["name"]);
     if live["status"]["phase"] == "Lost" {
         VolumeSource::Unknown
     } else if spec["volumeName"] == old {
         VolumeSource::Original
-    } else if from["kind"] == SNAPSHOT && (replaces || from["name"].as_str() != seed) {
+    } else if from["kind"] == SNAPSHOT && (replaces || is_users_choice) {
         VolumeSource::Snapshot
     } else if replaces {
         VolumeSource::Supplied
@@ -95,7 +98,7 @@ pub fn describe(live: &Value, old: &str) -> String {
 pub fn advice(claim: &str, old: &str) -> String {
     let (namespace, name) = claim.split_once('/').unwrap_or_default();
     format!(
-        "If {old} still exists, stop the workload, delete this PVC and restore again from a backup that has {old}. If you have copied the data, run `kubectl annotate pvc {name} -n {namespace} {}={old} --overwrite` and restore again. To continue without the data, restore with --accept-data-loss",
+        "If {old} still exists or the backup has a snapshot of it, run `kubectl reprieve rollback SITE_ID --claim {claim} --backup BACKUP` with a backup that has {old}. If you have copied the data, run `kubectl annotate pvc {name} -n {namespace} {}={old} --overwrite` and restore again. To continue without the data, restore with --accept-data-loss",
         names::ANNOTATION_REPLACES_VOLUME
     )
 }

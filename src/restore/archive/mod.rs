@@ -9,6 +9,7 @@ mod notices;
 pub mod plan;
 mod revisions;
 pub mod rules;
+pub mod storage_classes;
 pub mod transform;
 
 pub use index::{Index, IndexBuilder, notice};

@@ -20,6 +20,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::api::{StatusRule, names};
+use crate::cluster::objects::canonical::SNAPSHOT_SOURCE_FINALIZER;
 use crate::cluster::objects::disks::snapshots;
 use crate::cluster::objects::key::ObjectKey;
 use crate::store::RawEntry;
@@ -273,6 +274,12 @@ pub fn may_be_forbidden(key: &ObjectKey, text: &str) -> bool {
 
 /// Removes the fields that a create request must not have, and returns a notice about them.
 pub fn without_forbidden(object: &mut Value) -> Option<String> {
+    // Archives of version 0.2 may contain this finalizer, which nothing would remove.
+    if let Some(finalizers) =
+        object.pointer_mut("/metadata/finalizers").and_then(Value::as_array_mut)
+    {
+        finalizers.retain(|finalizer| finalizer != SNAPSHOT_SOURCE_FINALIZER);
+    }
     // An existing Ingress may have both. The field takes precedence.
     if object["kind"] == "Ingress" && object["spec"]["ingressClassName"].is_string() {
         let metadata = object["metadata"].as_object_mut()?;

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::outcome::{WriteError, WriteResponse};
+use super::recorded::Recorded;
 use super::reserved_volumes::ReservedVolumes;
 use super::snapshot_contents::Contents;
 use crate::api::{Reason, names};
@@ -28,6 +29,8 @@ pub struct ObjectWriter<'a> {
     new_namespaces: Mutex<HashMap<String, bool>>,
     pub contents: Contents,
     pub reserved: ReservedVolumes,
+    /// What the job's catalogue entries record about its volumes.
+    pub recorded: Option<Recorded<'a>>,
 }
 
 impl<'a> ObjectWriter<'a> {
@@ -48,6 +51,7 @@ impl<'a> ObjectWriter<'a> {
             new_namespaces: own,
             contents,
             reserved: ReservedVolumes::default(),
+            recorded: None,
         }
     }
 }

@@ -149,7 +149,7 @@ impl ObjectWriter<'_> {
                 if !self.bind_snapshot(key, uid, &mut body, &mut notice).await? {
                     return Ok(None);
                 }
-                prepared.notice = notice.map(|why| (Reason::Reassigned, why));
+                prepared.notice = notice.map(|why| (Reason::SnapshotMissing, why));
             }
             _ => {}
         }

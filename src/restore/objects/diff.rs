@@ -9,6 +9,7 @@ use crate::api::{Reason, names};
 use crate::cluster::objects::canonical::{canonical_form, differing_fields};
 use crate::cluster::objects::key::group_of;
 use crate::restore::archive::transform::is_ours;
+use crate::snapshots::objects::quantity;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
@@ -274,8 +275,14 @@ fn is_reassigned(expected: &Value, live: &Value, path: &[String]) -> bool {
         // These fields are immutable, so a different value is one that the restore chose.
         (
             Some("PersistentVolumeClaim"),
-            ["spec", "volumeName" | "dataSource" | "dataSourceRef", ..],
+            ["spec", "volumeName" | "dataSource" | "dataSourceRef" | "selector", ..],
         ) => true,
+        // A PVC grows to the size of its snapshot.
+        (Some("PersistentVolumeClaim"), ["spec", "resources", "requests", "storage"]) => {
+            let size = |claim: &Value| at(claim, path).and_then(Value::as_str).and_then(quantity);
+            live["spec"]["dataSource"] != expected["spec"]["dataSource"]
+                && size(live) > size(expected)
+        }
         (
             Some("VolumeSnapshot"),
             ["spec", "source", "persistentVolumeClaimName" | "volumeSnapshotContentName"],

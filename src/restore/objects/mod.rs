@@ -8,7 +8,9 @@ mod existing;
 pub mod outcome;
 pub mod owners;
 pub mod pending_claims;
-pub mod reserved_volumes;
+pub mod recorded;
+mod replacement;
+mod reserved_volumes;
 pub mod revisions;
 pub mod snapshot_contents;
 pub mod snapshots;
@@ -26,3 +28,4 @@ pub use volumes::{awaited_volume, describe_replaced_volume};
 
 #[cfg(test)]
 mod tests;
+pub use recorded::Recorded;

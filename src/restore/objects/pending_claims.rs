@@ -1,4 +1,4 @@
-//! Explains why a restored PVC is not bound, and how to fix it.
+//! Explains why a restored PVC is not bound or not mounted, and how to fix it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +8,7 @@ use kube::Api;
 use kube::api::ListParams;
 
 use super::client::ObjectWriter;
+use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::restore::archive::Plan;
 
@@ -36,6 +37,30 @@ impl ObjectWriter<'_> {
                 if phase != "Bound" {
                     let why = self.why_unbound(claim, namespace, name).await;
                     return Some(format!("PVC {namespace}/{name} is {phase}: {why}"));
+                }
+            }
+        }
+        None
+    }
+
+    /// Explains the first PVC whose volume the kubelet or the driver reports as unusable.
+    pub async fn unusable_claim(&self, plan: &Plan) -> Option<String> {
+        let claims = plan.items().filter(|(key, _)| key.is_pvc());
+        let claims: BTreeMap<_, _> =
+            claims.map(|(key, item)| (key, item.volume_name.as_deref())).collect();
+        let namespaces: BTreeSet<_> =
+            claims.keys().filter_map(|key| key.namespace.as_deref()).collect();
+        for namespace in namespaces {
+            let warnings = volume_warnings(self.client, namespace).await;
+            for (key, volume) in
+                claims.iter().filter(|(key, _)| key.namespace.as_deref() == Some(namespace))
+            {
+                if let Some(why) = warnings.about(&key.name, *volume) {
+                    return Some(format!(
+                        "PVC {namespace}/{}: {why}; if its volume no longer exists, stop the \
+                         workload, delete the PVC and restore with --from=snapshot",
+                        key.name
+                    ));
                 }
             }
         }

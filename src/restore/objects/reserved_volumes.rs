@@ -1,4 +1,5 @@
-//! Finds PersistentVolumes that a user has reserved for a PVC that does not exist yet.
+//! Caches what a restore needs to know about the cluster's PersistentVolumes: those that a user has
+//! reserved for a PVC that does not exist yet, and the CSI volumes that are in use.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,15 +10,22 @@ use kube::{Api, Client, ResourceExt};
 use tokio::sync::Mutex;
 
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::{Result, list_where};
+use crate::cluster::{During, Pages, Result};
 
 const MAX_AGE: Duration = Duration::from_secs(10);
+const PAGE: u32 = 500;
 
-type ByClaim = HashMap<ObjectKey, String>;
+/// The names of PersistentVolumes.
+#[derive(Default)]
+struct Index {
+    by_claim: HashMap<ObjectKey, String>,
+    /// By CSI driver and volume handle.
+    by_handle: HashMap<(String, String), String>,
+}
 
 /// The cached list, shared by all sites of a Restore.
 #[derive(Clone, Default)]
-pub struct ReservedVolumes(Arc<Mutex<Option<(Instant, ByClaim)>>>);
+pub struct ReservedVolumes(Arc<Mutex<Option<(Instant, Index)>>>);
 
 /// Returns the PVC that a volume's `claimRef` names without a UID.
 fn reserved_for(volume: &PersistentVolume) -> Option<ObjectKey> {
@@ -34,15 +42,48 @@ fn reserved_for(volume: &PersistentVolume) -> Option<ObjectKey> {
 impl ReservedVolumes {
     /// Returns the name of a volume that is reserved for this PVC.
     pub async fn find(&self, client: &Client, claim: &ObjectKey) -> Result<Option<String>> {
+        self.look_up(client, |index| index.by_claim.get(claim).cloned()).await
+    }
+
+    /// Returns the name of a PersistentVolume for this CSI volume.
+    pub async fn with_handle(
+        &self,
+        client: &Client,
+        driver: &str,
+        handle: &str,
+    ) -> Result<Option<String>> {
+        self.look_up(client, |index| {
+            index.by_handle.get(&(driver.to_owned(), handle.to_owned())).cloned()
+        })
+        .await
+    }
+
+    async fn look_up(
+        &self,
+        client: &Client,
+        find: impl Fn(&Index) -> Option<String>,
+    ) -> Result<Option<String>> {
         let mut last = self.0.lock().await;
         if last.as_ref().is_none_or(|(at, _)| at.elapsed() > MAX_AGE) {
-            let api: Api<PersistentVolume> = Api::all(client.clone());
-            let all =
-                list_where(&api, "list PersistentVolumes", |it| reserved_for(it).is_some()).await?;
-            let all =
-                all.iter().filter_map(|volume| Some((reserved_for(volume)?, volume.name_any())));
-            *last = Some((Instant::now(), all.collect()));
+            let index = list(client).await?;
+            *last = Some((Instant::now(), index));
         }
-        Ok(last.as_ref().and_then(|(_, all)| all.get(claim).cloned()))
+        Ok(last.as_ref().and_then(|(_, index)| find(index)))
     }
+}
+
+async fn list(client: &Client) -> Result<Index> {
+    let api: Api<PersistentVolume> = Api::all(client.clone());
+    let (mut pages, mut index) = (Pages::of(PAGE), Index::default());
+    while let Some(params) = pages.next() {
+        let page = api.list(params).await.during("list PersistentVolumes")?;
+        pages.advance(&page.metadata);
+        for volume in page {
+            let name = volume.name_any();
+            index.by_claim.extend(reserved_for(&volume).map(|claim| (claim, name.clone())));
+            let csi = volume.spec.and_then(|spec| spec.csi);
+            index.by_handle.extend(csi.map(|csi| ((csi.driver, csi.volume_handle), name)));
+        }
+    }
+    Ok(index)
 }

@@ -1,4 +1,4 @@
-//! Binds restored PVCs to their retained volumes, or finds replacements.
+//! Binds restored PVCs to their retained volumes.
 
 use http::Method;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use super::client::ObjectWriter;
 use super::outcome::{WriteError, WriteOutcome, WriteResponse, Written};
-use super::snapshots::without_source;
-use crate::api::{Reason, names};
+use super::recorded::Recorded;
+use crate::api::{DataSource, Reason, names};
 use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::disks::snapshots::SNAPSHOT;
+use crate::cluster::objects::disks::snapshots::{SNAPSHOT, is_reserved_name};
 use crate::cluster::objects::disks::volumes::volume_mismatch;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::readiness::ObjectState;
@@ -62,6 +62,10 @@ fn pending_deletion(volume: &PersistentVolume, released: bool) -> Option<String>
 }
 
 impl ObjectWriter<'_> {
+    pub(super) fn source(&self) -> DataSource {
+        self.recorded.as_ref().map(Recorded::source).unwrap_or_default()
+    }
+
     async fn volume(&self, name: &str) -> Result<Option<PersistentVolume>, WriteError> {
         let api: Api<PersistentVolume> = Api::all(self.client.clone());
         Ok(api.get_opt(name).await?)
@@ -97,7 +101,21 @@ impl ObjectWriter<'_> {
         notice: &mut Option<String>,
     ) -> Result<Option<String>, WriteError> {
         let key = desired.key();
-        let Some(name) = desired.item.volume_name.as_deref() else { return Ok(None) };
+        let Some(name) = desired.item.volume_name.as_deref() else {
+            if is_reserved_name(&body["spec"]["dataSource"]["name"]) {
+                let gone = "the PVC was still waiting for a restored volume";
+                *notice = self.replace_volume(desired, None, gone, snapshots, body).await?;
+            }
+            return Ok(None);
+        };
+        if self.source() == DataSource::Snapshot {
+            let gone = format!(
+                "the Restore does not use the volume {name}, because spec.data.from is Snapshot"
+            );
+            *notice =
+                self.replace_volume(desired, Some((name, false)), &gone, snapshots, body).await?;
+            return Ok(None);
+        }
         let volume = self.volume(name).await?;
         let namespace = key.namespace.as_deref().unwrap_or_default();
         let claim_ref = |v: &PersistentVolume| v.spec.as_ref().and_then(|s| s.claim_ref.clone());
@@ -109,7 +127,9 @@ impl ObjectWriter<'_> {
             let why =
                 another.or_else(|| volume_mismatch(name, volume.as_ref(), namespace, &key.name));
             let why = why.unwrap_or_default();
-            *notice = Some(self.replace_volume(desired, name, &why, snapshots, body).await?);
+            *notice = self
+                .replace_volume(desired, Some((name, volume.is_none())), &why, snapshots, body)
+                .await?;
             return Ok(None);
         };
         // Read the PVC instead of trusting the volume's phase, which can lag behind a deletion.
@@ -130,45 +150,6 @@ impl ObjectWriter<'_> {
         }
         body["metadata"]["annotations"][names::ANNOTATION_RESTORE] = json!(self.restore);
         Ok(Some(name.to_owned()))
-    }
-
-    /// Prepares a PVC whose volume `old` is unavailable for the reason `gone`, and returns the
-    /// notice. Fails instead of creating an empty PVC that should have data.
-    async fn replace_volume(
-        &self,
-        desired: &DesiredObject<'_>,
-        old: &str,
-        gone: &str,
-        snapshots: &[Snapshot],
-        body: &mut Value,
-    ) -> Result<String, WriteError> {
-        let key = desired.key();
-        if let Some(spec) = body["spec"].as_object_mut() {
-            spec.remove("volumeName");
-        }
-        let found = match self.reserved.find(self.client, key).await? {
-            Some(volume) => {
-                without_source(body);
-                body["spec"]["volumeName"] = json!(volume);
-                Ok(format!("{gone}. The PVC gets the volume {volume}, which was reserved for it"))
-            }
-            None => self.use_snapshot(key, gone, snapshots, body).await?,
-        };
-        match found {
-            Ok(notice) => {
-                body["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] = json!(old);
-                Ok(notice)
-            }
-            Err(why) if desired.may_be_empty => Ok(format!("{why}. {}", without_source(body))),
-            Err(why) => {
-                let claim =
-                    format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name);
-                let why = format!(
-                    "{why}. The PVC would lack its data, so neither it nor the workloads were created. Create a PersistentVolume with the data and with spec.claimRef {claim}, then restore again. To continue without the data, restore with --accept-data-loss"
-                );
-                Err(WriteError::Failed(Reason::DiskMissing, why))
-            }
-        }
     }
 
     /// Binds a retained volume to a restored PVC by writing the PVC's UID to `claimRef`. Until then

@@ -133,6 +133,7 @@ fn timeout_message(reason: Reason) -> Option<&'static str> {
         Reason::WaitingForReady => Some("all objects were restored, but the site is not ready"),
         Reason::CreateFailed => Some("an object could not be created"),
         Reason::StillTerminating => Some("a deletion has not finished"),
+        Reason::WaitingForSnapshots => Some("a snapshot is still not available"),
         _ => None,
     }
 }

@@ -11,13 +11,14 @@ use super::attempt::Interrupted;
 use super::namespaces::{self, NamespaceStates};
 use super::reader::{self, JobReader};
 use super::stage::Stages;
-use crate::api::{OnConflict, Reason, Restore, Site, Time, names};
+use crate::api::{OnConflict, Reason, Restore, RestoreData, Site, Time, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result, request_verification};
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
-use crate::restore::job::{Job, JobScope, failure};
-use crate::restore::objects::{Contents, ObjectWriter, ReservedVolumes};
+use crate::restore::job::{Earlier, Job, JobScope, failure};
+use crate::restore::objects::{Contents, ObjectWriter, Recorded, ReservedVolumes};
+use crate::snapshots::objects::Owner;
 use crate::store::{RawEntry, Store};
 
 /// How long API discovery results are reused within a Restore.
@@ -45,6 +46,7 @@ pub struct RestoreContext {
     pub accept_data_loss: bool,
     pub run_hooks: bool,
     pub reserved: ReservedVolumes,
+    pub data: RestoreData,
 }
 
 impl RestoreContext {
@@ -53,7 +55,15 @@ impl RestoreContext {
         job: &'a Job,
         plan: &Plan,
     ) -> Result<JobReader<'a>, Interrupted> {
-        JobReader::open(&self.store, job, &plan.index.earlier, &self.uid).await
+        self.read(job, &plan.index.earlier).await
+    }
+
+    async fn read<'a>(
+        &'a self,
+        job: &'a Job,
+        earlier: &[Earlier],
+    ) -> Result<JobReader<'a>, Interrupted> {
+        JobReader::open(&self.store, job, earlier, &self.uid, &self.data.storage_classes).await
     }
 
     /// Whether the Restore selects single objects. The Site then stays in service and is not
@@ -117,7 +127,7 @@ impl RestoreContext {
                 }
             }
         }
-        let mut reader = JobReader::open(&self.store, job, &earlier, &self.uid).await?;
+        let mut reader = self.read(job, &earlier).await?;
         let (_, time) = reader.backup();
         let mut indexing = IndexBuilder::new(&job.site.name);
         let (mut found, mut count) = (None, 0_i64);
@@ -236,6 +246,8 @@ impl RestoreContext {
         let mut writer = ObjectWriter::new(client, kinds, restore, &job.site.id, since);
         writer.contents = self.contents.clone();
         writer.reserved = self.reserved.clone();
+        let owner = Owner::restore(restore, &self.uid);
+        writer.recorded = Some(Recorded::new(&self.cluster, &self.store, job, owner, &self.data));
         writer
     }
 

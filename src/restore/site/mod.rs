@@ -20,7 +20,7 @@ pub mod volumes;
 
 use std::collections::HashSet;
 use std::sync::atomic::AtomicI64;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kube::Resource;
 use serde_json::json;
@@ -34,6 +34,9 @@ use attempt::{Attempt, AttemptProgress, Created, Interrupted, Prepared};
 use context::RestoreContext;
 use namespaces::{NamespaceStates, adopted, terminating};
 use stage::SiteStage;
+
+/// How long volumes may take to mount before the restore looks for the cause.
+const MOUNT_DELAY: Duration = Duration::from_secs(20);
 
 impl RestoreContext {
     /// Makes one attempt at a site. Creates the missing objects unless an earlier attempt did, then
@@ -177,8 +180,12 @@ impl RestoreContext {
             match readiness::check_restored(self, &writer, job, plan, &outcome, progress).await {
                 Err(Interrupted::Waiting(Reason::WaitingForReady, why)) => {
                     self.stages.set(&job.name, SiteStage::WaitingForReady);
-                    let claim = writer.unbound_claim(plan).await;
-                    let why = claim.map_or(why.clone(), |claim| format!("{why}; {claim}"));
+                    let mut why = vec![why];
+                    why.extend(writer.unbound_claim(plan).await);
+                    if outcome.at.is_none_or(|at| at.elapsed() > MOUNT_DELAY) {
+                        why.extend(writer.unusable_claim(plan).await);
+                    }
+                    let why = why.join("; ");
                     return Err(Interrupted::Waiting(Reason::WaitingForReady, why));
                 }
                 result => result?,

@@ -1,12 +1,13 @@
 //! Reads the objects of a job: first those of its backup, then those that only its earlier backups
-//! have. For a drill, each object is made inert.
+//! have. StorageClass names are mapped. For a drill, each object is made inert.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use super::attempt::Interrupted;
 use crate::api::{NotProved, PlanBackup, Time};
 use crate::cluster::objects::key::ObjectKey;
 use crate::restore::archive::drill_transform::DrillTransform;
+use crate::restore::archive::storage_classes;
 use crate::restore::job::{DrillHooks, Earlier, Job};
 use crate::store::{ArchiveReader, Expected, Identity, RawEntry, Store, StoreError};
 
@@ -15,6 +16,7 @@ pub struct JobReader<'a> {
     archive: ArchiveReader,
     job: &'a Job,
     drill: Option<DrillTransform>,
+    classes: &'a BTreeMap<String, String>,
     /// The earlier backups that remain to be read, in reverse order.
     earlier: Vec<Earlier>,
     /// The objects read so far. Filled only while an earlier backup follows.
@@ -43,6 +45,7 @@ impl<'a> JobReader<'a> {
         job: &'a Job,
         earlier: &[Earlier],
         restore_uid: &str,
+        classes: &'a BTreeMap<String, String>,
     ) -> Result<Self, Interrupted> {
         let archive = open(store, &job.site, &job.backup).await;
         Ok(Self {
@@ -50,6 +53,7 @@ impl<'a> JobReader<'a> {
             archive: archive.map_err(|error| Interrupted::unreadable(job, &error))?,
             job,
             drill: DrillTransform::of(job, restore_uid),
+            classes,
             earlier: earlier.iter().rev().cloned().collect(),
             seen: HashSet::new(),
         })
@@ -71,6 +75,7 @@ impl<'a> JobReader<'a> {
             if !self.earlier.is_empty() {
                 self.seen.insert(entry.key.clone());
             }
+            let entry = storage_classes::map_entry(entry, self.classes);
             let Some(drill) = &mut self.drill else { return Ok(Some(entry)) };
             if let Some(entry) = drill.apply(entry) {
                 return Ok(Some(entry));

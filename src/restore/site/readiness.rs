@@ -128,8 +128,10 @@ pub async fn check_restored(
         // The wait has timed out, so the site continues without them.
         let unready = std::mem::take(&mut current.starting);
         current.verified.left_out += i64::try_from(unready.len()).unwrap_or(i64::MAX);
+        let cause =
+            writer.unusable_claim(plan).await.map(|why| format!("; {why}")).unwrap_or_default();
         for (key, why) in unready {
-            let why = format!("restored, but not ready: {why}");
+            let why = format!("restored, but not ready: {why}{cause}");
             let failure = plan.notice(&key, Reason::WaitingForReady, why);
             if let Some(created) = &mut progress.created {
                 created.refused.push(failure);

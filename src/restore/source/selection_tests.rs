@@ -34,6 +34,7 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         objects_location: None,
         keys_digest: None,
         summary: None,
+        storage: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

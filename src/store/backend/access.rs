@@ -34,6 +34,17 @@ pub enum Permit {
     Refused(String),
 }
 
+/// Whether another cluster uses this store, and so may still use the volumes that its backups name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OtherCluster {
+    /// This cluster owns the store, or could in read-only mode.
+    #[default]
+    Absent,
+    /// The owner has been neither seen running nor silent for long enough.
+    Unknown,
+    Running,
+}
+
 #[derive(Debug, Default)]
 pub struct Access {
     read_only: bool,
@@ -43,6 +54,7 @@ pub struct Access {
 #[derive(Debug, Default)]
 struct State {
     permit: Permit,
+    other_cluster: OtherCluster,
     side: Option<Arc<dyn ObjectStore>>,
     /// Whether the side store may contain notes.
     has_notes: bool,
@@ -61,6 +73,14 @@ impl Access {
 
     pub fn set_permit(&self, permit: Permit) {
         self.state().permit = permit;
+    }
+
+    pub fn set_other_cluster(&self, other: OtherCluster) {
+        self.state().other_cluster = other;
+    }
+
+    pub fn other_cluster(&self) -> OtherCluster {
+        self.state().other_cluster
     }
 
     /// Sets the side store, which may contain notes from an earlier process. Has no effect in

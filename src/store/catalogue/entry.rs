@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::storage::{CataloguedSnapshot, Storage};
 use crate::api::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
 
@@ -12,8 +13,11 @@ pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
 /// The format of an entry whose archive refers to another archive. A version that does not know
 /// this format must not delete any of the site's archives.
 pub const REFERENCE_FORMAT: &str = "reprieve.dev/catalogue/v2";
+/// The format of an entry with snapshots that the backup took. A version that does not know this
+/// format would restore the PVCs without them, and would leave them behind on expiry.
+pub const SNAPSHOT_FORMAT: &str = "reprieve.dev/catalogue/v3";
 /// The formats that this version can read.
-pub const SUPPORTED_FORMATS: [&str; 2] = [FORMAT, REFERENCE_FORMAT];
+pub const SUPPORTED_FORMATS: [&str; 3] = [FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT];
 
 /// Describes a verified backup without relying on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +57,9 @@ pub struct CatalogueEntry {
     /// The data that the next backup is compared with. Unset in entries from older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,
+    /// Where the data of the PVCs is. Unset without bound PVCs, and in entries from older versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<Box<Storage>>,
 }
 
 /// The part of a backup's content by which a later backup notices a loss.
@@ -124,6 +131,12 @@ impl CatalogueEntry {
     /// The location of the archive that contains the objects.
     pub fn objects_archive(&self) -> &str {
         self.objects_location.as_ref().unwrap_or(&self.location)
+    }
+
+    /// Returns the snapshots that this backup took, which expire with it.
+    pub fn own_snapshots(&self) -> impl Iterator<Item = &CataloguedSnapshot> {
+        let all = self.storage.iter().flat_map(|storage| &storage.snapshots);
+        all.filter(|snapshot| snapshot.backup_uid.is_some())
     }
 
     /// Returns the bytes to sign: the whole entry as canonical JSON.

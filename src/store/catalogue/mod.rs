@@ -3,8 +3,9 @@
 
 pub(super) mod entry;
 pub(super) mod retention;
+mod sealed;
 pub(super) mod site_archives;
-pub(super) mod tenant;
+pub(super) mod storage;
 
 use std::collections::HashMap;
 
@@ -14,7 +15,7 @@ use object_store::path::Path;
 use serde_json::Value;
 
 use self::entry::{CatalogueEntry, SUPPORTED_FORMATS};
-pub use self::entry::{FORMAT, REFERENCE_FORMAT};
+pub use self::entry::{FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT};
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::error::{Damage, StoreError};
@@ -34,7 +35,7 @@ impl Store {
     /// never overwritten, so a different existing entry is an error.
     pub async fn add_to_catalogue(&self, entry: &CatalogueEntry) -> Result<(), StoreError> {
         let path = Path::from(layout::catalogue_entry(&entry.location));
-        let entry = self.with_tenant_sealed(entry)?;
+        let entry = self.sealed(entry)?;
         let mut value = serde_json::to_value(&entry).expect("an entry is serializable");
         let statement = CatalogueEntry::statement(&value);
         self.keys.sign_into(&mut value, &statement);

@@ -18,7 +18,8 @@ use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
 pub use self::decide::Role;
 use self::decide::{Facts, decide};
 use self::files::{FORMAT, Observed, Owner};
-use crate::store::backend::access::Permit;
+use crate::cluster::objects::digest::digest_of;
+use crate::store::backend::access::{OtherCluster, Permit};
 use crate::store::backend::{Store, upload};
 use crate::store::error::StoreError;
 use crate::store::layout;
@@ -72,6 +73,17 @@ impl Store {
     /// Refuses writes from now on, until an [`Ownership`] confirms that this cluster is the owner.
     pub fn require_ownership(&self) {
         self.access.set_permit(Permit::Unconfirmed);
+        self.access.set_other_cluster(OtherCluster::Unknown);
+    }
+
+    /// Returns the result of the last ownership check.
+    pub fn other_cluster(&self) -> OtherCluster {
+        self.access.other_cluster()
+    }
+
+    /// Returns a value that distinguishes this store from its copies.
+    pub fn url_digest(&self) -> String {
+        digest_of(self.url().trim_end_matches('/').as_bytes())
     }
 }
 
@@ -155,6 +167,11 @@ impl Ownership {
             self.store.access.set_permit(Permit::Until(started + valid, wall + valid));
             self.remember(self.cluster.clone());
         }
+        self.store.access.set_other_cluster(match role {
+            Role::Owner => OtherCluster::Absent,
+            Role::Waiting { .. } => OtherCluster::Unknown,
+            Role::Standby { .. } => OtherCluster::Running,
+        });
         Ok(role)
     }
 

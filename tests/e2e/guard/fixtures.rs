@@ -18,7 +18,10 @@ pub const NAMESPACES: &str = "/api/v1/namespaces";
 pub const VOLUMES: &str = "/api/v1/persistentvolumes";
 pub const CONTENTS: &str = "/apis/snapshot.storage.k8s.io/v1/volumesnapshotcontents";
 pub const CONTENTS_CRD: &str =
-    include_str!("../support/user/snapshots/volumesnapshotcontents.yaml");
+    include_str!("../../../tools/node/snapshot-crds/volumesnapshotcontents.yaml");
+pub const SNAPSHOTS: &str = "/apis/snapshot.storage.k8s.io/v1/namespaces/default/volumesnapshots";
+pub const SNAPSHOTS_CRD: &str =
+    include_str!("../../../tools/node/snapshot-crds/volumesnapshots.yaml");
 pub const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 pub const SYSTEM: &str = "/api/v1/namespaces/reprieve-system";
 
@@ -84,6 +87,12 @@ pub fn content(name: &str, labels: Value) -> Value {
         "spec": {"deletionPolicy": "Retain", "driver": "d.example.com",
             "source": {"snapshotHandle": "h"},
             "volumeSnapshotRef": {"namespace": "t-site", "name": name}}})
+}
+
+pub fn snapshot(name: &str, labels: &Value) -> Value {
+    json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+        "metadata": {"name": name, "labels": labels},
+        "spec": {"source": {"persistentVolumeClaimName": "data"}}})
 }
 
 /// Returns a policy in which every value can be both raised and lowered.
@@ -167,8 +176,15 @@ pub async fn create_fixtures(c: &Cluster) {
     .await;
     create(VOLUMES, volume("t-kept", json!({names::LABEL_KEPT: "t-site"}))).await;
     create(VOLUMES, volume("t-free", json!({}))).await;
-    create(CONTENTS, content("t-kept", json!({names::LABEL_KEPT: "t-site"}))).await;
+    create(
+        CONTENTS,
+        content("t-kept", json!({names::LABEL_KEPT: "t-site", names::LABEL_SNAPSHOT_FOR: "u"})),
+    )
+    .await;
     create(CONTENTS, content("t-free", json!({}))).await;
+    create(CONTENTS, content("t-own", json!({names::LABEL_SNAPSHOT_FOR: "u"}))).await;
+    create(SNAPSHOTS, snapshot("t-free", &json!({}))).await;
+    create(SNAPSHOTS, snapshot("t-own", &json!({names::LABEL_SNAPSHOT_FOR: "u"}))).await;
     // A token Secret of another ServiceAccount, which an attacker could point at the operator's.
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/service-account-token",
         "metadata": {"name": "t-token", "annotations": {"kubernetes.io/service-account.name": "default"}}});

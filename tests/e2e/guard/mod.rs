@@ -106,8 +106,10 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn enforces_every_rule_on_a_real_api_server() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
-    // Install this CRD first, so that the policies are type-checked against its schema.
-    user::User::admin(&sandbox).apply(fixtures::CONTENTS_CRD).expect_ok();
+    // Install these CRDs first, so that the policies are type-checked against their schemas.
+    for crd in [fixtures::CONTENTS_CRD, fixtures::SNAPSHOTS_CRD] {
+        user::User::admin(&sandbox).apply(crd).expect_ok();
+    }
     sandbox.install().await.expect("Reprieve installs");
     let mut c = Cluster::new(sandbox).await.expect("the identities are created");
     live_objects_match_without_warnings(&c).await;

@@ -4,7 +4,7 @@ use reprieve::api::names;
 use reprieve::guard::policy;
 use serde_json::{Value, json};
 
-use super::fixtures::{BACKUPS, CONTENTS, VOLUMES};
+use super::fixtures::{BACKUPS, CONTENTS, SNAPSHOTS, VOLUMES, snapshot};
 use super::table::{ALL_IDENTITIES, Identity, RequestType, Row, row};
 
 pub fn rows(rows: &mut Vec<Row>) {
@@ -23,6 +23,7 @@ pub fn rows(rows: &mut Vec<Row>) {
     retention_rows(rows, "volume", VOLUMES, ("reclaim policy", &reclaim));
     let deletion = json!({"spec": {"deletionPolicy": "Delete"}});
     retention_rows(rows, "snapshot content", CONTENTS, ("deletion policy", &deletion));
+    own_snapshot_rows(rows);
     // The writes of the snapshot controller must be allowed.
     let bound = json!({"metadata": {"finalizers": ["example.com/bound"]}, "spec": {
         "volumeSnapshotRef": {"uid": "u"},
@@ -119,8 +120,50 @@ fn retention_rows(
             .body(policy_off.clone())
             .allowed_for(&ALL_IDENTITIES),
     );
-    rows.push(
-        row(p, &format!("DELETE another {what}"), RequestType::Delete, &free)
-            .allowed_for(&ALL_IDENTITIES),
-    );
+    if path == VOLUMES {
+        rows.push(
+            row(p, "DELETE another volume", RequestType::Delete, &free)
+                .allowed_for(&ALL_IDENTITIES),
+        );
+    }
+}
+
+/// The operator deletes only its own snapshots, and nobody else can make a snapshot look like one.
+fn own_snapshot_rows(rows: &mut Vec<Row>) {
+    let (p, operator) = (policy::SNAPSHOTS, [Identity::Operator]);
+    let others: Vec<Identity> =
+        ALL_IDENTITIES.into_iter().filter(|it| *it != Identity::Operator).collect();
+    for (what, path) in [("snapshot", SNAPSHOTS), ("snapshot content", CONTENTS)] {
+        let (own, free) = (format!("{path}/t-own"), format!("{path}/t-free"));
+        rows.push(
+            row(p, &format!("DELETE a user's {what}"), RequestType::Delete, &free)
+                .allowed_for(&others),
+        );
+        rows.push(
+            row(p, &format!("DELETE the operator's {what}"), RequestType::Delete, &own)
+                .allowed_for(&ALL_IDENTITIES),
+        );
+        for (change, path, labels) in [
+            ("mark as the operator's", &free, json!({names::LABEL_SNAPSHOT_FOR: "u"})),
+            ("mark as expired", &own, json!({names::LABEL_EXPIRED: "true"})),
+            ("remove the operator's label from", &own, json!({names::LABEL_SNAPSHOT_FOR: null})),
+        ] {
+            let patch = json!({"metadata": {"labels": labels}});
+            rows.push(
+                row(p, &format!("{change}: {what}"), RequestType::Merge, path)
+                    .body(patch)
+                    .allowed_for(&operator),
+            );
+        }
+    }
+    for (what, object) in [
+        ("a reserved name", snapshot(&format!("{}x", names::SNAPSHOT_PREFIX), &json!({}))),
+        ("the operator's label", snapshot("new", &json!({names::LABEL_SNAPSHOT_FOR: "u"}))),
+    ] {
+        rows.push(
+            row(p, &format!("CREATE a snapshot with {what}"), RequestType::Post, SNAPSHOTS)
+                .body(object)
+                .allowed_for(&operator),
+        );
+    }
 }

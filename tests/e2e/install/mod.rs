@@ -259,6 +259,9 @@ impl Pod {
             let data = map["data"].as_object().expect("entries").clone();
             command.envs(data.iter().map(|(key, value)| (key.clone(), text(value))));
         }
+        let variables = container["env"].as_array().expect("variables").iter();
+        command
+            .envs(variables.filter_map(|it| Some((it["name"].as_str()?, it["value"].as_str()?))));
         command.env("POD_NAME", &name).env("REPRIEVE_LISTEN", &listen);
         let log = fs::File::create(sandbox.dir().join("pod.log")).expect("a log");
         let process =
@@ -310,9 +313,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     let set = format!("--set store.url={store} --wait --timeout 120s");
     let install = format!("install {RELEASE} {CHART} --create-namespace {set}");
     let output = helm(&sandbox, &install).expect("the chart installs");
-    for note in ["REPRIEVE_AGE_RECIPIENTS", "helm upgrade reprieve"] {
-        assert!(output.contains(note), "{note:?} in {output}");
-    }
+    assert!(output.contains("REPRIEVE_AGE_RECIPIENTS"), "{output}");
     let operator = Pod::start(&sandbox);
 
     admin
@@ -333,9 +334,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     assert!(output.contains("helm upgrade reprieve"), "{output}");
 
     // Upgrades and rollbacks change the chart's values and leave tenant objects alone.
-    helm(&sandbox, &format!("upgrade {RELEASE} {CHART} --reuse-values"))
-        .expect("the upgrade from the release notes succeeds");
-    let drill = admin.get("restoredrill monthly");
+    let drill = admin.wait_until("restoredrill monthly", "its creation", Value::is_object);
     let upgrade = format!(
         "upgrade {RELEASE} {CHART} {set} --set drill.sites=3 --set settings.REPRIEVE_LOG=debug"
     );

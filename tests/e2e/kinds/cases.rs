@@ -16,10 +16,12 @@ pub fn base(kind: &str) -> Value {
             "backup": {"schedule": "0 3 * * *", "timeZone": "Europe/Berlin", "suspend": false, "keepSeconds": 2_592_000},
             "hooks": {
                 "beforeBackup": [hook("dump")],
+                "afterSnapshot": [hook("unlock")],
                 "afterRestore": [after],
             },
             "restoreStatus": [{"group": "example.com", "kind": "Database", "restore": false}],
             "claims": [{"name": "cache-*", "namespace": "acme", "content": "Scratch"}],
+            "data": {"snapshots": true, "snapshotTimeoutSeconds": 600, "exclude": ["acme/shared-*"]},
         }),
         "App" => json!({
             "id": "app-1",
@@ -50,7 +52,7 @@ pub fn base(kind: &str) -> Value {
                 "approvals": 2, "overrideApprovals": 3, "expiresAfterSeconds": 86400,
                 "approverPattern": "[a-z]+@example[.]com",
             },
-            "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400},
+            "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400, "snapshots": true},
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},
@@ -81,6 +83,7 @@ pub fn base(kind: &str) -> Value {
             "includePurged": false,
             "acceptDataLoss": false,
             "runHooks": true,
+            "data": {"from": "Best", "storageClasses": {"gp2": "standard"}},
             "cancel": false,
         }),
         "RestoreDrill" => json!({
@@ -143,6 +146,8 @@ pub fn full(kind: &str) -> Value {
         });
         object["spec"]["include"] = json!([selector()]);
         object["spec"]["exclude"] = json!([selector()]);
+        object["spec"]["rollback"] =
+            json!({"claims": [{"claim": "acme/data", "volume": "pv-1"}], "confirm": "sha256:0"});
     }
     if kind == "DeletionPolicy" {
         object["spec"]["externalKinds"][0]["field"] = json!("spec.deletionPolicy");
@@ -418,7 +423,7 @@ pub fn rules() -> Vec<Case> {
         create(
             "Restore",
             ".spec",
-            &["include", "exclude"],
+            &["include and exclude"],
             json!({"/spec/exclude": [selector()]}),
             json!({"/spec/source": {"store": "All"}, "/spec/exclude": [selector()]}),
         ),
@@ -430,6 +435,27 @@ pub fn rules() -> Vec<Case> {
             &["onConflict"],
             json!({"/spec/parallelism": 1}),
             json!({"/spec/onConflict": "Skip"}),
+        ),
+        update(
+            "Restore",
+            ".spec",
+            &["data is immutable"],
+            json!({"/spec/parallelism": 1}),
+            json!({"/spec/data/storageClasses": {"gp2": "other"}}),
+        ),
+        update(
+            "Restore",
+            ".spec",
+            &["rollback.confirm"],
+            json!({"/spec/parallelism": 1}),
+            json!({"/spec/rollback": {}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["rollback requires"],
+            json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": {}}),
+            json!({"/spec/source": {"sites": {"ids": ["site-1", "site-2"]}}, "/spec/rollback": {}}),
         ),
         update(
             "Restore",

@@ -150,7 +150,9 @@ pub fn every_permission_was_used(fixture: &Fixture) {
             let (verb, resource) = by.split_once(' ').expect("a verb and a resource");
             seen(verb, resource)
         });
-        if !(directly || implied) {
+        // These need a CSI driver. `real_node::recovery` fails without them.
+        let is_for_snapshots = (group, verb) == ("snapshot.storage.k8s.io", "delete");
+        if !(directly || implied || is_for_snapshots) {
             unused.push(format!("{verb} {resource} in group {group:?}"));
         }
     }

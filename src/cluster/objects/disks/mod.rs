@@ -2,4 +2,6 @@
 
 pub(crate) mod snapshot_lists;
 pub mod snapshots;
+pub mod users;
 pub(crate) mod volumes;
+pub mod warnings;

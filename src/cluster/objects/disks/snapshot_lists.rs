@@ -6,12 +6,13 @@ use kube::Client;
 use kube::discovery::ApiResource;
 use serde_json::Value;
 
+use crate::api::names;
 use crate::cluster::client::error::is_not_found;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::{
-    API_VERSION, CONTENT, ClaimSnapshot, Content, GROUP, SNAPSHOT, of_claim,
+    API_VERSION, CONTENT, ClaimSnapshot, Content, GROUP, SNAPSHOT, is_reserved_name, of_claim,
 };
-use crate::cluster::objects::pages::{CollectError, Freshness, list};
+use crate::cluster::objects::pages::{CollectError, ListScope, list_scope};
 
 /// Returns the snapshot state of each PVC (namespace, name), in the same order. It lists the
 /// contents once, and the snapshots once per namespace.
@@ -38,7 +39,7 @@ pub async fn of_claims(
     Ok(claims.iter().map(of).collect())
 }
 
-pub(super) fn kind(name: &str, plural: &str, namespaced: bool) -> Kind {
+pub fn kind(name: &str, plural: &str, namespaced: bool) -> Kind {
     let resource = ApiResource {
         group: GROUP.to_owned(),
         version: API_VERSION.rsplit('/').next().unwrap_or_default().to_owned(),
@@ -57,17 +58,40 @@ pub fn snapshot_kind() -> Kind {
     kind(SNAPSHOT, "volumesnapshots", true)
 }
 
-/// Lists all VolumeSnapshotContents. Returns `None` if the cluster does not serve the API.
+/// Lists the VolumeSnapshotContents, except the operator's own. Returns `None` if the cluster does not
+/// serve the API.
 pub async fn contents(client: &Client) -> Result<Option<Vec<Value>>, CollectError> {
-    where_served(list(client, &content_kind(), None, Freshness::Live).await)
+    let mut all = select(client, content_kind(), None, &not_ours()).await?;
+    // A new content does not have the label yet.
+    let is_ours = |it: &Value| is_reserved_name(&it["spec"]["volumeSnapshotRef"]["name"]);
+    all.iter_mut().for_each(|all| all.retain(|content| !is_ours(content)));
+    Ok(all)
 }
 
-/// Lists the VolumeSnapshots in a namespace. Returns `None` if the cluster does not serve the API.
+/// Lists the VolumeSnapshots in a namespace, except the operator's own. Returns `None` if the cluster
+/// does not serve the API.
 pub async fn snapshots(
     client: &Client,
     namespace: &str,
 ) -> Result<Option<Vec<Value>>, CollectError> {
-    where_served(list(client, &snapshot_kind(), Some(namespace), Freshness::Live).await)
+    select(client, snapshot_kind(), Some(namespace), &not_ours()).await
+}
+
+/// The label selector that leaves out the operator's snapshots. A fleet has tens of thousands.
+pub fn not_ours() -> String {
+    format!("!{}", names::LABEL_SNAPSHOT_FOR)
+}
+
+/// Lists the objects with these labels. Returns `None` if the cluster does not serve the API.
+pub async fn select(
+    client: &Client,
+    kind: Kind,
+    namespace: Option<&str>,
+    labels: &str,
+) -> Result<Option<Vec<Value>>, CollectError> {
+    let labels = Some(labels.to_owned()).filter(|labels| !labels.is_empty());
+    let scope = ListScope { kind, namespace: namespace.map(str::to_owned), labels };
+    where_served(list_scope(client, scope).await)
 }
 
 pub(super) fn where_served(

@@ -31,6 +31,8 @@ pub(crate) struct Content {
     pub kept: bool,
     /// The creation time in nanoseconds since the Unix epoch, or 0 if unknown.
     pub time: i64,
+    /// The minimum size of a volume that is restored from it.
+    pub bytes: Option<i64>,
     pub class: Option<String>,
     pub mode: Option<String>,
     /// The ID of the Site that it was retained for.
@@ -61,6 +63,7 @@ impl Content {
             handle,
             kept: spec["deletionPolicy"] == RETAIN,
             time: status["creationTime"].as_i64().unwrap_or_default(),
+            bytes: status["restoreSize"].as_i64(),
             class: text(&spec["volumeSnapshotClassName"]),
             mode: text(&spec["sourceVolumeMode"]),
             site_id: OriginalState::of(live).and_then(|former| former.site_id),
@@ -84,6 +87,12 @@ pub enum ClaimSnapshot {
         /// Whether its content has the deletion policy `Retain`.
         kept: bool,
     },
+}
+
+/// Whether this is the name of a VolumeSnapshot that only the operator can have created.
+pub(crate) fn is_reserved_name(name: &Value) -> bool {
+    let digits = name.as_str().and_then(|name| name.strip_prefix(names::SNAPSHOT_PREFIX));
+    digits.is_some_and(|it| it.len() == 32 && it.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Returns the source PVC of a VolumeSnapshot, or `None` if it was manually bound to a content.

@@ -3,6 +3,8 @@
 use k8s_openapi::api::core::v1::PersistentVolume;
 use serde_json::Value;
 
+use crate::api::names;
+
 /// Explains why a PVC cannot use the volume that it names, or returns `None` if it can. The
 /// `claimRef` is compared by name, because a restored PVC has a new UID.
 pub fn volume_mismatch(
@@ -31,6 +33,22 @@ pub fn volume_mismatch(
         of.unwrap_or_default(),
         other.unwrap_or_default()
     ))
+}
+
+/// Splits `namespace/name`.
+pub fn split_claim(claim: &str) -> (&str, &str) {
+    claim.split_once('/').unwrap_or_default()
+}
+
+/// Whether a PVC declares that its current volume replaces this one.
+pub fn replaces(claim: &Value, volume: &str) -> bool {
+    replaced_volumes(claim).any(|replaced| replaced == volume)
+}
+
+/// Returns the volumes that the current volume of a PVC replaces.
+pub fn replaced_volumes(claim: &Value) -> impl Iterator<Item = &str> {
+    let listed = claim["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME].as_str();
+    listed.into_iter().flat_map(|listed| listed.split(',')).map(str::trim)
 }
 
 /// Returns the names of a StatefulSet's `volumeClaimTemplates`.

@@ -30,6 +30,14 @@ pub(crate) async fn list(
     Reader::of(listed, &client.into(), freshness, PAGE).filter_map(Some).await
 }
 
+/// Lists the objects in a scope with a live read.
+pub(crate) async fn list_scope(
+    client: &Client,
+    scope: ListScope,
+) -> Result<Vec<Value>, CollectError> {
+    Reader::of(scope, &client.into(), Freshness::Live, PAGE).filter_map(Some).await
+}
+
 /// Passes every object of a kind to `take`, optionally filtered by label, with one page in memory
 /// at a time. After an error, `take` may have received part of the list.
 pub(crate) async fn for_each(

@@ -7,7 +7,7 @@ use crate::cluster::ObjectVersion;
 use crate::cluster::objects::external::Mechanism;
 use crate::cluster::objects::hold_record::{Mark, OriginalState, merge};
 use crate::cluster::objects::key::ObjectKey;
-use crate::deletion::facts::workload::{Edit, EditWithEvent, MAX_REAPPLIES, changed_while_held};
+use crate::hold::workload::{Edit, EditWithEvent, MAX_REAPPLIES, changed_while_held};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExternalObject {

@@ -125,8 +125,8 @@ impl ObjectPass<'_, '_> {
         self.orphans.record(&entry);
         let mut desired = DesiredObject::new(item, entry, &plan.name);
         desired.owners = self.results.owners.references(&key, item);
-        desired.may_be_empty = item.volume_name.is_some()
-            && plan.claims.allows(&claim_name(&key), VolumeSource::Empty, false);
+        desired.may_be_empty =
+            key.is_pvc() && plan.claims.allows(&claim_name(&key), VolumeSource::Empty, false);
         let first = item.initial_revision.as_ref();
         desired.template = first.and_then(|first| self.templates.get(&first.revision).cloned());
         self.pool.push(async move {

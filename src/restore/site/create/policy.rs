@@ -88,7 +88,7 @@ impl Policy<'_> {
     }
 
     fn permanent_error(&self, key: &ObjectKey, reason: Reason, why: String) -> Verdict {
-        if is_pvc(key) && matches!(reason, Reason::KindMissing | Reason::DiskMissing) {
+        if key.is_pvc() && matches!(reason, Reason::KindMissing | Reason::DiskMissing) {
             Verdict::Halt(reason, why)
         } else if self.is_site && !is_namespace(key) && !self.halted {
             Verdict::Refused(reason, why)
@@ -105,7 +105,7 @@ impl Policy<'_> {
             }
             // That server may run in this site and arrive in a later stage. Storage cannot be
             // deferred, because a StatefulSet would create an empty PVC.
-            if !is_pvc(key) && key.kind != "VolumeSnapshot" {
+            if !key.is_pvc() && key.kind != "VolumeSnapshot" {
                 return Verdict::Deferred(reason, format!("{key}: {why}"));
             }
         }
@@ -115,10 +115,6 @@ impl Policy<'_> {
 
 pub fn is_namespace(key: &ObjectKey) -> bool {
     key.is("", "Namespace")
-}
-
-pub fn is_pvc(key: &ObjectKey) -> bool {
-    key.is("", "PersistentVolumeClaim")
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use super::inputs::Inputs;
-use super::policy::{Policy, Verdict, is_namespace, is_pvc};
+use super::policy::{Policy, Verdict, is_namespace};
 use crate::api::{Reason, RestoreFailure, names};
 use crate::cluster::objects::key::ObjectKey;
 use crate::restore::archive::transform::{self, owner_keys};
@@ -212,7 +212,7 @@ impl<'a> Results<'a> {
                 names::ANNOTATION_ADOPT,
                 self.inputs.job.name
             )
-        } else if is_pvc(key) {
+        } else if key.is_pvc() {
             format!(
                 "{why}. To restore the PVC from the backup, delete it and the StatefulSet, \
                  Deployment or Pod that uses it, then create a new Restore, which restores both. \
@@ -233,7 +233,7 @@ impl<'a> Results<'a> {
     /// Finds a PVC that was not restored and that this workload would create empty.
     pub fn missing_pvc_of(&self, workload: &ObjectKey) -> Option<&ObjectKey> {
         let index = &self.inputs.plan.index;
-        self.created.left_out.iter().find(|key| is_pvc(key) && index.would_create(workload, key))
+        self.created.left_out.iter().find(|key| key.is_pvc() && index.would_create(workload, key))
     }
 
     /// Interrupts the attempt after a [`Verdict::Blocked`].

@@ -58,6 +58,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         selection: Selection::default(),
         include_purged: false,
         whole_store: false,
+        data: Default::default(),
     };
     (context, job("acme"))
 }

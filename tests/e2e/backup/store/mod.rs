@@ -92,6 +92,7 @@ fn catalogue_entry(backup: &str, written: &Written) -> CatalogueEntry {
         objects_location: None,
         keys_digest: None,
         summary: None,
+        storage: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -12,7 +12,7 @@ use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::{EventRecord, ObjectVersion};
 
 /// How often the hold reapplies a reverted change before it gives up.
-pub(super) const MAX_REAPPLIES: u32 = 3;
+pub(crate) const MAX_REAPPLIES: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HeldKind {
@@ -155,7 +155,7 @@ pub struct Edit {
 
 impl Edit {
     /// Writes these fields together with the hold record. Passing `None` removes the record.
-    pub(super) fn new(
+    pub(crate) fn new(
         collection: String,
         precondition: &ObjectVersion,
         mut fields: Value,
@@ -173,7 +173,7 @@ impl Edit {
 }
 
 /// The event for fields that a release leaves alone, because they were changed during the hold.
-pub(super) fn changed_while_held(object: &str, changed: &[String]) -> Option<EventRecord> {
+pub(crate) fn changed_while_held(object: &str, changed: &[String]) -> Option<EventRecord> {
     (!changed.is_empty()).then(|| {
         let changed = changed.join(", ");
         let text = format!(
@@ -213,11 +213,27 @@ impl HeldObject {
         self.describe().replacen(' ', "/", 1)
     }
 
+    /// Whether the Pods of this controller, given as kind and name, belong to this workload.
+    pub(crate) fn runs(&self, namespace: &str, (kind, name): &(String, String)) -> bool {
+        let own = &self.precondition.name;
+        let parent = name.rsplit_once('-').map(|(parent, _)| parent);
+        self.namespace.as_deref() == Some(namespace)
+            && match (self.kind, kind.as_str()) {
+                (HeldKind::StatefulSet, "StatefulSet") | (HeldKind::ReplicaSet, "ReplicaSet") => {
+                    name == own
+                }
+                (HeldKind::Deployment, "ReplicaSet") | (HeldKind::CronJob, "Job") => {
+                    parent == Some(own)
+                }
+                _ => false,
+            }
+    }
+
     pub(crate) fn snapshot_uid(&self) -> Option<&str> {
         self.value["spec"]["volumeSnapshotRef"]["uid"].as_str()
     }
 
-    fn original_state(&self) -> Option<OriginalState> {
+    pub(crate) fn original_state(&self) -> Option<OriginalState> {
         OriginalState::of(&self.value)
     }
 

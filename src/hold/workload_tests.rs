@@ -1,7 +1,7 @@
 //! Tests how a hold changes each kind of object, and that a release reverts all changes.
 
 use super::*;
-use crate::deletion::tests::fixtures::{claim, edited, workload};
+use crate::hold::fixtures::{claim, edited, workload};
 
 fn annotation(held: &HeldObject) -> &Value {
     &held.value["metadata"]["annotations"][names::ANNOTATION_FORMER]

@@ -1,0 +1,155 @@
+//! Where a Restore takes volume data from, and the rollback of the volumes of an existing Site.
+
+use std::collections::BTreeMap;
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::api::nullable;
+use crate::api::snapshots::Consistency;
+use crate::api::time::Time;
+
+/// Where a Restore takes the data of PVCs from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreData {
+    /// The source of the data. `Best` uses a PVC's retained volume if that is safe, and otherwise
+    /// its snapshot. `Snapshot` uses only snapshots. `Volume` uses only the volumes that the backup
+    /// names, and recreates a missing PersistentVolume regardless of its reclaim policy. Defaults
+    /// to `Best`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<DataSource>,
+    /// Replaces StorageClass names in every `storageClassName` field of the restored objects, at
+    /// most 32. Example: `{"gp2": "standard"}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    #[schemars(extend(
+        "maxProperties" = 32,
+        "additionalProperties" = {"type": "string", "minLength": 1, "maxLength": 253},
+    ))]
+    pub storage_classes: BTreeMap<String, String>,
+}
+
+/// The source of the data of restored PVCs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum DataSource {
+    /// The retained volume if that is safe, and otherwise the snapshot.
+    #[default]
+    Best,
+    /// The volume that the backup names.
+    Volume,
+    /// The snapshot of the backup.
+    Snapshot,
+}
+
+/// Replaces the volumes of an existing Site, instead of restoring missing objects.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rollback {
+    /// The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot in the backup is
+    /// rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub claims: Vec<RollbackClaim>,
+    /// Set this to `status.rollback.digest` to start the rollback. Nothing is changed before that.
+    /// A plan that is not confirmed expires after one hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 71))]
+    pub confirm: Option<String>,
+}
+
+/// A PVC to roll back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackClaim {
+    /// The PVC, as `namespace/name`.
+    #[schemars(length(max = 317), regex(pattern = r"^[-a-z0-9]+/[-.a-z0-9]+$"))]
+    pub claim: String,
+    /// A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. This
+    /// undoes an earlier rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), regex(pattern = r"^[-.a-z0-9]+$"))]
+    pub volume: Option<String>,
+}
+
+/// The plan and the progress of a rollback.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackStatus {
+    /// The stage: `Planned`, `Preparing`, `Replacing`, `Reverting`, `Starting` or `Finished`.
+    pub stage: RollbackStage,
+    /// When the stage began.
+    pub stage_time: Time,
+    /// The digest of this plan, for `spec.rollback.confirm`.
+    pub digest: String,
+    /// The name of the Site.
+    pub site: String,
+    /// The ID of the Site.
+    pub site_id: String,
+    /// The name of the backup.
+    pub backup: String,
+    /// The path of its archive, relative to the backup store.
+    pub location: String,
+    /// The PVCs that get another volume.
+    pub volumes: Vec<RollbackVolume>,
+    /// The workloads that are stopped and started again. Example: `StatefulSet/acme/db`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workloads: Vec<String>,
+    /// Why the rollback is being reverted, or was reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revert_cause: Option<String>,
+}
+
+/// A PVC in the plan of a rollback.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackVolume {
+    /// The PVC, as `namespace/name`.
+    pub claim: String,
+    /// The PersistentVolume that the PVC has before the rollback, if any. It is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_volume: Option<String>,
+    /// The PersistentVolume that the PVC had in the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_volume: Option<String>,
+    /// The existing PersistentVolume that the PVC gets. If unset, it gets a new volume from the
+    /// backup's snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<String>,
+    /// When that snapshot was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_time: Option<Time>,
+    /// The state of the data in that snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// The minimum size of a volume for that snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<i64>,
+    /// The PVC as JSON. The operator deletes the PVC and creates it again from this.
+    pub manifest: String,
+}
+
+/// The stage of a rollback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum RollbackStage {
+    /// The plan is waiting for its confirmation.
+    Planned,
+    /// The snapshots are being checked. The workloads are still running.
+    Preparing,
+    /// The workloads are stopped, and the PVCs are being replaced.
+    Replacing,
+    /// The PVCs are getting their previous volumes back.
+    Reverting,
+    /// Every PVC has its volume, and the workloads are starting.
+    Starting,
+    /// The rollback has ended.
+    Finished,
+}

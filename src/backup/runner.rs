@@ -1,0 +1,157 @@
+//! Takes a Backup through its steps: hooks, snapshots, hooks, archive, catalogue.
+//!
+//! The archive is written as soon as the snapshots are taken, so that objects and data match. It
+//! enters the catalogue only when the snapshots are ready, which can take hours.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::{Api, ResourceExt};
+use parking_lot::Mutex;
+
+use super::act::{self, Draft};
+use super::decision::{Decision, Job, Next, Step};
+use super::facts::{Facts, Outcome};
+use super::snapshots::{self, Slots};
+use super::{decide, hooks};
+use crate::api::{Backup, ConditionType, Conditions};
+use crate::cluster::objects::site_objects::SharedMetadata;
+use crate::cluster::{Context, Result, write_status};
+use crate::store::Store;
+
+/// How long a backup runs before its status reports `Progressing`.
+const PROGRESS_DELAY: Duration = Duration::from_secs(10);
+
+type Survey = Option<Arc<SharedMetadata>>;
+
+pub struct Runner {
+    pub ctx: Context,
+    pub store: Store,
+    slots: Slots,
+    /// The archives that wait for snapshots, by Backup UID. They are written again after a restart.
+    drafts: Mutex<HashMap<String, Draft>>,
+}
+
+impl Runner {
+    pub fn new(ctx: Context, store: Store, max_snapshots: u16) -> Self {
+        let slots = Slots::new(max_snapshots.into(), ctx.metrics.snapshots_in_progress.clone());
+        Self { ctx, store, slots, drafts: Mutex::default() }
+    }
+
+    /// Advances an unfinished Backup as far as possible.
+    pub async fn advance(&self, facts: &mut Facts, survey: Survey) -> Result<Decision> {
+        let (ctx, uid) = (&self.ctx, facts.backup.uid().unwrap_or_default());
+        if hooks::are_overdue(facts, ctx.now()) {
+            hooks::run_after_snapshot(ctx, facts).await?;
+        }
+        // A backup that has its objects and data is completed even if the namespace was lost since.
+        let drafted = self.drafts.lock().get(&uid).map(|draft| draft.job.clone());
+        let site_uid = facts.site.as_ref().and_then(ResourceExt::uid);
+        let drafted = drafted.filter(|job| site_uid.as_ref() == Some(&job.header.site.uid));
+        let mut decision =
+            match drafted.map_or_else(|| decide::decide(facts, ctx.now()), Step::BackUp) {
+                Step::Report(decision) => decision,
+                Step::BackUp(job) => self.back_up(facts, job, survey).await?,
+            };
+        if decision.status.conditions.is_true(ConditionType::Stalled)
+            && decision.status.has_started()
+        {
+            let waiting = hooks::run_after_snapshot(ctx, facts).await?;
+            if let Some(waiting) = waiting.filter(|decision| !decision.status.has_ended()) {
+                return Ok(waiting);
+            }
+            let hooks = facts.backup.status.as_ref().map(|it| it.after_snapshot_hooks.clone());
+            decision.status.after_snapshot_hooks = hooks.unwrap_or_default();
+            snapshots::lifetime::discard(ctx, &self.store, &facts.backup).await?;
+        }
+        if decision.status.has_ended() {
+            snapshots::decide::conclude(&mut decision.status, ctx.now());
+            self.slots.release(&uid);
+            self.drafts.lock().remove(&uid);
+        }
+        Ok(decision)
+    }
+
+    async fn back_up(&self, facts: &mut Facts, job: Job, survey: Survey) -> Result<Decision> {
+        let Self { ctx, store, .. } = self;
+        let (uid, version) =
+            (facts.backup.uid().unwrap_or_default(), facts.backup.resource_version());
+        let report =
+            |facts: &Facts, outcome: Outcome| Ok(decide::report(facts, &outcome, ctx.now()));
+        // Hooks and snapshots run only once, so do not start them while the backup cannot be written.
+        if (hooks::are_ahead(facts) || snapshots::need_plan(facts))
+            && let Err(outcome) = act::check_store(store).await
+        {
+            return report(facts, outcome);
+        }
+        if let Some(decision) = snapshots::prepare(ctx, &self.slots, facts).await? {
+            return Ok(decision);
+        }
+        if let Some(decision) = hooks::run_before_backup(ctx, facts).await? {
+            return Ok(decision);
+        }
+        let ready = match snapshots::take(ctx, facts).await? {
+            Ok(ready) => ready,
+            Err(decision) => return Ok(*decision),
+        };
+        if let Some(decision) = hooks::run_after_snapshot(ctx, facts).await? {
+            return Ok(decision);
+        }
+        let drafted = self.drafts.lock().remove(&uid);
+        let draft = match drafted {
+            Some(draft) => draft,
+            None => {
+                // Discard the shared list if hooks may have run since it was taken.
+                let survey = survey.filter(|_| facts.backup.resource_version() == version);
+                match self.with_progress(facts, act::write_draft(ctx, store, job, survey)).await {
+                    Ok(draft) => draft,
+                    Err(outcome) => return report(facts, outcome),
+                }
+            }
+        };
+        if !snapshots::decide::cover(facts, draft.claims()) {
+            // A PVC was bound in the meantime. Take its snapshot, then write the archive again.
+            let refusal = snapshots::plan(ctx, facts).await?;
+            return Ok(refusal.unwrap_or_else(|| Decision {
+                next: Next::Wait(Duration::from_secs(1)),
+                ..snapshots::decide::waiting(facts, ctx.now())
+            }));
+        }
+        let Some(ready) = ready else {
+            self.drafts.lock().insert(uid, draft);
+            return Ok(snapshots::decide::waiting(facts, ctx.now()));
+        };
+        self.slots.release(&uid);
+        let unbound = snapshots::decide::unbound(facts, draft.claims());
+        match self.with_progress(facts, act::publish(ctx, store, draft, ready)).await {
+            Ok(result) => {
+                let mut decision =
+                    decide::report(facts, &Outcome::Verified(Box::new(result)), ctx.now());
+                snapshots::decide::ready(&mut decision.status, &unbound, ctx.now());
+                Ok(decision)
+            }
+            Err(outcome) => report(facts, outcome),
+        }
+    }
+
+    /// Awaits work on the archive, and reports `Progressing` if it is slow.
+    async fn with_progress<T>(&self, facts: &mut Facts, work: impl Future<Output = T>) -> T {
+        let mut work = Box::pin(work);
+        if let Ok(result) = tokio::time::timeout(PROGRESS_DELAY, &mut work).await {
+            return result;
+        }
+        let status = decide::in_progress(facts, self.ctx.now());
+        let api: Api<Backup> = Api::all(self.ctx.client.clone());
+        match write_status(&api, &facts.backup, facts.backup.status.as_ref(), &status, false).await
+        {
+            Ok(written) => {
+                facts.backup.metadata.resource_version =
+                    written.as_ref().unwrap_or(&facts.backup).resource_version();
+                facts.backup.status = Some(status);
+            }
+            Err(error) => tracing::warn!("cannot report the progress of a Backup: {error}"),
+        }
+        work.await
+    }
+}

@@ -1,0 +1,136 @@
+//! Ties snapshots to their backup: they are checked with it, and deleted when it fails or expires.
+
+use kube::ResourceExt;
+
+use super::{observe, owner};
+use crate::api::{Backup, names};
+use crate::cluster::objects::disks::snapshots::Content;
+use crate::cluster::{Context, Error, Result};
+use crate::snapshots::objects::Owner;
+use crate::snapshots::staging::{self, Availability};
+use crate::snapshots::{api, cleanup};
+use crate::store::{CatalogueEntry, CataloguedSnapshot, Store};
+
+/// Deletes the snapshots of a Backup that is failing.
+pub async fn discard(ctx: &Context, store: &Store, backup: &Backup) -> Result<()> {
+    let Some(status) = backup.status.as_ref().filter(|status| !status.snapshots.is_empty()) else {
+        return Ok(());
+    };
+    // An earlier attempt may have reached the catalogue just before a crash.
+    let mut catalogued = vec![];
+    if let Some(id) = status.site.as_ref().and_then(|site| site.id.as_ref())
+        && status.snapshots.iter().any(|it| it.handle.is_some())
+    {
+        let entries = store
+            .backups_of(id)
+            .await
+            .map_err(|error| Error::other("list the Site's backups", error))?;
+        catalogued.extend(
+            entries.iter().flat_map(CatalogueEntry::own_snapshots).map(|it| it.content.clone()),
+        );
+    }
+    let owner = owner(backup);
+    for snapshot in &status.snapshots {
+        // Repeat on a conflict, because the sidecar updates a content while it retries.
+        while let Some(content) = observe::snapshot(ctx, &owner, snapshot).await?.content
+            && !catalogued.contains(&Content::of(&content).precondition.name)
+            && content["metadata"]["labels"][names::LABEL_EXPIRED].is_null()
+        {
+            match cleanup::mark_expired(ctx, &content, &owner.uid).await {
+                Err(error) if api::has_changed(&error) => {}
+                result => result.map(drop)?,
+            }
+        }
+    }
+    cleanup::after(ctx, &owner).await
+}
+
+/// Marks the snapshots of an expired backup for deletion, unless a `remaining` backup has them too.
+pub async fn expire(
+    ctx: &Context,
+    store: &Store,
+    entry: &CatalogueEntry,
+    remaining: &[&CatalogueEntry],
+) -> Result<()> {
+    for snapshot in entry.own_snapshots() {
+        let mut others = remaining.iter().flat_map(|entry| entry.own_snapshots());
+        if others.any(|other| other.handle == snapshot.handle) {
+            continue;
+        }
+        let owner = owner_of(entry, snapshot);
+        match api::content(&ctx.client, &snapshot.content).await? {
+            Some(live) if Content::of(&live).handle.as_ref() == Some(&snapshot.handle) => {
+                cleanup::mark_expired(ctx, &live, &owner.uid).await?;
+            }
+            // Another cluster took the snapshot. In a copy of its store, it may still need it.
+            None if is_original(store, entry) && has_driver(ctx, snapshot).await? => {
+                let labels = [(names::LABEL_EXPIRED, "true")];
+                staging::import(&ctx.client, &owner, &snapshot.content, snapshot, &labels).await?;
+            }
+            _ => tracing::warn!(
+                "cannot delete the snapshot {} of the expired backup {} from this cluster; if it \
+                 still exists, delete it in the storage system of the driver {}",
+                snapshot.handle,
+                entry.backup,
+                snapshot.driver
+            ),
+        }
+    }
+    Ok(())
+}
+
+fn owner_of(entry: &CatalogueEntry, snapshot: &CataloguedSnapshot) -> Owner {
+    Owner::backup(&entry.backup, snapshot.backup_uid.as_deref().unwrap_or_default())
+}
+
+fn is_original(store: &Store, entry: &CatalogueEntry) -> bool {
+    entry.storage.as_ref().is_some_and(|storage| storage.store == store.url_digest())
+}
+
+async fn has_driver(ctx: &Context, snapshot: &CataloguedSnapshot) -> Result<bool> {
+    let classes = api::classes(&ctx.client).await?.unwrap_or_default();
+    Ok(classes.iter().any(|class| class["driver"] == *snapshot.driver))
+}
+
+/// Asks the drivers whether they still have the snapshots of a completed Backup. Recreates a content
+/// that was deleted while its snapshot still exists.
+pub async fn check(ctx: &Context, store: &Store, backup: &Backup) -> Result<Availability> {
+    let status = backup.status.as_ref().filter(|status| !status.snapshots.is_empty());
+    let Some(location) = status.and_then(|status| status.location.as_ref()) else {
+        return Ok(Availability::Ready);
+    };
+    let failed = |error| {
+        Error::other(format!("read the catalogue entry of Backup {}", backup.name_any()), error)
+    };
+    let Some(entry) = store.entry_of(location).await.map_err(failed)? else {
+        return Ok(Availability::Unknown("its catalogue entry does not exist".to_owned()));
+    };
+    let owner = owner(backup);
+    let mut result = Availability::Ready;
+    for snapshot in entry.own_snapshots() {
+        let found = staging::look_up(&ctx.client, &owner, snapshot).await?;
+        if found == Availability::Ready
+            && api::content(&ctx.client, &snapshot.content).await?.is_none()
+        {
+            let labels = [(names::LABEL_KEPT, entry.site.name.as_str())];
+            staging::import(
+                &ctx.client,
+                &owner_of(&entry, snapshot),
+                &snapshot.content,
+                snapshot,
+                &labels,
+            )
+            .await?;
+        }
+        result = match (result, found) {
+            (missing @ Availability::Missing(_), _) => missing,
+            (_, Availability::Missing(why)) => {
+                Availability::Missing(format!("PVC {}: {why}; take a new backup", snapshot.claim))
+            }
+            (result, Availability::Ready) => result,
+            (_, unknown) => unknown,
+        };
+    }
+    cleanup::after(ctx, &owner).await?;
+    Ok(result)
+}

@@ -1,0 +1,181 @@
+//! Takes the CSI snapshots of a Backup.
+//!
+//! Every snapshot is in the Backup's status before it is requested, and its name derives from the
+//! Backup's UID. A restarted operator therefore finds each one again.
+
+pub mod decide;
+pub mod lifetime;
+mod observe;
+mod plan;
+mod slots;
+
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use self::decide::{Act, Observed, is_planned};
+pub use self::slots::Slots;
+use super::decision::Decision;
+use super::facts::Facts;
+use crate::api::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
+use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::objects::hold_record::RETAIN;
+use crate::cluster::{Context, EventRecord, Result, write_status};
+use crate::snapshots::api;
+use crate::snapshots::objects::{Owner, catalogued};
+use crate::store::CataloguedSnapshot;
+
+fn owner(backup: &Backup) -> Owner {
+    Owner::backup(&backup.name_any(), &backup.uid().unwrap_or_default())
+}
+
+fn status_of(facts: &Facts) -> BackupStatus {
+    facts.backup.status.clone().unwrap_or_default()
+}
+
+pub fn need_plan(facts: &Facts) -> bool {
+    facts.takes_snapshots && !is_planned(facts)
+}
+
+/// Plans the snapshots and waits for their turn. Returns `None` when the hooks may start.
+pub async fn prepare(ctx: &Context, slots: &Slots, facts: &mut Facts) -> Result<Option<Decision>> {
+    if need_plan(facts)
+        && let Some(refusal) = plan(ctx, facts).await?
+    {
+        return Ok(Some(refusal));
+    }
+    let status = status_of(facts);
+    let open = status.snapshots.iter().filter(|it| it.state != SnapshotState::Ready).count();
+    let wait = slots.acquire(&owner(&facts.backup).uid, open, status.has_started());
+    Ok(wait.map(|wait| decide::queued(facts, slots.limit(), wait, ctx.now())))
+}
+
+/// Records a snapshot for every PVC that has none yet. Returns the refusal if that is impossible.
+pub async fn plan(ctx: &Context, facts: &mut Facts) -> Result<Option<Decision>> {
+    let (claims, classes) = observe::claims(ctx, facts).await?;
+    match plan::plan(&status_of(facts).snapshots, &claims, classes.as_deref()) {
+        Ok(snapshots) => record(ctx, facts, snapshots).await.map(|()| None),
+        Err(why) => Ok(Some(decide::failed(facts, Reason::SnapshotUnsupported, &why, ctx.now()))),
+    }
+}
+
+async fn record(ctx: &Context, facts: &mut Facts, snapshots: Vec<SnapshotStatus>) -> Result<()> {
+    if is_planned(facts) && status_of(facts).snapshots == snapshots {
+        return Ok(());
+    }
+    let api: Api<Backup> = Api::all(ctx.client.clone());
+    let status = decide::with_snapshots(facts, snapshots, ctx.now());
+    if let Some(written) =
+        write_status(&api, &facts.backup, facts.backup.status.as_ref(), &status, true).await?
+    {
+        facts.backup = written;
+    }
+    Ok(())
+}
+
+/// Advances the snapshots. Returns a decision until all of them are taken, and their catalogue
+/// records once all are ready.
+pub async fn take(
+    ctx: &Context,
+    facts: &mut Facts,
+) -> Result<Result<Option<Vec<CataloguedSnapshot>>, Box<Decision>>> {
+    if !is_planned(facts) {
+        return Ok(Ok(Some(vec![])));
+    }
+    // The PVCs may have changed while the Backup was waiting for its turn and its hooks.
+    if status_of(facts).snapshots.iter().any(|it| it.start_time.is_none()) {
+        if let Some(refusal) = plan(ctx, facts).await? {
+            return Ok(Err(Box::new(refusal)));
+        }
+        let users = observe::users(ctx, &status_of(facts).snapshots).await?;
+        record(ctx, facts, decide::started(status_of(facts).snapshots, &users, ctx.now())).await?;
+    }
+    let (old, owner) = (status_of(facts).snapshots, owner(&facts.backup));
+    let mut observed = vec![];
+    for snapshot in &old {
+        observed.push(observe::snapshot(ctx, &owner, snapshot).await?);
+    }
+    let users = observe::users(ctx, &old).await?;
+    let (mut new, mut ready) = (vec![], vec![]);
+    for (old, observed) in old.iter().zip(&observed) {
+        let (mut snapshot, act) =
+            decide::next(facts, old, observed, users.is_unused(&old.claim), ctx.now());
+        if let Some(refusal) = perform(ctx, facts, &snapshot, observed, act).await? {
+            snapshot.message = Some(refusal);
+        }
+        if let Some(message) = snapshot.message.as_ref().filter(|_| snapshot.message != old.message)
+            && snapshot.state != SnapshotState::Failed
+        {
+            let text = format!("retrying the snapshot of PVC {}: {message}", snapshot.claim);
+            ctx.record_event(
+                &facts.backup,
+                &EventRecord::warning(Reason::WaitingForSnapshots, text),
+            )
+            .await;
+        }
+        if snapshot.state == SnapshotState::Ready {
+            ctx.metrics.snapshots.inc_by((old.state != SnapshotState::Ready).into());
+            let record =
+                observed.content.as_ref().and_then(|content| catalogued(&snapshot.claim, content));
+            let (backup_uid, consistency) = (Some(owner.uid.clone()), snapshot.consistency);
+            ready.extend(record.map(|record| CataloguedSnapshot {
+                backup_uid,
+                consistency,
+                ..record
+            }));
+        }
+        new.push(snapshot);
+    }
+    record(ctx, facts, new.clone()).await?;
+    // The status names the contents now, so their VolumeSnapshots are not needed to find them.
+    let finished = new.iter().zip(&observed).filter(|(it, _)| it.state == SnapshotState::Ready);
+    for live in finished.filter_map(|(_, observed)| observed.snapshot.as_ref()) {
+        if live["metadata"]["deletionTimestamp"].is_null() {
+            api::delete(&ctx.client, &in_any_version(live)).await?;
+        }
+    }
+    Ok(match decide::until_taken(facts, ctx.now()) {
+        Some(decision) => Err(Box::new(decision)),
+        None => Ok((ready.len() == new.len()).then_some(ready)),
+    })
+}
+
+/// Returns the API server's refusal of a VolumeSnapshot, such as an exceeded ResourceQuota.
+async fn perform(
+    ctx: &Context,
+    facts: &Facts,
+    snapshot: &SnapshotStatus,
+    observed: &Observed,
+    act: Act,
+) -> Result<Option<String>> {
+    let (owner, claim) = (owner(&facts.backup), &snapshot.claim);
+    match (act, &observed.content) {
+        (Act::Create, _) => {
+            let source = json!({ "persistentVolumeClaimName": split_claim(claim).1 });
+            let spec = json!({ "source": source, "volumeSnapshotClassName": snapshot.class_name });
+            match api::create(&ctx.client, &owner.snapshot(claim, &spec)).await {
+                Err(error) => {
+                    match error.status().filter(|status| matches!(status.code, 400..=404 | 422)) {
+                        Some(status) => Ok(Some(status.message.chars().take(400).collect())),
+                        None => Err(error),
+                    }
+                }
+                Ok(()) => Ok(None),
+            }
+        }
+        (Act::Keep, Some(content)) => {
+            let mut metadata = owner.metadata(claim);
+            metadata["labels"][names::LABEL_KEPT] = json!(facts.backup.spec.site_ref.name);
+            let patch = json!({ "metadata": metadata, "spec": { "deletionPolicy": RETAIN } });
+            api::patch(&ctx.client, &in_any_version(content), patch).await.map(|_| None)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Limits the precondition of a write to the UID. The snapshot controllers update a new snapshot
+/// often, and neither retaining a content nor deleting its VolumeSnapshot afterwards can lose data.
+fn in_any_version(live: &Value) -> Value {
+    let mut live = live.clone();
+    live["metadata"]["resourceVersion"] = Value::Null;
+    live
+}

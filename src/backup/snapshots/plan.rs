@@ -1,0 +1,190 @@
+//! Decides which PVCs get a snapshot, and of which class. Pure.
+
+use serde_json::Value;
+
+use crate::api::format::listed;
+use crate::api::{ClaimContent, ClaimRule, SiteSpec, SnapshotState, SnapshotStatus};
+use crate::cluster::objects::disks::snapshots::API_VERSION;
+use crate::cluster::objects::disks::volumes::split_claim;
+
+const DEFAULT_CLASS: &str = "snapshot.storage.kubernetes.io/is-default-class";
+/// Maximum number of PVCs that a message names.
+pub const MAX_NAMED: usize = 3;
+
+pub struct LiveClaim {
+    /// The PVC, as `namespace/name`.
+    pub name: String,
+    pub claim: Value,
+    /// Its PersistentVolume, or null.
+    pub volume: Value,
+}
+
+pub fn is_wanted(site: &SiteSpec, claim: &str) -> bool {
+    let (namespace, name) = split_claim(claim);
+    ClaimRule::content_of(&site.claims, namespace, name) != Some(ClaimContent::Scratch)
+        && !site.data.as_ref().is_some_and(|data| data.excludes(claim))
+}
+
+/// Returns a snapshot for each bound PVC, or why some are impossible. A snapshot in `old` that has
+/// started stays in the plan. `classes` is `None` if the cluster does not serve the snapshot API.
+pub fn plan(
+    old: &[SnapshotStatus],
+    claims: &[LiveClaim],
+    classes: Option<&[Value]>,
+) -> Result<Vec<SnapshotStatus>, String> {
+    let mut all: Vec<SnapshotStatus> =
+        old.iter().filter(|it| it.start_time.is_some()).cloned().collect();
+    let mut problems = vec![];
+    let has_data =
+        |it: &&LiveClaim| matches!(it.claim["status"]["phase"].as_str(), Some("Bound" | "Lost"));
+    for live in claims.iter().filter(has_data) {
+        match all.iter_mut().find(|it| it.claim == live.name) {
+            Some(started) if live.claim["spec"]["volumeName"] == *started.volume => {}
+            Some(started) => {
+                started.state = SnapshotState::Failed;
+                started.message =
+                    Some("the PVC was bound to another volume during the backup".to_owned());
+            }
+            None => match snapshot_of(live, classes) {
+                Ok(snapshot) => all.push(snapshot),
+                Err(why) => problems.push(format!("PVC {} ({why})", live.name)),
+            },
+        }
+    }
+    if problems.is_empty() {
+        return Ok(all);
+    }
+    Err(format!(
+        "cannot take a snapshot of {}; to back up without a PVC's data, list it in the Site's \
+         spec.data.exclude",
+        listed(&problems, MAX_NAMED)
+    ))
+}
+
+fn snapshot_of(live: &LiveClaim, classes: Option<&[Value]>) -> Result<SnapshotStatus, String> {
+    let LiveClaim { name, claim, volume } = live;
+    let volume_name = claim["spec"]["volumeName"].as_str().unwrap_or_default();
+    if claim["status"]["phase"] == "Lost"
+        || volume["spec"]["claimRef"]["uid"] != claim["metadata"]["uid"]
+    {
+        return Err(format!(
+            "it has lost its volume {volume_name}; delete the PVC, then restore the Site"
+        ));
+    }
+    if !claim["metadata"]["deletionTimestamp"].is_null() {
+        return Err("it is being deleted; wait until it is gone, or restore the Site".to_owned());
+    }
+    let csi = &volume["spec"]["csi"];
+    let (Some(driver), Some(handle)) = (csi["driver"].as_str(), csi["volumeHandle"].as_str())
+    else {
+        return Err(format!("its volume {volume_name} is not a CSI volume; move the data to one"));
+    };
+    let Some(classes) = classes else {
+        return Err(format!(
+            "this cluster does not serve {API_VERSION}; install the snapshot CRDs and controller"
+        ));
+    };
+    Ok(SnapshotStatus {
+        claim: name.clone(),
+        volume: volume_name.to_owned(),
+        volume_handle: handle.to_owned(),
+        class_name: class_of(driver, classes)?,
+        ..SnapshotStatus::default()
+    })
+}
+
+/// Selects the only VolumeSnapshotClass of a driver, or its default class.
+fn class_of(driver: &str, classes: &[Value]) -> Result<String, String> {
+    let names = |only_default: bool| -> Vec<String> {
+        let is_default = |it: &Value| it["metadata"]["annotations"][DEFAULT_CLASS] == "true";
+        let matching =
+            classes.iter().filter(|it| it["driver"] == driver && (!only_default || is_default(it)));
+        matching.filter_map(|it| it["metadata"]["name"].as_str()).map(str::to_owned).collect()
+    };
+    match (names(false).as_slice(), names(true).as_slice()) {
+        ([name], _) | (_, [name]) => Ok(name.clone()),
+        ([], _) => Err(format!("the driver {driver} has no VolumeSnapshotClass; create one")),
+        (all, _) => Err(format!(
+            "the driver {driver} has the VolumeSnapshotClasses {}; annotate exactly one with \
+             {DEFAULT_CLASS}=true",
+            listed(all, MAX_NAMED)
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::objects::hold_record::merge;
+
+    fn claim(changes: Value) -> LiveClaim {
+        let mut both = json!({
+            "claim": {"metadata": {"uid": "u"}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}},
+            "volume": {"spec": {"claimRef": {"uid": "u"}, "csi": {"driver": "d", "volumeHandle": "h"}}},
+        });
+        merge(&mut both, changes);
+        LiveClaim {
+            name: "acme/data".to_owned(),
+            claim: both["claim"].take(),
+            volume: both["volume"].take(),
+        }
+    }
+
+    fn class(name: &str, driver: &str, default: &str) -> Value {
+        json!({"metadata": {"name": name, "annotations": {DEFAULT_CLASS: default}}, "driver": driver})
+    }
+
+    #[test]
+    fn selects_the_only_class_or_the_default() {
+        for classes in [
+            [class("a", "d", "false"), class("b", "other", "true")],
+            [class("b", "d", "false"), class("a", "d", "true")],
+        ] {
+            assert_eq!(plan(&[], &[claim(json!({}))], Some(&classes)).unwrap()[0].class_name, "a");
+        }
+    }
+
+    #[test]
+    fn names_the_pvc_and_the_fix() {
+        let one = Some(vec![class("a", "d", "true")]);
+        let two = |default| Some(vec![class("a", "d", default), class("b", "d", default)]);
+        for (changes, classes, fix) in [
+            (json!({}), None, "install the snapshot CRDs"),
+            (json!({}), Some(vec![class("a", "other", "true")]), "create one"),
+            (json!({}), two("false"), "a, b; annotate exactly one"),
+            (json!({}), two("true"), "a, b; annotate exactly one"),
+            (json!({"volume": {"spec": {"csi": null}}}), one.clone(), "not a CSI volume"),
+            (
+                json!({"volume": {"spec": {"claimRef": {"uid": "x"}}}}),
+                one.clone(),
+                "lost its volume",
+            ),
+            (json!({"claim": {"status": {"phase": "Lost"}}}), one.clone(), "lost its volume"),
+            (json!({"claim": {"metadata": {"deletionTimestamp": "t"}}}), one, "being deleted"),
+        ] {
+            let why = plan(&[], &[claim(changes)], classes.as_deref()).unwrap_err();
+            assert!(why.contains("PVC acme/data") && why.contains(fix), "{why}");
+        }
+    }
+
+    #[test]
+    fn an_unbound_pvc_needs_no_snapshot_api() {
+        assert_eq!(
+            plan(&[], &[claim(json!({"claim": {"status": {"phase": "Pending"}}}))], None),
+            Ok(vec![])
+        );
+    }
+
+    #[test]
+    fn a_started_snapshot_stays_and_fails_if_its_pvc_gets_another_volume() {
+        let classes = [class("a", "d", "true")];
+        let mut old = plan(&[], &[claim(json!({}))], Some(&classes)).unwrap();
+        assert_eq!(plan(&old, &[], None), Ok(vec![]));
+        old[0].start_time = Some(chrono::Utc::now().into());
+        assert_eq!(plan(&old, &[], None).as_ref(), Ok(&old));
+        let moved = claim(json!({"claim": {"spec": {"volumeName": "other"}}}));
+        assert_eq!(plan(&old, &[moved], None).unwrap()[0].state, SnapshotState::Failed);
+    }
+}

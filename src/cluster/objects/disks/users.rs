@@ -1,0 +1,82 @@
+//! Finds the Pods that use PVCs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
+use kube::discovery::ApiResource;
+use serde_json::Value;
+
+use crate::api::Time;
+use crate::cluster::client::error::{Error, Result};
+use crate::cluster::client::object_version::ObjectVersion;
+use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::pages::in_namespaces;
+
+/// A Pod that refers to a PVC.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimUser {
+    pub pod: ObjectVersion,
+    /// Whether its containers have exited for good.
+    pub finished: bool,
+    /// When its grace period ends, if it is being deleted.
+    pub deleted: Option<Time>,
+    /// The kind and name of its controller.
+    pub controller: Option<(String, String)>,
+}
+
+/// The Pods of each PVC, by `namespace/name`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClaimUsers(pub BTreeMap<String, Vec<ClaimUser>>);
+
+impl ClaimUsers {
+    pub async fn read(client: &Client, namespaces: &BTreeSet<String>) -> Result<Self> {
+        let kind = Kind { resource: ApiResource::erase::<Pod>(&()), namespaced: true };
+        let pods = in_namespaces(client, &kind, namespaces, |pod| uses(&pod)).await;
+        let pods = pods.map_err(|error| Error::other("list the Pods that use PVCs", error))?;
+        let mut all = Self::default();
+        for (claim, user) in pods.into_iter().flatten() {
+            all.0.entry(claim).or_default().push(user);
+        }
+        Ok(all)
+    }
+
+    pub fn of(&self, claim: &str) -> &[ClaimUser] {
+        self.0.get(claim).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the Pods that may write to the PVC.
+    pub fn active(&self, claim: &str) -> impl Iterator<Item = &ClaimUser> {
+        self.of(claim).iter().filter(|user| !user.finished)
+    }
+
+    pub fn is_unused(&self, claim: &str) -> bool {
+        self.active(claim).next().is_none()
+    }
+}
+
+/// Returns the names of the PVCs in a Pod spec.
+pub fn claims_in(pod_spec: &Value) -> impl Iterator<Item = &str> {
+    let volumes = pod_spec["volumes"].as_array().into_iter().flatten();
+    volumes.filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str())
+}
+
+fn uses(pod: &Value) -> Vec<(String, ClaimUser)> {
+    let metadata = &pod["metadata"];
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+    let user = ClaimUser {
+        pod: ObjectVersion {
+            name: text(&metadata["name"]),
+            uid: text(&metadata["uid"]),
+            resource_version: text(&metadata["resourceVersion"]),
+        },
+        finished: matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")),
+        deleted: serde_json::from_value(metadata["deletionTimestamp"].clone()).ok(),
+        controller: owners
+            .find(|it| it["controller"] == true)
+            .map(|it| (text(&it["kind"]), text(&it["name"]))),
+    };
+    let namespace = text(&metadata["namespace"]);
+    claims_in(&pod["spec"]).map(|claim| (format!("{namespace}/{claim}"), user.clone())).collect()
+}

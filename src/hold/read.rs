@@ -1,0 +1,139 @@
+//! Reads the objects that a hold changes from the API server, without a cache.
+
+use std::collections::BTreeSet;
+
+use futures::future::try_join_all;
+use kube::Client;
+use serde_json::{Value, json};
+
+use super::workload::{HeldKind, HeldObject};
+use crate::api::names;
+use crate::cluster::ObjectVersion;
+use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::disks::volumes::claim_templates;
+use crate::cluster::objects::pages::{CollectError, in_namespaces};
+
+/// The workload kinds to read: API version, kind, plural and hold category.
+const WORKLOADS: [(&str, &str, &str, HeldKind); 5] = [
+    ("apps/v1", "Deployment", "deployments", HeldKind::Deployment),
+    ("apps/v1", "StatefulSet", "statefulsets", HeldKind::StatefulSet),
+    ("apps/v1", "ReplicaSet", "replicasets", HeldKind::ReplicaSet),
+    ("apps/v1", "DaemonSet", "daemonsets", HeldKind::KeepsRunning),
+    ("batch/v1", "CronJob", "cronjobs", HeldKind::CronJob),
+];
+
+/// Lists the workloads in these namespaces, in the order of [`WORKLOADS`], which a plan preserves.
+/// `keep` receives each workload together with its live object.
+pub async fn list_workloads<T: Send>(
+    client: &Client,
+    namespaces: &BTreeSet<String>,
+    keep: fn(HeldObject, &Value) -> T,
+) -> Result<Vec<T>, CollectError> {
+    let lists = WORKLOADS.map(|(api_version, kind_name, plural, held)| async move {
+        let kind = api_kind(api_version, kind_name, plural, true);
+        let read = |live: Value| Some(keep(workload(held, kind_name, &live)?, &live));
+        in_namespaces(client, &kind, namespaces, read).await
+    });
+    Ok(try_join_all(lists).await?.into_iter().flatten().flatten().collect())
+}
+
+pub fn api_kind(api_version: &str, kind: &str, plural: &str, namespaced: bool) -> Kind {
+    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    let resource = kube::discovery::ApiResource {
+        group: group.to_owned(),
+        version: version.to_owned(),
+        api_version: api_version.to_owned(),
+        kind: kind.to_owned(),
+        plural: plural.to_owned(),
+    };
+    Kind { resource, namespaced }
+}
+
+/// Classifies a workload. Returns `None` for a Deployment's ReplicaSet that has no hold record.
+fn workload(kind: HeldKind, kind_name: &str, live: &Value) -> Option<HeldObject> {
+    let owners = live["metadata"]["ownerReferences"].as_array();
+    let controller = owners.into_iter().flatten().find(|o| o["controller"] == true);
+    let recorded = !live["metadata"]["annotations"][names::ANNOTATION_FORMER].is_null();
+    let kind = match (kind, controller) {
+        (HeldKind::ReplicaSet, Some(of)) if of["kind"] == "Deployment" => {
+            if !recorded {
+                return None;
+            }
+            HeldKind::Copy
+        }
+        // Its controller would revert any change, so it keeps running and the plan lists it. The
+        // volumes of its PVCs are still retained.
+        (_, Some(_)) => HeldKind::KeepsRunning,
+        (kind, None) => kind,
+    };
+    Some(parse_workload(kind, kind_name, live))
+}
+
+pub fn owner_uids(live: &Value) -> Vec<String> {
+    let owners = live["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+    owners.filter_map(|owner| owner["uid"].as_str().map(str::to_owned)).collect()
+}
+
+/// Extracts the fields that hold decisions need from a live object.
+pub fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObject {
+    let metadata = &live["metadata"];
+    let mut spec = json!({});
+    for field in [
+        "replicas",
+        "suspend",
+        "persistentVolumeClaimRetentionPolicy",
+        "persistentVolumeReclaimPolicy",
+        "deletionPolicy",
+        "volumeSnapshotRef",
+    ] {
+        if !live["spec"][field].is_null() {
+            spec[field] = live["spec"][field].clone();
+        }
+    }
+    let mut own = json!({ "uid": metadata["uid"] });
+    if !metadata["deletionTimestamp"].is_null() {
+        own["deletionTimestamp"] = metadata["deletionTimestamp"].clone();
+    }
+    if let Some(record) = metadata["annotations"][names::ANNOTATION_FORMER].as_str() {
+        own["annotations"] = json!({ (names::ANNOTATION_FORMER): record });
+    }
+    if let Some(label) = metadata["labels"][names::LABEL_KEPT].as_str() {
+        own["labels"] = json!({ (names::LABEL_KEPT): label });
+    }
+    let pods = |field: &str| live["status"][field].as_i64().unwrap_or_default();
+    let rolls = matches!(kind, HeldKind::Deployment | HeldKind::StatefulSet);
+    let volumes = live["spec"]["template"]["spec"]["volumes"].as_array();
+    let is_scratch = |v: &Value| !v["emptyDir"].is_null() || !v["ephemeral"].is_null();
+    HeldObject {
+        kind,
+        namespace: metadata["namespace"].as_str().map(str::to_owned),
+        precondition: version_of(metadata),
+        value: json!({ "kind": kind_name, "metadata": own, "spec": spec }),
+        last_manager: last_writer(metadata),
+        claim_templates: claim_templates(live),
+        between_revisions: rolls && pods("updatedReplicas") < pods("replicas"),
+        scratch: volumes.into_iter().flatten().any(is_scratch),
+        owners: owner_uids(live),
+        claim: None,
+        claim_terminating: false,
+        site_id: None,
+    }
+}
+
+pub fn version_of(metadata: &Value) -> ObjectVersion {
+    let text = |field: &str| metadata[field].as_str().unwrap_or_default().to_owned();
+    ObjectVersion {
+        name: text("name"),
+        uid: text("uid"),
+        resource_version: text("resourceVersion"),
+    }
+}
+
+/// Returns the last field manager of an object, ignoring status updates and the hold.
+fn last_writer(metadata: &Value) -> Option<String> {
+    let entries = metadata["managedFields"].as_array()?.iter().filter(|entry| {
+        entry["manager"] != names::HOLD_MANAGER && entry["subresource"] != "status"
+    });
+    let last = entries.max_by_key(|entry| entry["time"].as_str().unwrap_or_default())?;
+    last["manager"].as_str().map(str::to_owned)
+}

@@ -1,0 +1,85 @@
+//! The `drill` command.
+
+use anyhow::{Result, bail};
+use chrono::Utc;
+use kube::ResourceExt as _;
+use serde_json::json;
+
+use super::Exit;
+use super::backup::COMPLETION_TIMEOUT;
+use super::session::{Session, with_advice};
+use crate::api::{DrillOutcome, DrillRun, RestoreDrill, Time, names};
+use crate::cluster::list_where;
+
+/// The drill that the command creates. The name differs from that of the chart's drill.
+const ON_DEMAND: &str = "on-demand";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Name of the RestoreDrill. Optional if there is only one, or only one with a schedule. If there
+    /// is none, one without a schedule is created.
+    name: Option<String>,
+    /// Do not wait for the drill to finish.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+/// Returns the drill to run, or `None` if there is none.
+async fn find(session: &Session) -> Result<Option<String>> {
+    let api = session.all::<RestoreDrill>();
+    let all = with_advice(list_where(&api, "list the RestoreDrills", |_| true).await)?;
+    let scheduled: Vec<_> = all.iter().filter(|drill| drill.spec.schedule.is_some()).collect();
+    match (&all[..], &scheduled[..]) {
+        ([], _) => Ok(None),
+        ([only], _) | (_, &[only]) => Ok(Some(only.name_any())),
+        _ => {
+            let names: Vec<String> = all.iter().map(|drill| drill.name_any()).collect();
+            bail!("several RestoreDrills exist. Specify one of: {}", names.join(", "))
+        }
+    }
+}
+
+pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
+    let existing = match &args.name {
+        Some(name) => Some(name.clone()),
+        None => find(session).await?,
+    };
+    let now = Time::from(Utc::now()).to_string();
+    let mut change = json!({ "metadata": { "annotations": { names::ANNOTATION_RUN_NOW: now } } });
+    let name = existing.as_deref().unwrap_or(ON_DEMAND);
+    if existing.is_some() {
+        session.patch::<RestoreDrill>(name, &change, "run the RestoreDrill").await?;
+        println!("restoredrill/{name} run requested");
+    } else {
+        (change["metadata"]["name"], change["spec"]) = (json!(name), json!({}));
+        session
+            .create(&serde_json::from_value::<RestoreDrill>(change)?, "create a RestoreDrill")
+            .await?;
+        println!("restoredrill/{name} created. It has no schedule; to add one, see docs/drills.md");
+    }
+    if args.no_wait {
+        return Ok(Exit::Success);
+    }
+    let is_finished = |drill: &RestoreDrill| {
+        let status = drill.status.as_ref();
+        status.is_some_and(|s| s.run.is_none() && s.last_run_now.as_deref() == Some(&*now))
+    };
+    let live = session.wait_until(name, COMPLETION_TIMEOUT, is_finished).await?;
+    let status = live.status.unwrap_or_default();
+    let Some(run) = status.runs.first() else {
+        bail!(
+            "restoredrill/{name} has not reported a result. Check `kubectl reprieve explain \
+             drill/{name}`"
+        )
+    };
+    let DrillRun { verified, sites, objects, .. } = run;
+    println!("Restored and verified {verified} of {sites} Sites ({objects} objects).");
+    for failure in &run.failures {
+        println!("{}: {}", failure.site, failure.message);
+    }
+    Ok(if run.outcome == Some(DrillOutcome::Succeeded) {
+        Exit::Success
+    } else {
+        Exit::Unsuccessful
+    })
+}

@@ -1,0 +1,210 @@
+//! The `rollback` command: creates a Restore with `spec.rollback`, shows its plan and confirms it.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use kube::ResourceExt as _;
+use kube::api::{DeleteParams, Preconditions};
+use serde_json::{Value, json};
+
+use super::restore::{DataArgs, create, follow, report_result, time};
+use super::session::{Session, with_operation};
+use super::view::reader::Reader;
+use super::{Exit, Interrupted};
+use crate::api::format::quoted;
+use crate::api::{
+    Backup, Consistency, Restore, RollbackStage, RollbackStatus, RollbackVolume, Time, names,
+};
+use crate::cli::terminal::{Interrupt, confirm, is_interactive};
+
+const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// ID of the Site.
+    #[arg(value_name = "ID", required_unless_present = "undo")]
+    id: Option<String>,
+    /// Use the newest backup taken at or before this time: `2026-11-20T06:00:00Z`, or `2026-11-20
+    /// 07:00` in your local time zone. Default: the newest backup.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    at: Option<Time>,
+    /// Use this Backup.
+    #[arg(long, value_name = "NAME", conflicts_with = "at")]
+    backup: Option<String>,
+    /// Roll back only this PVC. Can be repeated. Default: every PVC that has a snapshot.
+    #[arg(long, value_name = "NAMESPACE/NAME", value_parser = claim)]
+    claim: Vec<String>,
+    #[command(flatten)]
+    data: DataArgs,
+    /// Bind the volumes that this earlier rollback has kept.
+    #[arg(long, value_name = "RESTORE", conflicts_with_all = ["id", "at", "backup", "claim", "from", "storage_class"])]
+    undo: Option<String>,
+    /// Print the plan and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short, conflicts_with = "dry_run")]
+    yes: bool,
+    /// Do not wait for the rollback to finish.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+fn claim(text: &str) -> Result<String> {
+    match text.split_once('/') {
+        Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() => Ok(text.to_owned()),
+        _ => bail!("expected NAMESPACE/NAME, such as acme/data-db-0"),
+    }
+}
+
+pub async fn rollback(session: &Session, args: &Args) -> Result<Exit> {
+    if !args.yes && !args.dry_run && !is_interactive() {
+        bail!(
+            "cannot ask for confirmation without a terminal. Review the plan with --dry-run, then pass --yes"
+        );
+    }
+    let spec = match &args.undo {
+        Some(earlier) => undo_spec(session, earlier).await?,
+        None => spec(session, args).await?,
+    };
+    let interrupt = Interrupt::catch();
+    let metadata = json!({ "generateName": "rollback-" });
+    let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
+    let created = create(session, manifest).await?;
+    let name = created.name_any();
+    let reviewed = tokio::select! {
+        biased;
+        () = interrupt.wait() => Err(Interrupted.into()),
+        reviewed = review(session, &name, args) => reviewed,
+    };
+    if !matches!(reviewed, Ok(None)) {
+        // An unconfirmed plan would keep backups from expiring for an hour.
+        let preconditions = Some(Preconditions { uid: created.uid(), resource_version: None });
+        let params = DeleteParams { preconditions, ..DeleteParams::default() };
+        if let Err(error) = session.all::<Restore>().delete(&name, &params).await {
+            eprintln!("warning: cannot delete restore/{name}, which expires in an hour: {error}");
+        }
+    }
+    drop(interrupt);
+    if let Some(exit) = reviewed? {
+        return Ok(exit);
+    }
+    println!("restore/{name} confirmed");
+    if args.no_wait { Ok(Exit::Success) } else { follow(session, &name).await }
+}
+
+async fn spec(session: &Session, args: &Args) -> Result<Value> {
+    let id = args.id.as_deref().unwrap_or_default();
+    let source = match &args.backup {
+        None => json!({ "sites": { "ids": [id], "atTime": args.at } }),
+        Some(name) => {
+            let Some(backup) =
+                with_operation(session.all::<Backup>().get_opt(name).await, "read the Backup")?
+            else {
+                bail!(
+                    "Backup {} does not exist. To use an older backup from the store, pass its time with --at",
+                    quoted(name, 80)
+                );
+            };
+            let of = backup.status.and_then(|status| status.site?.id);
+            if of.as_ref().is_some_and(|of| of != id) {
+                bail!(
+                    "Backup {name} is of the Site with ID {}, not {}",
+                    of.unwrap_or_default(),
+                    quoted(id, 60)
+                );
+            }
+            json!({ "backupRefs": [{ "name": name }] })
+        }
+    };
+    let claims: Vec<Value> = args.claim.iter().map(|claim| json!({ "claim": claim })).collect();
+    Ok(json!({ "source": source, "data": args.data.spec()?, "rollback": { "claims": claims } }))
+}
+
+async fn undo_spec(session: &Session, name: &str) -> Result<Value> {
+    let name = name.strip_prefix("restore/").unwrap_or(name);
+    let earlier: Restore = with_operation(session.all().get(name).await, "read the Restore")?;
+    let Some(plan) = earlier.status.and_then(|status| status.rollback) else {
+        bail!("Restore {name} is not a rollback. To list Restores, run `kubectl get restores`");
+    };
+    let kept = |it: &RollbackVolume| {
+        Some(json!({ "claim": it.claim, "volume": it.kept_volume.as_ref()? }))
+    };
+    let claims: Vec<Value> = plan.volumes.iter().filter_map(kept).collect();
+    if claims.is_empty() {
+        bail!("Restore {name} has kept no volume, because its PVCs had none");
+    }
+    Ok(
+        json!({ "source": { "sites": { "ids": [plan.site_id] } }, "rollback": { "claims": claims } }),
+    )
+}
+
+/// Shows the plan and confirms it. Returns the result if the rollback does not start.
+async fn review(session: &Session, name: &str, args: &Args) -> Result<Option<Exit>> {
+    let plan_of = |live: &Restore| live.status.as_ref()?.rollback.clone();
+    let live = session
+        .wait_until(name, PLAN_TIMEOUT, |live: &Restore| {
+            live.has_ended() || plan_of(live).is_some()
+        })
+        .await?;
+    if live.has_ended() {
+        return Ok(Some(report_result(&live)));
+    }
+    let Some(plan) = plan_of(&live) else {
+        bail!("timed out waiting for the plan. Check `kubectl reprieve doctor`");
+    };
+    print!("{}", describe(&plan, &session.reader));
+    if args.dry_run {
+        return Ok(Some(Exit::Success));
+    }
+    let question = format!("Roll back Site {}?", plan.site);
+    if !args.yes && !tokio::task::spawn_blocking(move || confirm(&question)).await?? {
+        println!("Nothing was changed.");
+        return Ok(Some(Exit::Unsuccessful));
+    }
+    let change = json!({ "spec": { "rollback": { "confirm": plan.digest } } });
+    let generation =
+        session.patch::<Restore>(name, &change, "confirm the rollback").await?.metadata.generation;
+    let is_seen = |live: &Restore| {
+        live.has_ended()
+            || live.status.as_ref().is_some_and(|it| it.observed_generation >= generation)
+    };
+    let live = session.wait_until(name, PLAN_TIMEOUT, is_seen).await?;
+    if plan_of(&live)
+        .is_some_and(|now| now.stage == RollbackStage::Planned && now.digest != plan.digest)
+    {
+        println!(
+            "The Site changed while you were reading the plan. Nothing was changed. Run the command again."
+        );
+        return Ok(Some(Exit::Unsuccessful));
+    }
+    Ok(None)
+}
+
+fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
+    let row = |it: &RollbackVolume| {
+        let state = match it.consistency {
+            Some(Consistency::Stopped) => " (workloads stopped)",
+            Some(Consistency::Quiesced) => " (quiesced)",
+            Some(Consistency::Snapshot) => " (crash-consistent)",
+            None => "",
+        };
+        let taken =
+            it.snapshot_time.map(|time| format!(", {}", reader.time(time))).unwrap_or_default();
+        let gets = match &it.volume {
+            Some(volume) => format!("volume {volume}"),
+            None => format!("snapshot of backup {}{taken}{state}", plan.backup),
+        };
+        vec![it.claim.clone(), gets, it.kept_volume.clone().unwrap_or_else(|| "none".to_owned())]
+    };
+    let table =
+        reader.table(&["PVC", "GETS", "KEPT VOLUME"], plan.volumes.iter().map(row).collect());
+    let stopped =
+        if plan.workloads.is_empty() { "none".to_owned() } else { plan.workloads.join(", ") };
+    format!(
+        "Rollback of Site {} (ID {})\n\n{table}\nWorkloads that stop and start again: {stopped}\n\
+         The current data stays on the kept volumes, so the rollback can be undone.\n",
+        plan.site,
+        quoted(&plan.site_id, 60)
+    )
+}

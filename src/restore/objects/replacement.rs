@@ -1,0 +1,105 @@
+//! Finds the data for a PVC whose PersistentVolume is not available. The sources, in order: a volume
+//! that a user has reserved, the recorded volume, the backup's own snapshot, and a user's snapshot.
+
+use serde_json::{Value, json};
+
+use super::client::ObjectWriter;
+use super::outcome::WriteError;
+use super::recorded::Tried;
+use super::snapshots::without_source;
+use crate::api::{DataSource, Reason, names};
+use crate::cluster::objects::key::ObjectKey;
+use crate::restore::archive::{DesiredObject, Snapshot};
+
+impl ObjectWriter<'_> {
+    /// Prepares a PVC whose volume is unavailable for the reason `gone`. `old` is that volume, and
+    /// whether its PersistentVolume is missing. Returns a notice unless the PVC gets the same volume
+    /// again. Fails instead of creating an empty PVC that should have data.
+    pub(super) async fn replace_volume(
+        &self,
+        desired: &DesiredObject<'_>,
+        old: Option<(&str, bool)>,
+        gone: &str,
+        snapshots: &[Snapshot],
+        body: &mut Value,
+    ) -> Result<Option<String>, WriteError> {
+        let key = desired.key();
+        let claim = format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name);
+        let mut gone = gone.to_owned();
+        let reserved = match self.source() {
+            DataSource::Snapshot => None,
+            _ => self.reserved.find(self.client, key).await?,
+        };
+        if let (None, Some((name, true)), Some(recorded)) = (&reserved, old, &self.recorded) {
+            match recorded.recreate_volume(&claim, name, &self.reserved).await? {
+                Some(Ok(())) => return Ok(None),
+                Some(Err(why)) => gone = format!("{gone}. {why}"),
+                None => {}
+            }
+        }
+        if let Some(spec) = body["spec"].as_object_mut() {
+            spec.remove("volumeName");
+        }
+        let old = old.map(|(name, _)| name);
+        let found = match reserved {
+            Some(volume) => {
+                without_source(body);
+                body["spec"]["volumeName"] = json!(volume);
+                Ok(format!("{gone}. The PVC gets the volume {volume}, which was reserved for it"))
+            }
+            None if self.source() == DataSource::Volume => {
+                Err(format!("{gone}. Snapshots are not used, because spec.data.from is Volume"))
+            }
+            None => self.use_any_snapshot(key, (&claim, old), gone, snapshots, body).await?,
+        };
+        match found {
+            Ok(notice) => {
+                if let Some(old) = old {
+                    body["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] = json!(old);
+                }
+                Ok(Some(notice))
+            }
+            Err(why) if desired.may_be_empty => {
+                Ok(Some(format!("{why}. {}", without_source(body))))
+            }
+            Err(why) => {
+                let why = format!(
+                    "{why}. The PVC would lack its data, so neither it nor the workloads were \
+                     created. Create a PersistentVolume with the data and with spec.claimRef \
+                     {claim}, then restore again. To continue without the data, restore with \
+                     --accept-data-loss"
+                );
+                Err(WriteError::Failed(Reason::DiskMissing, why))
+            }
+        }
+    }
+
+    async fn use_any_snapshot(
+        &self,
+        key: &ObjectKey,
+        (claim, old): (&str, Option<&str>),
+        mut gone: String,
+        archived: &[Snapshot],
+        body: &mut Value,
+    ) -> Result<Tried, WriteError> {
+        let Some(recorded) = &self.recorded else {
+            return self.use_snapshot(key, &gone, archived, body).await;
+        };
+        let snapshot = recorded.snapshot(claim, old).await?;
+        // A user's snapshot is restored with its VolumeSnapshot if this cluster has its content.
+        if snapshot.is_none_or(|snapshot| snapshot.backup_uid.is_none()) {
+            match self.use_snapshot(key, &gone, archived, body).await? {
+                Err(why) => gone = why,
+                found => return Ok(found),
+            }
+        }
+        let Some(snapshot) = snapshot else { return Ok(Err(gone)) };
+        Ok(match recorded.use_snapshot(snapshot, body).await? {
+            Ok(notice) => Ok(format!("{gone}. {notice}")),
+            Err(why) if snapshot.backup_uid.is_none() || archived.is_empty() => {
+                Err(format!("{gone}. {why}"))
+            }
+            Err(why) => self.use_snapshot(key, &format!("{gone}. {why}"), archived, body).await?,
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! Performs the writes of a rollback.
+
+use http::Method;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use super::facts::{Effect, Facts};
+use crate::api::{Restore, Site, names};
+use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permission, request_as};
+use crate::cluster::client::request;
+use crate::cluster::{
+    Context, During, Error, ObjectVersion, Result, create_if_absent, is_not_found,
+    patch_if_unchanged, patch_site_status, set_finalizer,
+};
+use crate::hold::write::apply_edit;
+use crate::restore::site::status::unmark;
+use crate::snapshots::cleanup;
+
+pub async fn perform(ctx: &Context, facts: &Facts, effect: &Effect) -> Result<()> {
+    let client = &ctx.client;
+    let sites: Api<Site> = Api::all(client.clone());
+    match (effect, &facts.site) {
+        (Effect::AddFinalizer, _) => {
+            set_finalizer(&Api::<Restore>::all(client.clone()), &facts.restore, true)
+                .await
+                .map(drop)
+        }
+        (Effect::MarkSite, Some(site)) => {
+            let patch = json!({ "metadata": { "annotations": { (names::ANNOTATION_RESTORE): facts.restore.name_any() } } });
+            patch_if_unchanged(&sites, &ObjectVersion::of(site), patch).await.map(drop)
+        }
+        (Effect::UnmarkSite, Some(site)) => {
+            unmark(&sites, site).await.during("return the Site to service")
+        }
+        (Effect::ClearMissing(claims), Some(site)) => {
+            let missing = site.status.iter().flat_map(|status| &status.missing_volumes);
+            let (cleared, others): (Vec<_>, Vec<_>) =
+                missing.partition(|it| claims.contains(&it.claim));
+            if cleared.is_empty() {
+                return Ok(());
+            }
+            let status = json!({ "missingVolumes": others });
+            patch_site_status(client, &site.name_any(), &site.uid().unwrap_or_default(), status)
+                .await
+        }
+        (Effect::MarkSite | Effect::UnmarkSite | Effect::ClearMissing(_), None) => Ok(()),
+        (Effect::Edit(edit), _) => apply_edit(ctx, edit).await,
+        (Effect::DeleteClaim { namespace, claim, dry_run }, _) => {
+            delete_as_site(ctx, namespace, "persistentvolumeclaims", claim, *dry_run).await
+        }
+        (Effect::DeletePod { namespace, pod }, _) => {
+            delete_as_site(ctx, namespace, "pods", pod, false).await
+        }
+        (Effect::CreateClaim(claim), _) => {
+            let claim: PersistentVolumeClaim = serde_json::from_value(claim.clone())
+                .map_err(|error| Error::other("read the planned PVC", error))?;
+            let api = Api::namespaced(client.clone(), &claim.namespace().unwrap_or_default());
+            create_if_absent(&api, &claim).await.map(drop)
+        }
+        (Effect::Bind { volume, claim_uid }, _) => {
+            let patch =
+                json!({ "spec": { "claimRef": { "uid": claim_uid, "resourceVersion": null } } });
+            patch_if_unchanged(&Api::<PersistentVolume>::all(client.clone()), volume, patch)
+                .await
+                .map(drop)
+        }
+        (Effect::CleanUp, _) => cleanup::after(ctx, &facts.owner()).await,
+    }
+}
+
+/// Deletes as the Site's ServiceAccount, because the operator itself may delete neither PVCs nor Pods.
+async fn delete_as_site(
+    ctx: &Context,
+    namespace: &str,
+    plural: &str,
+    object: &ObjectVersion,
+    dry_run: bool,
+) -> Result<()> {
+    let operation = format!("delete {plural} {namespace}/{}", object.name);
+    let builder = request_as(namespace, names::APP_ACCOUNT)
+        .ok_or_else(|| Error::other(&operation, "invalid namespace"))?;
+    let delete = builder
+        .method(Method::DELETE)
+        .uri(format!("/api/v1/namespaces/{namespace}/{plural}/{}", object.name));
+    let options = json!({
+        "apiVersion": "v1", "kind": "DeleteOptions",
+        "preconditions": { "uid": object.uid, "resourceVersion": object.resource_version },
+        "dryRun": dry_run.then_some(["All"]),
+    });
+    match request::send::<Value>(&ctx.client, delete, "application/json", options.to_string()).await
+    {
+        Err(error) if is_not_found(&error) => Ok(()),
+        Err(kube::Error::Api(status)) if lacks_permission(&status) => {
+            Err(Error::other(operation, format!("{}; {GRANT_PERMISSION_HINT}", status.message)))
+        }
+        result => result.map(drop).during(operation),
+    }
+}

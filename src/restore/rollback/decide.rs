@@ -1,0 +1,409 @@
+//! Takes a rollback from stage to stage, and computes the Restore's status. Pure.
+//!
+//! A decision never changes the stage and starts the work of the new stage at the same time.
+
+use std::time::Duration;
+
+use kube::ResourceExt;
+
+use super::facts::{Effect, Facts, HOLDER_PREFIX, Unavailable};
+use super::plan::{check_site, check_volume, plan};
+use super::replace::{self, Step};
+use crate::api::format::{duration, listed};
+use crate::api::{
+    ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
+    RollbackStatus, RollbackVolume, SiteCounts, Time, names,
+};
+use crate::cluster::EventRecord;
+use crate::cluster::objects::disks::volumes::split_claim;
+use crate::hold::read::version_of;
+use crate::hold::workload::HeldObject;
+use crate::restore::decide::set_final_conditions;
+use crate::snapshots::staging::Availability;
+
+/// The longest time in one stage, except for `Reverting`.
+pub const STAGE_TIMEOUT_SECONDS: i64 = 3600;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A confirmation triggers a reconcile. This interval only keeps the plan current.
+const PLAN_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_NAMED: usize = 5;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision {
+    /// The status to write after the effects have succeeded.
+    pub status: RestoreStatus,
+    pub effects: Vec<Effect>,
+    pub event: Option<EventRecord>,
+    pub requeue: Duration,
+}
+
+struct Decider<'a> {
+    facts: &'a Facts,
+    now: Time,
+}
+
+pub fn decide(facts: &Facts, now: Time) -> Decision {
+    let decider = Decider { facts, now };
+    let Some(plan) = facts.plan().filter(|plan| plan.stage != RollbackStage::Planned) else {
+        return decider.plan();
+    };
+    match plan.stage {
+        RollbackStage::Preparing => decider.prepare(plan),
+        RollbackStage::Replacing | RollbackStage::Reverting => decider.replace(plan),
+        _ => decider.start(plan),
+    }
+}
+
+/// Reports a write that has failed. It is retried until the stage times out.
+pub fn blocked(facts: &Facts, error: &str, requeue: Duration, now: Time) -> Decision {
+    let decider = Decider { facts, now };
+    let mut decision =
+        decider.running(facts.plan().cloned(), Reason::RollingBack, &format!("retrying: {error}"));
+    if facts.restore.status.as_ref() != Some(&decision.status) {
+        decision.event = Some(EventRecord::warning(Reason::RollingBack, error));
+    }
+    Decision { requeue, ..decision }
+}
+
+impl Decider<'_> {
+    /// Returns why the rollback must not continue in its stage.
+    fn stop_cause(&self) -> Option<String> {
+        let restore = &self.facts.restore;
+        if restore.spec.cancel || restore.metadata.deletion_timestamp.is_some() {
+            return Some("the Restore was cancelled or deleted".to_owned());
+        }
+        let since = self.facts.plan()?.stage_time;
+        (self.now.seconds_since(since) >= STAGE_TIMEOUT_SECONDS).then(|| {
+            let last =
+                restore.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Succeeded));
+            let last =
+                last.map_or("", |it| it.message.split(": kubectl ").next().unwrap_or_default());
+            format!("no progress for {}: {last}", duration(STAGE_TIMEOUT_SECONDS))
+        })
+    }
+
+    fn refuse(&self, why: &str) -> Decision {
+        let reason = if self.facts.restore.spec.cancel {
+            Reason::CancelledByUser
+        } else {
+            Reason::RollbackRefused
+        };
+        self.end(reason, format!("nothing was changed: {why}"))
+    }
+
+    fn plan(&self) -> Decision {
+        let Self { facts, now } = *self;
+        let planned = match (self.stop_cause(), &facts.source) {
+            (None, Some(Ok(source))) => plan(facts, source, now),
+            (None, Some(Err(Unavailable::ForNow(why)))) => {
+                let waiting = self.running(facts.plan().cloned(), Reason::StoreUnavailable, why);
+                return Decision { requeue: PLAN_INTERVAL / 3, ..waiting };
+            }
+            (None, Some(Err(Unavailable::Refused(why)))) => Err(why.clone()),
+            (cause, _) => Err(cause.unwrap_or_default()),
+        };
+        let planned = match planned {
+            Ok(planned) => planned,
+            Err(why) => return self.refuse(&why),
+        };
+        let confirmed = facts.restore.spec.rollback.as_ref().and_then(|it| it.confirm.as_ref());
+        if confirmed == Some(&planned.digest) {
+            return self.enter(
+                &planned,
+                RollbackStage::Preparing,
+                "checking the data to roll back to",
+            );
+        }
+        let state = match confirmed {
+            Some(_) => "spec.rollback.confirm is not the digest of the current plan",
+            None => "the plan is waiting for its confirmation",
+        };
+        let message = format!(
+            "{state}; review status.rollback, then run: kubectl patch restore {} --type=merge -p \
+             '{{\"spec\":{{\"rollback\":{{\"confirm\":\"{}\"}}}}}}'",
+            facts.restore.name_any(),
+            planned.digest
+        );
+        Decision {
+            requeue: PLAN_INTERVAL,
+            ..self.running(Some(planned), Reason::AwaitingConfirmation, &message)
+        }
+    }
+
+    /// Returns why a PVC cannot get its planned data.
+    fn lost_source(&self, plan: &RollbackStatus) -> Option<String> {
+        plan.volumes.iter().find_map(|RollbackVolume { claim, volume, .. }| {
+            let why = match (volume, self.facts.staged.get(claim)) {
+                (Some(name), _) => check_volume(self.facts, claim, name).err()?,
+                (None, Some(Availability::Missing(why))) => why.clone(),
+                _ => return None,
+            };
+            Some(format!("PVC {claim}: {why}"))
+        })
+    }
+
+    /// Checks everything that can be checked while the workloads are still running.
+    fn prepare(&self, plan: &RollbackStatus) -> Decision {
+        let facts = self.facts;
+        let site = check_site(facts, &plan.site, &plan.site_id);
+        if let Some(why) =
+            self.stop_cause().or(site.clone().err()).or_else(|| self.lost_source(plan))
+        {
+            return self.refuse(&why);
+        }
+        if let Some(Availability::Unknown(why)) =
+            facts.staged.values().find(|it| **it != Availability::Ready)
+        {
+            return self.running(Some(plan.clone()), Reason::WaitingForSnapshots, why);
+        }
+        let may_delete = facts.claims.iter().map(|(claim, live)| Effect::DeleteClaim {
+            namespace: split_claim(claim).0.to_owned(),
+            claim: version_of(&live["metadata"]),
+            dry_run: true,
+        });
+        let effects = may_delete.chain([Effect::AddFinalizer, Effect::MarkSite]).collect();
+        let message = match plan.workloads.as_slice() {
+            [] => "replacing the PVCs".to_owned(),
+            all => format!("stopping {} to replace the PVCs", listed(all, MAX_NAMED)),
+        };
+        Decision { effects, ..self.enter(plan, RollbackStage::Replacing, &message) }
+    }
+
+    fn workloads(&self, plan: &RollbackStatus) -> impl Iterator<Item = &HeldObject> {
+        let used = self
+            .facts
+            .workloads
+            .iter()
+            .filter(|it| plan.volumes.iter().any(|of| it.uses(&of.claim)));
+        used.map(|workload| &workload.held)
+    }
+
+    fn replace(&self, plan: &RollbackStatus) -> Decision {
+        let (facts, holder) = (self.facts, self.facts.holder());
+        let reverts = plan.stage == RollbackStage::Reverting;
+        let site_problem = || check_site(facts, &plan.site, &plan.site_id).err();
+        if !reverts
+            && let Some(why) =
+                self.stop_cause().or_else(site_problem).or_else(|| self.lost_source(plan))
+        {
+            let message = format!("reverting the rollback: {why}");
+            let plan = RollbackStatus { revert_cause: Some(why), ..plan.clone() };
+            return self.enter(&plan, RollbackStage::Reverting, &message);
+        }
+        let step = |planned: &RollbackVolume| {
+            let goal = if reverts {
+                replace::original(planned)
+            } else {
+                replace::rolled_back(facts, planned)
+            };
+            replace::step(facts, plan, &planned.claim, &goal)
+        };
+        let steps: Vec<Step> = plan.volumes.iter().map(step).collect();
+        if steps.iter().all(|step| *step == Step::Done) {
+            return self.enter(
+                plan,
+                RollbackStage::Starting,
+                "every PVC has its volume; starting the workloads",
+            );
+        }
+        let stop = |held: &HeldObject| {
+            held.keep(&holder, &plan.site).or_else(|| Some(held.stop(&holder)?.0))
+        };
+        let mut effects: Vec<Effect> =
+            self.workloads(plan).filter_map(stop).map(Effect::Edit).collect();
+        let waiting = steps.iter().find_map(|step| match step {
+            Step::Wait(why) => Some(why.clone()),
+            _ => None,
+        });
+        // No PVC is deleted while a workload runs or a Pod uses another PVC of the plan, so that an
+        // application never sees old and new volumes together.
+        let is_quiet = effects.is_empty()
+            && plan.volumes.iter().zip(&steps).all(|(it, step)| {
+                !matches!(step, Step::Wait(_)) || facts.users.is_unused(&it.claim)
+            });
+        let writes = steps.into_iter().flat_map(|step| match step {
+            Step::Write(effects) => effects,
+            _ => vec![],
+        });
+        effects.extend(
+            writes.filter(|effect| is_quiet || !matches!(effect, Effect::DeleteClaim { .. })),
+        );
+        let message = waiting.unwrap_or_else(|| "replacing the PVCs".to_owned());
+        let requeue = if effects.is_empty() { POLL_INTERVAL } else { POLL_INTERVAL / 10 };
+        Decision {
+            effects,
+            requeue,
+            ..self.running(Some(plan.clone()), Reason::RollingBack, &message)
+        }
+    }
+
+    fn start(&self, plan: &RollbackStatus) -> Decision {
+        let (facts, holder) = (self.facts, self.facts.holder());
+        let workloads = facts.workloads.iter().filter_map(|it| it.held.release(&holder));
+        // A volume that is in use again no longer needs to be kept for any rollback.
+        let bound =
+            facts.claims.values().filter(|it| it["metadata"]["deletionTimestamp"].is_null());
+        let volumes = bound.filter_map(|claim| facts.volume_of(claim)).filter_map(|volume| {
+            let held = replace::held_volume(plan, volume);
+            held.release(
+                held.original_state()?.requests.iter().find(|it| it.starts_with(HOLDER_PREFIX))?,
+            )
+        });
+        let mut effects: Vec<Effect> =
+            workloads.chain(volumes).map(|(edit, _)| Effect::Edit(edit)).collect();
+        if effects.is_empty() && self.marks_site() {
+            if plan.revert_cause.is_none() {
+                effects.push(Effect::ClearMissing(
+                    plan.volumes.iter().map(|it| it.claim.clone()).collect(),
+                ));
+            }
+            effects.push(Effect::UnmarkSite);
+        }
+        if !effects.is_empty() {
+            let running =
+                self.running(Some(plan.clone()), Reason::RollingBack, "starting the workloads");
+            return Decision { effects, requeue: POLL_INTERVAL / 10, ..running };
+        }
+        if let Some(cause) = &plan.revert_cause {
+            return self.end(
+                Reason::RollbackReverted,
+                format!(
+                    "the PVCs have their previous volumes, and the workloads were started: {cause}"
+                ),
+            );
+        }
+        let kept: Vec<String> =
+            plan.volumes.iter().filter_map(|it| it.kept_volume.clone()).collect();
+        let undo = match kept.is_empty() {
+            true => String::new(),
+            false => format!(
+                "; the previous data is kept in {}; to undo, run: kubectl reprieve rollback --undo {}",
+                listed(&kept, MAX_NAMED),
+                facts.restore.name_any()
+            ),
+        };
+        match (self.not_ready(plan), self.stop_cause()) {
+            (None, _) => {
+                let claims: Vec<String> = plan.volumes.iter().map(|it| it.claim.clone()).collect();
+                self.end(
+                    Reason::RolledBack,
+                    format!("rolled back {}{undo}", listed(&claims, MAX_NAMED)),
+                )
+            }
+            (Some(why), None) => self.running(Some(plan.clone()), Reason::WaitingForReady, &why),
+            (Some(why), Some(_)) => self
+                .end(Reason::WaitingForReady, format!("the PVCs were replaced, but {why}{undo}")),
+        }
+    }
+
+    /// A PVC that no Pod uses may stay unbound. Its snapshot is kept until then.
+    fn not_ready(&self, plan: &RollbackStatus) -> Option<String> {
+        let facts = self.facts;
+        let workload = facts.workloads.iter().filter(|it| plan.workloads.contains(&it.held.path()));
+        let workload = workload.filter_map(|it| {
+            Some(format!("{} is not ready: {}", it.held.describe(), it.waiting_for.as_ref()?))
+        });
+        let is_unbound = |claim: &&String| {
+            facts
+                .claims
+                .get(*claim)
+                .is_none_or(|it| it["status"]["phase"] != "Bound" && !facts.users.is_unused(claim))
+        };
+        let claims = plan.volumes.iter().map(|it| &it.claim).filter(is_unbound);
+        let why = workload.chain(claims.map(|claim| format!("PVC {claim} is not bound"))).next()?;
+        Some(facts.warnings.first().map_or(why.clone(), |warning| format!("{why}; {warning}")))
+    }
+
+    fn marks_site(&self) -> bool {
+        let mark = self
+            .facts
+            .site
+            .as_ref()
+            .and_then(|site| site.annotations().get(names::ANNOTATION_RESTORE));
+        mark == Some(&self.facts.restore.name_any())
+    }
+
+    fn status(&self, plan: Option<RollbackStatus>, sites: SiteCounts) -> RestoreStatus {
+        let restore = &self.facts.restore;
+        let old = restore.status.clone().unwrap_or_default();
+        let sites = Some(SiteCounts { total: 1, ..sites });
+        RestoreStatus {
+            observed_generation: restore.metadata.generation,
+            rollback: plan,
+            sites,
+            ..old
+        }
+    }
+
+    fn running(&self, plan: Option<RollbackStatus>, reason: Reason, message: &str) -> Decision {
+        let started = plan.as_ref().is_some_and(|plan| plan.stage != RollbackStage::Planned);
+        let sites = SiteCounts {
+            restoring: started.into(),
+            queued: (!started).into(),
+            ..SiteCounts::default()
+        };
+        let mut status = self.status(plan, sites);
+        status.start_time = status.start_time.or(started.then_some(self.now));
+        for (type_, value) in [
+            (ConditionType::Reconciling, ConditionStatus::True),
+            (ConditionType::Succeeded, ConditionStatus::Unknown),
+            (ConditionType::Verified, ConditionStatus::Unknown),
+        ] {
+            status.conditions.set(
+                type_,
+                value,
+                reason,
+                message,
+                status.observed_generation,
+                self.now,
+            );
+        }
+        Decision { status, effects: vec![], event: None, requeue: POLL_INTERVAL }
+    }
+
+    fn enter(&self, plan: &RollbackStatus, stage: RollbackStage, message: &str) -> Decision {
+        let plan = RollbackStatus { stage, stage_time: self.now, ..plan.clone() };
+        let warning = stage == RollbackStage::Reverting;
+        let event =
+            Some(EventRecord { warning, reason: Reason::RollingBack, note: message.to_owned() });
+        Decision {
+            event,
+            requeue: Duration::ZERO,
+            ..self.running(Some(plan), Reason::RollingBack, message)
+        }
+    }
+
+    fn end(&self, reason: Reason, message: String) -> Decision {
+        let succeeded = reason == Reason::RolledBack;
+        let plan = self.facts.plan().cloned();
+        let plan = plan.map(|plan| RollbackStatus {
+            stage: RollbackStage::Finished,
+            stage_time: self.now,
+            ..plan
+        });
+        let sites = SiteCounts {
+            verified: succeeded.into(),
+            failed: (!succeeded).into(),
+            ..SiteCounts::default()
+        };
+        let mut status = self.status(plan, sites);
+        status.completion_time = Some(self.now);
+        let generation = status.observed_generation;
+        set_final_conditions(
+            &mut status.conditions,
+            succeeded,
+            reason,
+            &message,
+            generation,
+            self.now,
+        );
+        let effects = self
+            .marks_site()
+            .then_some(Effect::UnmarkSite)
+            .into_iter()
+            .chain([Effect::CleanUp])
+            .collect();
+        let event = Some(EventRecord { warning: !succeeded, reason, note: message });
+        Decision { status, effects, event, requeue: Duration::ZERO }
+    }
+}

@@ -1,0 +1,57 @@
+//! Rolls the volumes of an existing Site back to a backup.
+//!
+//! The PVC of a volume cannot be changed, so a rollback deletes the PVC and creates it again. It does
+//! so only while the volume is retained and no Pod uses it. The plan and the stage are in the Restore's
+//! status before anything is changed, so a restarted operator continues or reverts.
+
+mod act;
+mod decide;
+mod facts;
+mod observe;
+mod plan;
+mod replace;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use kube::Api;
+use kube::runtime::controller::Action;
+
+use super::source;
+use crate::api::Restore;
+use crate::cluster::{Context, Result, set_finalizer, write_status};
+use crate::store::Store;
+
+const ERROR_RETRY: Duration = Duration::from_secs(2);
+
+pub async fn reconcile(ctx: &Context, store: &Store, source: source::Facts) -> Result<Action> {
+    let api: Api<Restore> = Api::all(ctx.client.clone());
+    if source.restore.has_ended() {
+        set_finalizer(&api, &source.restore, false).await?;
+        return Ok(Action::await_change());
+    }
+    let facts = observe::observe(ctx, store, source).await?;
+    let mut decision = decide::decide(&facts, ctx.now());
+    for effect in std::mem::take(&mut decision.effects) {
+        match act::perform(ctx, &facts, &effect).await {
+            Ok(()) => {}
+            Err(error) if error.status().is_some_and(|status| status.code == 409) => {
+                return Ok(Action::requeue(Duration::from_millis(100)));
+            }
+            Err(error) => {
+                decision = decide::blocked(&facts, &error.to_string(), ERROR_RETRY, ctx.now());
+                break;
+            }
+        }
+    }
+    write_status(&api, &facts.restore, facts.restore.status.as_ref(), &decision.status, false)
+        .await?;
+    if let Some(event) = &decision.event {
+        ctx.record_event(&facts.restore, event).await;
+        if let Some(site) = facts.site.as_ref().filter(|_| decision.status.start_time.is_some()) {
+            ctx.record_event(site, event).await;
+        }
+    }
+    Ok(Action::requeue(decision.requeue))
+}

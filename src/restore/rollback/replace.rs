@@ -1,0 +1,117 @@
+//! Finds the next write that gives one PVC another volume. The same steps revert a rollback. Pure.
+
+use serde_json::{Value, json};
+
+use super::facts::{Effect, Facts};
+use super::plan::with_mapped_class;
+use crate::api::{RollbackStatus, RollbackVolume, names};
+use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
+use crate::hold::read::{parse_workload, version_of};
+use crate::hold::workload::{HeldKind, HeldObject};
+use crate::snapshots::objects::provision_from;
+
+/// How many earlier volumes the annotation of a PVC lists.
+const MAX_REPLACED: usize = 16;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    Done,
+    Write(Vec<Effect>),
+    Wait(String),
+}
+
+/// Returns the PVC that a rollback creates.
+pub fn rolled_back(facts: &Facts, planned: &RollbackVolume) -> Value {
+    let mut claim = original(planned);
+    let mut replaced: Vec<&str> = replaced_volumes(&claim).collect();
+    let new = [&planned.backup_volume, &planned.kept_volume].into_iter().flatten();
+    for volume in new.map(String::as_str) {
+        replaced.retain(|it| *it != volume);
+        replaced.push(volume);
+    }
+    replaced.retain(|it| Some(*it) != planned.volume.as_deref());
+    let replaced = replaced[replaced.len().saturating_sub(MAX_REPLACED)..].join(",");
+    claim["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] = json!(replaced);
+    match &planned.volume {
+        Some(name) => {
+            let spec =
+                facts.volumes.get(name).map(|volume| volume["spec"].clone()).unwrap_or_default();
+            claim["spec"]["volumeName"] = json!(name);
+            claim["spec"]["storageClassName"] =
+                json!(spec["storageClassName"].as_str().unwrap_or_default());
+            // The source may be a snapshot that the PVC no longer waits for.
+            claim["spec"]["dataSource"].take();
+            claim["spec"]["dataSourceRef"].take();
+        }
+        None => {
+            claim = with_mapped_class(&facts.restore, claim);
+            provision_from(&mut claim, &facts.owner().snapshot_name(&planned.claim), planned.bytes);
+        }
+    }
+    claim
+}
+
+/// Returns the PVC as it was before the rollback.
+pub fn original(planned: &RollbackVolume) -> Value {
+    serde_json::from_str(&planned.manifest).unwrap_or_default()
+}
+
+pub fn held_volume(plan: &RollbackStatus, volume: &Value) -> HeldObject {
+    let held = parse_workload(HeldKind::Volume, "PersistentVolume", volume);
+    HeldObject { site_id: Some(plan.site_id.clone()), ..held }
+}
+
+/// Whether a live PVC has, or will get, the data that `goal` describes.
+pub fn has_reached(live: &Value, goal: &Value) -> bool {
+    let (spec, wanted) = (&live["spec"], &goal["spec"]);
+    live["metadata"]["deletionTimestamp"].is_null()
+        && match wanted["volumeName"].is_string() {
+            true => spec["volumeName"] == wanted["volumeName"],
+            false => spec["dataSource"]["name"] == wanted["dataSource"]["name"],
+        }
+}
+
+/// Moves the PVC `claim` towards `goal`. Every other PVC of that name is deleted, such as one that a
+/// restarted StatefulSet has created, but never before its volume is retained.
+pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> Step {
+    let write = |effect| Step::Write(vec![effect]);
+    let Some(live) = facts.claims.get(claim) else {
+        return write(Effect::CreateClaim(goal.clone()));
+    };
+    let (namespace, version) = (split_claim(claim).0.to_owned(), version_of(&live["metadata"]));
+    if has_reached(live, goal) {
+        let volume = goal["spec"]["volumeName"].as_str().and_then(|name| facts.volumes.get(name));
+        let is_released = |volume: &&Value| {
+            let reference = &volume["spec"]["claimRef"];
+            (reference["namespace"] == namespace && reference["name"] == version.name)
+                && reference["uid"] != version.uid
+        };
+        return volume.filter(is_released).map_or(Step::Done, |volume| {
+            write(Effect::Bind {
+                volume: version_of(&volume["metadata"]),
+                claim_uid: version.uid.clone(),
+            })
+        });
+    }
+    let volume = facts.volume_of(live).map(|volume| held_volume(plan, volume));
+    if let Some(edit) = volume.and_then(|volume| volume.keep(&facts.holder(), &plan.site)) {
+        return write(Effect::Edit(edit));
+    }
+    if let Some(user) = facts.users.active(claim).next() {
+        return Step::Wait(format!("waiting for Pod {namespace}/{} to stop", user.pod.name));
+    }
+    let finished = facts.users.of(claim).iter().filter(|user| user.deleted.is_none());
+    let mut effects: Vec<Effect> = finished
+        .map(|user| Effect::DeletePod { namespace: namespace.clone(), pod: user.pod.clone() })
+        .collect();
+    if live["metadata"]["deletionTimestamp"].is_null() {
+        effects.push(Effect::DeleteClaim { namespace, claim: version, dry_run: false });
+    }
+    match effects.is_empty() {
+        true => Step::Wait(format!(
+            "waiting for the finalizers {} of PVC {claim}",
+            live["metadata"]["finalizers"]
+        )),
+        false => Step::Write(effects),
+    }
+}

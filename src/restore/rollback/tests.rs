@@ -1,0 +1,323 @@
+//! Runs rollbacks against a simulated cluster with a StatefulSet that has two PVCs.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use serde_json::{Value, json};
+
+use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
+use super::facts::{Effect, Facts, Source, Workload};
+use crate::api::{ConditionType, Conditions, Restore, RollbackStage, Time};
+use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
+use crate::cluster::objects::hold_record::merge;
+use crate::hold::read::{parse_workload, version_of};
+use crate::hold::workload::HeldKind;
+use crate::snapshots::staging::Availability;
+use crate::store::fixtures::catalogued;
+use crate::store::{CataloguedSnapshot, Identity, Storage, Volumes};
+
+const CLAIMS: [&str; 2] = ["acme/data-db-0", "acme/wal-db-0"];
+
+struct World {
+    now: Time,
+    restore: Restore,
+    site: Value,
+    set: Value,
+    claims: BTreeMap<String, Value>,
+    /// `data` says what a volume contains: `current`, `backup` or `empty`.
+    volumes: BTreeMap<String, Value>,
+    pod: Option<ClaimUser>,
+    snapshots: Availability,
+    uids: u32,
+}
+
+impl World {
+    fn new() -> Self {
+        let mut world = Self {
+            now: serde_json::from_value(json!("2026-11-22T17:00:00Z")).unwrap(),
+            restore: serde_json::from_value(json!({
+                "metadata": {"name": "r", "uid": "ru"}, "spec": {"source": {"sites": {"ids": ["s"]}}, "rollback": {}},
+            }))
+            .unwrap(),
+            site: json!({
+                "metadata": {"name": "acme", "uid": "su"}, "spec": {"id": "s", "tenant": {"name": "Acme"}},
+                "status": {"namespaces": [{"name": "acme", "uid": "n"}]},
+            }),
+            set: json!({
+                "metadata": {"name": "db", "namespace": "acme", "uid": "db"},
+                "spec": {
+                    "replicas": 1, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"},
+                    "volumeClaimTemplates": [{"metadata": {"name": "data"}}, {"metadata": {"name": "wal"}}],
+                },
+            }),
+            claims: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            pod: None,
+            snapshots: Availability::Ready,
+            uids: 0,
+        };
+        world.run_controllers();
+        world.volumes.values_mut().for_each(|volume| volume["data"] = json!("current"));
+        world
+    }
+
+    fn create_claim(&mut self, mut claim: Value) {
+        self.uids += 1;
+        claim["metadata"]["uid"] = json!(format!("u{}", self.uids));
+        self.claims
+            .entry(format!("acme/{}", claim["metadata"]["name"].as_str().unwrap()))
+            .or_insert(claim);
+    }
+
+    /// Acts as the StatefulSet controller, the provisioner and the volume controller.
+    fn run_controllers(&mut self) {
+        let runs = self.set["spec"]["replicas"] != 0;
+        for name in CLAIMS.iter().filter(|_| runs) {
+            let metadata = json!({"namespace": "acme", "name": name["acme/".len()..], "finalizers": ["kubernetes.io/pvc-protection"]});
+            self.create_claim(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": {"storageClassName": "c"}}));
+        }
+        if !runs
+            && self.set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete"
+        {
+            self.claims.clear();
+        }
+        for claim in
+            self.claims.values_mut().filter(|it| runs && it["spec"]["volumeName"].is_null())
+        {
+            let name = format!("pv-{}", claim["metadata"]["uid"].as_str().unwrap());
+            let data = if claim["spec"]["dataSource"].is_null() { "empty" } else { "backup" };
+            let spec =
+                json!({"claimRef": claim["metadata"], "persistentVolumeReclaimPolicy": "Delete"});
+            self.volumes.insert(
+                name.clone(),
+                json!({"metadata": {"name": name, "uid": name}, "spec": spec, "data": data}),
+            );
+            claim["spec"]["volumeName"] = json!(name);
+        }
+        let uids: Vec<Value> =
+            self.claims.values().map(|it| it["metadata"]["uid"].clone()).collect();
+        self.claims.values_mut().for_each(|it| it["status"] = json!({"phase": "Bound"}));
+        self.volumes.retain(|_, it| {
+            it["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+                || uids.contains(&it["spec"]["claimRef"]["uid"])
+        });
+        let controller = Some(("StatefulSet".to_owned(), "db".to_owned()));
+        self.pod = runs.then(|| ClaimUser {
+            pod: version_of(&json!({"name": "db-0"})),
+            finished: false,
+            deleted: None,
+            controller,
+        });
+    }
+
+    fn facts(&self) -> Facts {
+        let site = Identity { name: "acme".into(), uid: "su".into(), id: "s".into() };
+        let mut entry = catalogued(site, "b", self.now, "location");
+        let snapshot = |claim: &str| CataloguedSnapshot {
+            claim: claim.into(),
+            driver: "d".into(),
+            ..CataloguedSnapshot::default()
+        };
+        let (volumes, snapshots) = (Volumes::Clear(BTreeMap::new()), CLAIMS.map(snapshot).into());
+        entry.storage = Some(Box::new(Storage {
+            cluster: String::new(),
+            store: String::new(),
+            volumes,
+            snapshots,
+        }));
+        let held = parse_workload(HeldKind::StatefulSet, "StatefulSet", &self.set);
+        Facts {
+            restore: self.restore.clone(),
+            source: Some(Ok(Source { entry, volumes: BTreeMap::new() })),
+            site: serde_json::from_value(self.site.clone()).unwrap(),
+            claims: self.claims.clone(),
+            volumes: self.volumes.clone(),
+            provisioners: [("c".to_owned(), "d".to_owned())].into(),
+            workloads: vec![Workload {
+                held,
+                claims: vec![],
+                waiting_for: self.pod.is_none().then(String::new),
+            }],
+            users: ClaimUsers(
+                CLAIMS.map(|claim| (claim.to_owned(), Vec::from_iter(self.pod.clone()))).into(),
+            ),
+            staged: CLAIMS.map(|claim| (claim.to_owned(), self.snapshots.clone())).into(),
+            warnings: vec![],
+        }
+    }
+
+    /// Reconciles once. The operator crashes after this many writes.
+    fn reconcile(&mut self, writes: usize) {
+        if self.restore.has_ended() {
+            return;
+        }
+        let decision = decide(&self.facts(), self.now);
+        if writes > decision.effects.len() {
+            self.restore.status = Some(decision.status);
+        }
+        for effect in decision.effects.into_iter().take(writes) {
+            match effect {
+                Effect::Edit(edit) => merge(
+                    self.volumes.get_mut(&edit.precondition.name).unwrap_or(&mut self.set),
+                    edit.patch,
+                ),
+                Effect::DeleteClaim { claim, dry_run: false, .. } => {
+                    assert!(self.pod.is_none(), "deleted a PVC that is in use");
+                    self.claims.remove(&format!("acme/{}", claim.name));
+                }
+                Effect::CreateClaim(claim) => self.create_claim(claim),
+                Effect::Bind { volume, claim_uid } => {
+                    self.volumes.get_mut(&volume.name).unwrap()["spec"]["claimRef"]["uid"] =
+                        json!(claim_uid)
+                }
+                Effect::MarkSite => {
+                    self.site["metadata"]["annotations"] = json!({"reprieve.dev/restore": "r"})
+                }
+                Effect::UnmarkSite => self.site["metadata"]["annotations"] = json!({}),
+                _ => {}
+            }
+        }
+    }
+
+    fn confirm(&mut self) {
+        self.reconcile(usize::MAX);
+        let digest = self.facts().plan().map(|plan| plan.digest.clone());
+        self.restore.spec.rollback.as_mut().unwrap().confirm = digest;
+    }
+
+    fn outcome(&self) -> String {
+        let succeeded =
+            self.restore.status.as_ref().unwrap().conditions.get(ConditionType::Succeeded).unwrap();
+        format!("{}: {}", succeeded.reason, succeeded.message)
+    }
+
+    fn data(&self) -> [Value; 2] {
+        let facts = self.facts();
+        CLAIMS.map(|claim| {
+            facts
+                .volume_of(&self.claims[claim])
+                .map(|volume| volume["data"].clone())
+                .unwrap_or_default()
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Reconcile(usize),
+    Controllers,
+    /// A GitOps tool scales the StatefulSet up again.
+    Restart,
+    Cancel,
+    Timeout,
+    SnapshotLost,
+}
+
+fn events() -> impl Strategy<Value = Vec<Event>> {
+    let event = prop_oneof![
+        20 => Just(Event::Reconcile(usize::MAX)),
+        8 => (0..4_usize).prop_map(Event::Reconcile),
+        12 => Just(Event::Controllers),
+        2 => Just(Event::Restart),
+        1 => prop_oneof![Just(Event::Cancel), Just(Event::Timeout), Just(Event::SnapshotLost)],
+    ];
+    proptest::collection::vec(event, 0..40)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(38), failure_persistence: None, ..Default::default() })]
+
+    #[test]
+    fn ends_with_all_old_or_all_new_volumes_and_never_loses_one(events in events()) {
+        let mut world = World::new();
+        world.confirm();
+        let mut restarts = 0;
+        let calm = [Event::Reconcile(usize::MAX), Event::Controllers].repeat(30);
+        for event in events.into_iter().chain(calm) {
+            match event {
+                Event::Reconcile(writes) => world.reconcile(writes),
+                Event::Controllers => world.run_controllers(),
+                Event::Restart if restarts < 3 => (world.set["spec"]["replicas"], restarts) = (json!(1), restarts + 1),
+                Event::Restart => {}
+                Event::Cancel => world.restore.spec.cancel = true,
+                Event::Timeout => world.now = world.now.plus_seconds(STAGE_TIMEOUT_SECONDS),
+                Event::SnapshotLost => world.snapshots = Availability::Missing("gone".to_owned()),
+            }
+            prop_assert_eq!(world.volumes.values().filter(|it| it["data"] == "current").count(), 2);
+        }
+        let outcome = world.outcome();
+        let is_replaced = outcome.starts_with("RolledBack") || outcome.starts_with("WaitingForReady");
+        let expected = json!(if is_replaced { "backup" } else { "current" });
+        prop_assert!(world.restore.has_ended(), "{outcome}");
+        prop_assert_eq!(world.data(), [expected.clone(), expected], "{}", outcome);
+        prop_assert!(world.pod.is_some() && world.site["metadata"]["annotations"]["reprieve.dev/restore"].is_null());
+        prop_assert_eq!(&world.set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"], "Delete");
+    }
+}
+
+#[test]
+fn a_confirmation_holds_only_for_the_plan_that_was_shown() {
+    let mut world = World::new();
+    world.confirm();
+    world.claims.remove(CLAIMS[0]);
+    world.run_controllers();
+    world.reconcile(usize::MAX);
+    assert_eq!(world.facts().plan().unwrap().stage, RollbackStage::Planned);
+    world.now = world.now.plus_seconds(STAGE_TIMEOUT_SECONDS);
+    world.reconcile(usize::MAX);
+    assert!(world.outcome().starts_with("RollbackRefused"), "{}", world.outcome());
+}
+
+#[test]
+fn refuses_what_it_cannot_do_safely() {
+    type Change = fn(&mut World);
+    fn ask_for(world: &mut World, claim: &str, record: &str) {
+        let reference = json!({"namespace": "acme", "name": claim});
+        let metadata =
+            json!({"name": "old", "uid": "old", "annotations": {"reprieve.dev/former": record}});
+        let spec = json!({"claimRef": reference, "persistentVolumeReclaimPolicy": "Retain"});
+        world.volumes.insert("old".to_owned(), json!({"metadata": metadata, "spec": spec}));
+        let claims = json!({"claims": [{"claim": CLAIMS[0], "volume": "old"}]});
+        world.restore.spec.rollback = serde_json::from_value(claims).unwrap();
+    }
+    let rows: [(Change, &str); 9] = [
+        (|it| it.pod.as_mut().unwrap().controller = None, "Pod db-0"),
+        (|it| it.set["status"] = json!({"replicas": 1, "updatedReplicas": 0}), "rollout"),
+        (|it| it.site["spec"]["id"] = json!("other"), "does not exist"),
+        (
+            |it| {
+                it.site["status"]["deletion"] =
+                    json!({"requestRef": {"name": "d"}, "requestUid": "u", "phase": "Held"})
+            },
+            "cancel it",
+        ),
+        (
+            |it| {
+                it.claims.get_mut(CLAIMS[1]).unwrap()["metadata"]["finalizers"] =
+                    json!(["example.com/x"])
+            },
+            "example.com/x",
+        ),
+        (
+            |it| it.claims.get_mut(CLAIMS[1]).unwrap()["spec"]["storageClassName"] = json!("x"),
+            "--storage-class=x=NEW",
+        ),
+        (|it| ask_for(it, "other", ""), "spec.claimRef"),
+        (|it| ask_for(it, "data-db-0", ""), "not known to belong"),
+        (
+            |it| ask_for(it, "data-db-0", r#"{"uid":"old","requests":["r"],"siteId":"x"}"#),
+            "not known to belong",
+        ),
+    ];
+    for (change, cause) in rows {
+        let mut world = World::new();
+        change(&mut world);
+        world.reconcile(usize::MAX);
+        assert!(
+            world.outcome().starts_with("RollbackRefused") && world.outcome().contains(cause),
+            "{}",
+            world.outcome()
+        );
+    }
+}
