@@ -22,6 +22,7 @@ mod notify;
 mod plugin;
 mod plugin_safety;
 mod process;
+mod real_node;
 mod restore;
 mod site;
 mod support;

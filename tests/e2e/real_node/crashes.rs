@@ -1,0 +1,169 @@
+//! Kills the operator after its writes during backups, a rollback and a restore, and then expires the
+//! backups. The storage system must have exactly the snapshots that the backups need.
+
+use std::time::Duration;
+
+use reprieve::sandbox::Proxy;
+use reprieve::sandbox::proxy::{Fault, Rule};
+use serde_json::{Value, json};
+
+use super::stage::{Stage, handles};
+use super::tenant::{create_files, in_files};
+use crate::support::expiry::Housekeeper;
+use crate::support::user::{expect_condition, steps};
+
+/// How many writes each process may make. Some steps need several writes to make progress.
+const WRITES: [usize; 8] = [1, 1, 1, 1, 2, 1, 1, 5];
+const SHORT_LEASE: [&str; 3] = [
+    "--leader-elect-lease-duration=3s",
+    "--leader-elect-renew-deadline=2s",
+    "--leader-elect-retry-period=1s",
+];
+
+/// Starts and kills operators until the object satisfies `is_done`. Returns the object.
+async fn with_crashes(
+    stage: &Stage,
+    proxy: &Proxy,
+    what: &str,
+    is_done: impl Fn(&Value) -> bool,
+) -> Value {
+    let kubeconfig = proxy.kubeconfig(&stage.sandbox.operator_kubeconfig()).expect("a kubeconfig");
+    for (crashes, writes) in WRITES.into_iter().cycle().take(200).enumerate() {
+        let live = stage.admin.try_get(what).unwrap_or_default();
+        if is_done(&live) {
+            eprintln!("         {what}: done after {crashes} crashes");
+            assert!(crashes > 1, "{what} ended without a crash");
+            proxy.clear();
+            return live;
+        }
+        let is_relevant = |resource: &str, subresource: &str| {
+            ["backups", "restores", "deployments"].contains(&resource)
+                || ["volumesnapshot", "persistentvolume"]
+                    .iter()
+                    .any(|kind| resource.starts_with(kind))
+                || (resource, subresource) == ("sites", "")
+        };
+        proxy.clear();
+        proxy.add(
+            Rule::new(Fault::HoldAnswer)
+                .writes()
+                .when(move |call| is_relevant(&call.resource, &call.subresource))
+                .nth(writes),
+        );
+        let mut operator = stage
+            .sandbox
+            .start_operator_as(&kubeconfig, &SHORT_LEASE)
+            .await
+            .expect("start the operator");
+        for _ in 0..300 {
+            if proxy.until_held(Duration::from_millis(200)).await.is_ok()
+                || is_done(&stage.admin.try_get(what).unwrap_or_default())
+            {
+                break;
+            }
+        }
+        operator.process_mut().kill().expect("kill the operator");
+        proxy.release();
+        // The next process need not wait for the Lease to expire.
+        stage
+            .admin
+            .kubectl("delete lease reprieve -n reprieve-system --ignore-not-found")
+            .expect_ok();
+    }
+    panic!("{what} did not end: {}", stage.admin.get(what)["status"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: kills the operator dozens of times on a real node"]
+async fn no_crash_loses_data_or_leaks_a_snapshot() {
+    let step = steps();
+    let Some(stage) = Stage::bare(None).await else { return };
+    stage.sandbox.install().await.expect("install Reprieve");
+    let start = async || stage.sandbox.start_operator(&[]).await.expect("start the operator");
+    let operator = start().await;
+    stage.create_site("acme", &json!({"data": {"snapshots": true, "snapshotTimeoutSeconds": 600}}));
+    stage.create_site("bolt", &json!({"data": {"snapshots": true, "snapshotTimeoutSeconds": 10}}));
+    create_files(&stage, "acme", "standard", "first");
+    create_files(&stage, "bolt", "standard", "other");
+    drop(operator);
+    let proxy = stage.sandbox.start_proxy().expect("start a proxy");
+    let has_ended = |live: &Value| live["status"]["completionTime"].is_string();
+
+    step("a backup");
+    stage.start_backup("acme", "first");
+    let first = with_crashes(&stage, &proxy, "bkp first", has_ended).await;
+    expect_condition(&first, "Verified", &["True"]);
+    stage.expect_only_snapshots(&handles(&first));
+
+    step("a backup that fails");
+    let fault = stage.fault("snapshots-not-ready", "");
+    stage.start_backup("bolt", "failing");
+    expect_condition(
+        &with_crashes(&stage, &proxy, "bkp failing", has_ended).await,
+        "Verified",
+        &["False SnapshotFailed"],
+    );
+    stage.expect_only_snapshots(&handles(&first));
+    std::fs::remove_file(fault).expect("end the fault");
+
+    step("a rollback");
+    in_files(&stage, "acme", "echo second > /files/text");
+    let kept = stage.volume_of("acme", "files");
+    let spec = json!({"source": {"backupRefs": [{"name": "first"}]}, "rollback": {}});
+    stage.admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": "back"}, "spec": spec})).expect_ok();
+    let operator = start().await;
+    let planned = stage
+        .admin
+        .wait_until("restore back", "a plan", |live| live["status"]["rollback"].is_object());
+    drop(operator);
+    let confirm =
+        json!({"spec": {"rollback": {"confirm": planned["status"]["rollback"]["digest"]}}})
+            .to_string();
+    stage.admin.run(&["patch", "restore", "back", "--type=merge", "-p", &confirm], "").expect_ok();
+    expect_condition(
+        &with_crashes(&stage, &proxy, "restore back", has_ended).await,
+        "Succeeded",
+        &["True RolledBack"],
+    );
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), "first");
+    let kept_file = stage.disks().join("volumes").join(&kept.1).join("data/text");
+    assert_eq!(std::fs::read_to_string(kept_file).expect("the kept volume"), "second\n");
+    stage.expect_only_snapshots(&handles(&first));
+
+    step("a restore of a lost namespace");
+    stage.lose_namespaces(&["acme"]);
+    stage.restorer.expect_run(
+        &["restore", "backup", "first", "--from=snapshot", "--name=again", "--no-wait"],
+        0,
+        &[],
+    );
+    expect_condition(
+        &with_crashes(&stage, &proxy, "restore again", has_ended).await,
+        "Succeeded",
+        &["True"],
+    );
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), "first");
+
+    step("expiry deletes a snapshot with its backup, and not before");
+    let _operator = start().await;
+    let second = stage.back_up("acme", "second");
+    let housekeeper = Housekeeper::new(&stage.sandbox).await;
+    housekeeper.run_after_days(0).await;
+    stage.expect_only_snapshots(&(&handles(&first) | &handles(&second)));
+    let pin = |change: &str| {
+        let content = first["status"]["snapshots"][0]["content"].as_str().expect("a content");
+        stage
+            .admin
+            .kubectl(&format!(
+                "annotate volumesnapshotcontent {content} reprieve.dev/keep-disk{change}"
+            ))
+            .expect_ok();
+    };
+    pin("=audit");
+    housekeeper.run_after_days(400).await;
+    assert!(stage.admin.try_get("bkp first").is_err(), "the backup has not expired");
+    stage.expect_only_snapshots(&(&handles(&first) | &handles(&second)));
+    pin("-");
+    housekeeper.run_after_days(400).await;
+    stage.expect_only_snapshots(&handles(&second));
+}

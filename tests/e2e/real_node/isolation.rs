@@ -1,0 +1,214 @@
+//! Checks from the machine that the node changes nothing outside itself, and leaves nothing behind.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use reprieve::sandbox::process::marked;
+use reprieve::sandbox::{RealNode, skipped};
+
+use super::stage::eventually;
+use crate::support::user::REPRIEVE;
+
+/// The machine-wide settings that a kubelet, kube-proxy or CNI plugin would change.
+const SYSCTLS: [&str; 11] = [
+    "kernel/panic",
+    "kernel/panic_on_oops",
+    "kernel/keys/root_maxkeys",
+    "kernel/keys/root_maxbytes",
+    "vm/overcommit_memory",
+    "vm/panic_on_oom",
+    "net/ipv4/ip_forward",
+    "net/ipv4/conf/all/route_localnet",
+    "net/netfilter/nf_conntrack_max",
+    "net/netfilter/nf_conntrack_buckets",
+    "net/bridge/bridge-nf-call-iptables",
+];
+
+fn read(path: impl AsRef<Path>) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+fn names_in(dir: impl AsRef<Path>) -> BTreeSet<String> {
+    fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.file_name().to_string_lossy().into_owned())
+        .collect()
+}
+
+fn memory_cgroup(pid: &str) -> Option<String> {
+    read(format!("/proc/{pid}/cgroup"))
+        .lines()
+        .find_map(|line| Some(line.split_once(":memory:")?.1.to_owned()))
+}
+
+fn namespace(pid: &str, kind: &str) -> Option<PathBuf> {
+    fs::read_link(format!("/proc/{pid}/ns/{kind}")).ok()
+}
+
+fn machine_state() -> BTreeMap<String, String> {
+    let memory = format!("/sys/fs/cgroup/memory{}", memory_cgroup("self").unwrap_or_default());
+    let limits = ["limit_in_bytes", "soft_limit_in_bytes", "swappiness"]
+        .map(|it| format!("{memory}/memory.{it}"));
+    let files = SYSCTLS.map(|it| format!("/proc/sys/{it}")).into_iter().chain(limits);
+    let files = files.chain(
+        ["/proc/self/mounts", "/proc/net/route", "/proc/sys/kernel/hostname"].map(str::to_owned),
+    );
+    let dirs = [
+        &memory,
+        "/sys/class/net",
+        "/var/lib/kubelet",
+        "/var/lib/containerd",
+        "/var/log/pods",
+        "/run/containerd",
+    ];
+    let listings = dirs.map(|dir| (dir.to_owned(), format!("{:?}", names_in(dir))));
+    files.map(|file| (file.clone(), read(file))).chain(listings).collect()
+}
+
+/// Returns a process and all its descendants. Containers do not inherit the sandbox's environment.
+fn family(root: &str) -> BTreeSet<String> {
+    let parent = |pid: &String| {
+        Some(read(format!("/proc/{pid}/stat")).rsplit_once(") ")?.1.split(' ').nth(1)?.to_owned())
+    };
+    let parents: Vec<(String, String)> =
+        names_in("/proc").into_iter().filter_map(|pid| Some((parent(&pid)?, pid))).collect();
+    let mut all = BTreeSet::from([root.to_owned()]);
+    while let Some((_, pid)) =
+        parents.iter().find(|(parent, pid)| all.contains(parent) && !all.contains(pid))
+    {
+        all.insert(pid.clone());
+    }
+    all
+}
+
+fn command_line(pid: &str) -> String {
+    read(format!("/proc/{pid}/cmdline")).replace('\0', " ")
+}
+
+/// Runs in a child process of the next test, which kills it.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "started by the_node_is_isolated_and_leaves_nothing_after_sigkill"]
+async fn owner() {
+    let Some(report) = std::env::var_os("REPRIEVE_TEST_REPORT_TO") else { return };
+    let stage = super::stage::Stage::start(None, &[]).await.expect("a real node");
+    fs::write(report, stage.sandbox.dir().as_os_str().as_encoded_bytes())
+        .expect("report the directory");
+    // The parent holds the other end, so this also ends if the parent does.
+    let _ = std::io::stdin().read_line(&mut String::new());
+}
+
+#[test]
+#[ignore = "long: starts a real node and kills its owner"]
+fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
+    if let Some(reason) = RealNode::default().unavailable() {
+        return skipped(&reason);
+    }
+    let (before, scratch) = (machine_state(), tempfile::tempdir().expect("a directory"));
+    let report = scratch.path().join("directory");
+    let mut owner = Command::new(std::env::current_exe().expect("this test's binary"));
+    owner
+        .args(["--ignored", "--exact", "real_node::isolation::owner"])
+        .env("REPRIEVE_TEST_REPORT_TO", &report);
+    let mut owner = owner.stdin(Stdio::piped()).spawn().expect("start the owner");
+    while read(&report).is_empty() {
+        assert!(owner.try_wait().expect("the owner's state").is_none(), "the node did not start");
+        std::thread::sleep(std::time::Duration::from_millis(200));
+    }
+    let dir = PathBuf::from(read(&report));
+    let is_init = |pid: &String| {
+        read(format!("/proc/{pid}/status"))
+            .lines()
+            .any(|it| it.starts_with("NSpid") && it.ends_with("\t1"))
+    };
+    let init =
+        marked(&dir).iter().map(u32::to_string).find(is_init).expect("the node's first process");
+    let processes = family(&init);
+    for program in ["kubelet ", "containerd ", "/reprieve run"] {
+        assert!(
+            processes.iter().any(|pid| command_line(pid).starts_with(program)),
+            "{program} is not running"
+        );
+    }
+    for pid in &processes {
+        let what = command_line(pid);
+        assert!(
+            memory_cgroup(pid).is_none_or(|it| Some(it) == memory_cgroup("self")),
+            "{what} left the memory cgroup"
+        );
+        for kind in ["net", "mnt", "pid", "ipc", "uts"] {
+            assert_ne!(
+                namespace(pid, kind),
+                namespace("self", kind),
+                "{what} shares the {kind} namespace"
+            );
+        }
+        for mount in read(format!("/proc/{pid}/mounts"))
+            .lines()
+            .filter(|it| it.contains(" cgroup ") && it.contains("memory"))
+        {
+            assert!(
+                mount.contains(" cgroup ro,"),
+                "{what} can write to the memory cgroup: {mount}"
+            );
+        }
+    }
+    // Every link leads to a Pod or nowhere, so no route can lead out.
+    let links = Command::new("nsenter")
+        .args(["-t", &init, "-n", "ip", "-details", "-json", "link"])
+        .output()
+        .expect("run ip");
+    let links: Vec<serde_json::Value> =
+        serde_json::from_slice(&links.stdout).expect("a list of links");
+    let up = links.iter().filter(|link| link["ifname"] != "lo" && link["operstate"] != "DOWN");
+    for link in up {
+        let kind = link["linkinfo"]["info_kind"].as_str().unwrap_or_default();
+        assert!(["bridge", "dummy", "veth"].contains(&kind), "{link}");
+    }
+    assert_eq!(machine_state(), before);
+
+    let cgroups = read(dir.join("cgroups"));
+    assert!(
+        cgroups.lines().count() > 2 && cgroups.lines().all(|it| Path::new(it).is_dir()),
+        "{cgroups}"
+    );
+    let alive: Vec<(String, String)> = processes
+        .iter()
+        .map(|pid| (pid.clone(), command_line(pid)))
+        .filter(|it| !it.1.is_empty())
+        .collect();
+    owner.kill().expect("send SIGKILL");
+    owner.wait().expect("reap the owner");
+    eventually("the processes to exit", || {
+        marked(&dir).is_empty() && alive.iter().all(|(pid, what)| command_line(pid) != *what)
+    });
+    eventually("the directory and the cgroups to go", || {
+        !dir.exists() && cgroups.lines().all(|it| !Path::new(it).exists())
+    });
+    assert_eq!(machine_state(), before);
+}
+
+#[test]
+fn without_root_the_command_explains_that_in_one_line() {
+    if let Some(reason) = RealNode::default().unavailable() {
+        return skipped(&reason);
+    }
+    // Another user may not be able to reach the build directory.
+    let binary = fs::File::open(REPRIEVE).expect("open the binary");
+    let output = Command::new("/proc/self/fd/0")
+        .stdin(binary)
+        .args(["sandbox", "up", "--real-node"])
+        .current_dir("/")
+        .uid(65534)
+        .output();
+    let output = output.expect("run the command");
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && message.lines().count() == 1 && message.contains("needs root"),
+        "{message}"
+    );
+}

@@ -1,0 +1,12 @@
+//! Tests on a real node. The oracles are the rows in a tenant's database, the files in its volume and
+//! the directories of the CSI driver.
+
+mod bad_input;
+mod clusters;
+mod crashes;
+mod install;
+mod isolation;
+mod recovery;
+mod rollback;
+mod stage;
+mod tenant;

@@ -1,0 +1,190 @@
+//! A cluster with a real node, its users, and the state of its storage system.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use reprieve::sandbox::{Options, RealNode, Sandbox, skipped};
+use serde_json::{Value, json};
+
+use crate::plugin::PluginUser;
+use crate::support::checks::{elements, text};
+use crate::support::user::{REPRIEVE, User, WAIT_TIMEOUT, grant, request};
+
+pub struct Stage {
+    pub sandbox: Sandbox,
+    pub admin: User,
+    /// A user with the role `reprieve-restorer` and no other.
+    pub restorer: PluginUser,
+}
+
+/// Waits for a state that is not in a Kubernetes object.
+#[track_caller]
+pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !holds() {
+        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// Returns the snapshot handles in a Backup's status.
+pub fn handles(backup: &Value) -> BTreeSet<String> {
+    elements(&backup["status"]["snapshots"])
+        .iter()
+        .map(|it| text(&it["handle"]).to_owned())
+        .collect()
+}
+
+impl Stage {
+    /// Starts the node, without Reprieve. Returns `None` and says why if this machine cannot run it.
+    pub async fn bare(storage: Option<&Path>) -> Option<Self> {
+        let mut node = RealNode::default();
+        node.storage = storage.map(Path::to_owned);
+        if let Some(reason) = node.unavailable() {
+            skipped(&reason);
+            return None;
+        }
+        let sandbox = Sandbox::start_with_real_node(Options::new(REPRIEVE), node)
+            .await
+            .expect("start the node");
+        let ledger = sandbox.dir().join("ledger");
+        fs::create_dir(&ledger).expect("create the directory for the ledger");
+        fs::set_permissions(&ledger, fs::Permissions::from_mode(0o777))
+            .expect("open it to the Pods");
+        grant(&sandbox, "rita", "reprieve-restorer");
+        let restorer = PluginUser(sandbox.user("rita", &[]).expect("a kubeconfig"));
+        Some(Self { admin: User::admin(&sandbox), restorer, sandbox })
+    }
+
+    /// Starts the node and installs the Helm chart with these extra arguments.
+    pub async fn start(storage: Option<&Path>, helm_args: &[&str]) -> Option<Self> {
+        let stage = Self::bare(storage).await?;
+        stage.sandbox.install_chart(helm_args).await.expect("install the chart");
+        Some(stage)
+    }
+
+    /// Creates a Site that takes snapshots, with these fields added to its spec.
+    pub fn create_site(&self, name: &str, more: &Value) {
+        let mut spec = json!({ "id": format!("site-{name}"), "tenant": {"name": name}, "data": {"snapshots": true} });
+        spec.as_object_mut()
+            .expect("an object")
+            .extend(more.as_object().cloned().unwrap_or_default());
+        let site = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": name}, "spec": spec});
+        self.admin.create(&site).expect_ok();
+        self.admin.wait_until(&format!("site {name}"), "active", |live| {
+            live["status"]["state"] == "Active"
+        });
+    }
+
+    /// Creates a Backup that may expire tomorrow.
+    pub fn start_backup(&self, site: &str, name: &str) {
+        let until = (chrono::Utc::now() + chrono::TimeDelta::days(1)).format("%FT%TZ").to_string();
+        let spec = json!({"siteRef": {"name": site}, "keepUntilTime": until});
+        let backup = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name}, "spec": spec});
+        self.admin.create(&backup).expect_ok();
+    }
+
+    pub fn ended_backup(&self, name: &str) -> Value {
+        self.admin.wait_until(&format!("bkp {name}"), "its end", |live| {
+            live["status"]["completionTime"].is_string()
+        })
+    }
+
+    /// Takes a backup, which must succeed.
+    #[track_caller]
+    pub fn back_up(&self, site: &str, name: &str) -> Value {
+        self.start_backup(site, name);
+        let backup = self.ended_backup(name);
+        crate::support::user::expect_condition(&backup, "Verified", &["True"]);
+        backup
+    }
+
+    /// Deletes Sites through an approved DeletionRequest.
+    pub fn purge(&self, name: &str, sites: &[&str]) -> Value {
+        let user =
+            |user: &str, role| User::with_role(&self.sandbox, &format!("{user}-{name}"), role);
+        let ids: Vec<String> = sites.iter().map(|site| format!("site-{site}")).collect();
+        let alice = user("alice", "reprieve-requester");
+        eventually("the permission to request", || alice.create(&request(name, "Site", &ids)).ok);
+        alice.wait_for_state(name, "AwaitingApproval");
+        for approver in ["bob", "carol"] {
+            let approver = (user(approver, "reprieve-approver"), format!("{approver}-{name}"));
+            eventually("the permission to approve", || {
+                approver.0.try_get(&format!("dreq {name}")).is_ok()
+                    && approver.0.approve(name, &approver.1).ok
+            });
+        }
+        alice.wait_until(&format!("dreq {name}"), "the purge", |live| {
+            live["status"]["state"] == "Purging"
+        });
+        alice.wait_for_state(name, "Completed")
+    }
+
+    /// Deletes namespaces as an administrator can, by removing that part of the guard for a moment.
+    pub fn delete_namespaces(&self, names: &[&str]) {
+        let policy = reprieve::guard::policy::DELETE_NAMESPACES;
+        let binding = self.admin.get(&format!("validatingadmissionpolicybinding {policy}"));
+        self.admin
+            .kubectl(&format!("delete validatingadmissionpolicybinding {policy}"))
+            .expect_ok();
+        for name in names {
+            eventually("the guard to allow it", || {
+                self.admin.kubectl(&format!("delete namespace {name} --wait=false")).ok
+            });
+        }
+        let (api_version, metadata) = (&binding["apiVersion"], json!({"name": policy}));
+        self.admin.create(&json!({"apiVersion": api_version, "kind": binding["kind"], "metadata": metadata, "spec": binding["spec"]})).expect_ok();
+    }
+
+    /// Deletes namespaces and waits until their PVCs are gone. The guard keeps their Apps until a
+    /// restore.
+    pub fn lose_namespaces(&self, names: &[&str]) {
+        self.delete_namespaces(names);
+        for name in names {
+            self.admin
+                .wait_until(&format!("pvc -n {name}"), "none", |list| list["items"] == json!([]));
+        }
+    }
+
+    pub fn disks(&self) -> PathBuf {
+        self.sandbox.storage_dir().expect("a real node").join("disks")
+    }
+
+    /// Returns the handles of the `volumes` or `snapshots` in the storage system.
+    pub fn stored(&self, kind: &str) -> BTreeSet<String> {
+        let entries = fs::read_dir(self.disks().join(kind)).into_iter().flatten().flatten();
+        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+    }
+
+    /// Waits until the storage system has exactly these snapshots, each with one content and without a
+    /// VolumeSnapshot.
+    #[track_caller]
+    pub fn expect_only_snapshots(&self, expected: &BTreeSet<String>) {
+        self.admin.wait_until("volumesnapshots -A", "none", |list| list["items"] == json!([]));
+        self.admin.wait_until("volumesnapshotcontents", "one for each snapshot", |list| {
+            elements(&list["items"]).len() == expected.len()
+        });
+        assert_eq!(self.stored("snapshots"), *expected);
+    }
+
+    /// Returns the name and the handle of the volume of a PVC.
+    pub fn volume_of(&self, namespace: &str, claim: &str) -> (String, String) {
+        let name =
+            text(&self.admin.get(&format!("pvc {claim} -n {namespace}"))["spec"]["volumeName"])
+                .to_owned();
+        let handle =
+            text(&self.admin.get(&format!("pv {name}"))["spec"]["csi"]["volumeHandle"]).to_owned();
+        (name, handle)
+    }
+
+    /// Makes the CSI driver misbehave until the returned file is removed. See `tools/csi`.
+    pub fn fault(&self, name: &str, text: &str) -> PathBuf {
+        let file = self.disks().join("faults").join(name);
+        fs::create_dir_all(self.disks().join("faults")).expect("create the directory");
+        fs::write(&file, text).expect("write the fault");
+        file
+    }
+}
