@@ -125,7 +125,9 @@ async fn live(before: &[String]) -> Result<Vec<(String, String)>> {
             Ok(all.iter().map(|b| (b.name_any(), b.spec.site_ref.name.clone())).collect())
         }
         (_, Some("app" | "apps")) => ids(&session, TargetKind::App).await,
-        (_, Some("site" | "sites")) | ("explain", None) => ids(&session, TargetKind::Site).await,
+        (_, Some("site" | "sites")) | ("explain" | "rollback", None) => {
+            ids(&session, TargetKind::Site).await
+        }
         _ => Ok(vec![]),
     }
 }

@@ -158,7 +158,8 @@ async fn expire_if_abandoned(ctx: &Context, content: &Value) -> Result<()> {
     let spec = &content["spec"];
     let was_ours = is_reserved_name(&spec["volumeSnapshotRef"]["name"])
         && spec["source"]["volumeHandle"].is_string();
-    if was_ours && !is_terminating(content) && !has_snapshot(ctx, content).await? {
+    let is_claimed = Owner::is_named_by(content) || label(content, names::LABEL_KEPT).is_some();
+    if was_ours && !is_claimed && !is_terminating(content) && !has_snapshot(ctx, content).await? {
         mark_expired(ctx, content, "unknown").await?;
     }
     Ok(())

@@ -46,6 +46,11 @@ impl Owner {
         }
     }
 
+    /// Whether an object names an owner, even if someone has removed its labels.
+    pub fn is_named_by(object: &Value) -> bool {
+        !object["metadata"]["annotations"][OWNER].is_null()
+    }
+
     /// Returns the name of this owner's VolumeSnapshot for a PVC. It is the same after a restart.
     pub fn snapshot_name(&self, claim: &str) -> String {
         let digest = digest_of(format!("{}/{claim}", self.uid).as_bytes());

@@ -3,6 +3,7 @@
 
 mod backup_tests;
 mod cancel_tests;
+mod final_snapshot_tests;
 pub mod fixtures;
 mod guard_bypass_tests;
 mod ids_tests;

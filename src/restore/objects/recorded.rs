@@ -13,7 +13,7 @@ use super::outcome::WriteError;
 use super::reserved_volumes::ReservedVolumes;
 use crate::api::{DataSource, Reason, RestoreData};
 use crate::cluster::objects::hold_record::RETAIN;
-use crate::cluster::{Context, create_if_absent};
+use crate::cluster::{Context, EventRecord, create_if_absent};
 use crate::restore::archive::storage_classes;
 use crate::restore::job::Job;
 use crate::snapshots::api::check_storage_class;
@@ -173,7 +173,8 @@ impl<'a> Recorded<'a> {
             }
             result => result?,
         };
-        tracing::info!(claim, "created PersistentVolume {name} from the backup");
+        let note = format!("created for PVC {claim} from backup {}", self.job.backup.name);
+        self.ctx.record_event(&volume, &EventRecord::normal(Reason::Restoring, note)).await;
         Ok(Some(Ok(())))
     }
 

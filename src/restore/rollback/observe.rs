@@ -24,6 +24,9 @@ use crate::snapshots::api;
 use crate::snapshots::staging::{Availability, stage};
 use crate::store::{Store, StoreError};
 
+/// A PVC, and the volumes that it may get.
+type Wanted = (String, [Option<String>; 2]);
+
 pub async fn observe(ctx: &Context, store: &Store, from: source::Facts) -> Result<Facts> {
     let started = from.restore.status.as_ref().and_then(|status| status.rollback.clone());
     let started = started.filter(|plan| plan.stage != RollbackStage::Planned);
@@ -31,8 +34,7 @@ pub async fn observe(ctx: &Context, store: &Store, from: source::Facts) -> Resul
         None => Some(read_source(store, &from).await),
         Some(_) => None,
     };
-    // The Site, and each PVC with the volumes that it may get.
-    let (site, wanted): (_, Vec<(String, [Option<String>; 2])>) = match (&started, &source) {
+    let (site, wanted): (_, Vec<Wanted>) = match (&started, &source) {
         (Some(plan), _) => {
             let all = plan
                 .volumes

@@ -191,7 +191,6 @@ pub(super) fn for_real_node() -> Vec<OsString> {
         flag("advertise-address", node::ADDRESS),
         flag("endpoint-reconciler-type", "lease"),
         flag("service-cluster-ip-range", node::SERVICES),
-        flag("enable-admission-plugins", "NodeRestriction"),
     ]
 }
 

@@ -45,7 +45,7 @@ pub fn prepare(
     })
 }
 
-/// Writes the kubeconfigs of the node's processes. The kubelet has the permissions of a real one.
+/// Writes the kubeconfigs of the node's processes. The kubelet has the identity of a real one.
 pub fn write_kubeconfigs(
     layout: &Layout,
     authority: &Authority,

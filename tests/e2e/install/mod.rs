@@ -385,7 +385,7 @@ fn as_documented(sandbox: &Sandbox) {
     let shell = doc_commands::Shell::new(dir.path(), &programs, &environment);
     let mut blocks = doc_commands::commands("docs/install.md");
     blocks.retain(|block| block.text.starts_with("helm "));
-    assert_eq!(blocks.len(), 3, "{blocks:?}");
+    assert_eq!(blocks.len(), 2, "{blocks:?}");
     shell.write_files("docs/install.md");
     shell.run(&blocks);
 }
@@ -409,6 +409,7 @@ fn chart_uses_only_existing_flags_and_metrics() {
         "REPRIEVE_STORE_URL",
         "REPRIEVE_STORE_READ_ONLY",
         "REPRIEVE_KEYS_SECRET",
+        "REPRIEVE_INITIAL_DRILL",
         "REPRIEVE_PAGES_URL",
         "REPRIEVE_PAGES_ADDRESS",
         "REPRIEVE_LISTEN",

@@ -175,6 +175,11 @@ pub struct Case {
     pub bad: Value,
 }
 
+/// Returns the changes that turn the base Restore into the one that has this `spec.rollback`.
+pub fn rollback(spec: &Value) -> Value {
+    json!({"/metadata/name": "rollback", "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": spec})
+}
+
 pub fn rules() -> Vec<Case> {
     let case = |update| {
         move |kind, path, keywords: Keywords, good, bad| Case {
@@ -447,8 +452,8 @@ pub fn rules() -> Vec<Case> {
             "Restore",
             ".spec",
             &["rollback.confirm"],
-            json!({"/spec/parallelism": 1}),
-            json!({"/spec/rollback": {}}),
+            rollback(&json!({"confirm": "sha256:0"})),
+            rollback(&json!({"claims": [{"claim": "acme/data"}]})),
         ),
         create(
             "Restore",

@@ -230,6 +230,9 @@ impl Server {
                 let cancelled = json!({"/metadata/name": "cancelled", "/spec/cancel": true});
                 objects.push(changed(&kind, &cancelled));
             }
+            if kind == "Restore" {
+                objects.push(changed(&kind, &cases::rollback(&json!({}))));
+            }
             for object in objects {
                 let deadline = Instant::now() + Duration::from_secs(30);
                 // The API server starts to serve a kind shortly after its CRD is established.
@@ -290,6 +293,8 @@ impl Server {
     ) -> Result<(), String> {
         let what = format!("{kind}{path} {keyword} {limit}");
         let mut object = full(kind);
+        // The only map with limits on its values has this key in `full`.
+        let path = path.replace("{}", ".gp2");
         let pointer = path.replace("[]", ".0").replace('.', "/");
         let Some(field) = object.pointer_mut(&pointer).filter(|field| !field.is_null()) else {
             return Err(format!("{what}: the field is missing from `full`"));

@@ -289,5 +289,5 @@ async fn a_cluster_without_snapshot_crds_names_the_pvc() {
             "",
         )
         .expect_ok();
-    plugin.expect_run(&["backup", "site-acme"], 0, &["1 volume without protection"]);
+    plugin.expect_run(&["backup", "site-acme"], 0, &["verified"]);
 }

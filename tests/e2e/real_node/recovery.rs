@@ -93,7 +93,7 @@ async fn rows_come_back_after_a_deleted_pvc() {
         live["status"]["state"] == "Active"
             && elements(&live["status"]["missingVolumes"]).is_empty()
     });
-    stage.restorer.expect_run(&["restore", "backup", "acme-1"], 0, &[]);
+    stage.restorer.expect_run(&["restore", "backup", "acme-1"], 3, &["already has all"]);
 
     step("bolt loses its PVC while it is scaled down, and is restored without a Pod");
     let scale = |replicas: u32| {
