@@ -29,14 +29,16 @@ const POLICY: &str = include_str!("../../deploy/sandbox/policy.yaml");
 const TEN_YEARS: i64 = 315_360_000;
 
 async fn install_all(sandbox: &Sandbox) -> Result<()> {
-    let mut applier = Applier::new(sandbox.admin());
+    // The connections of a shared client may belong to the runtime of a test that is about to end.
+    let admin = sandbox.client_for(&sandbox.admin_kubeconfig()).await?;
+    let mut applier = Applier::new(admin.clone());
 
     let step = sandbox.progress.step("installing CRDs, RBAC and the guard");
     let crds = crate::api::crds();
     for crd in &crds {
         applier.apply(serde_json::to_value(crd)?).await?;
     }
-    let api: Api<CustomResourceDefinition> = Api::all(sandbox.admin());
+    let api: Api<CustomResourceDefinition> = Api::all(admin.clone());
     for crd in &crds {
         let name = crd.name_any();
         let established = await_condition(api.clone(), &name, is_crd_established());
@@ -59,23 +61,22 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
     }
 
     let mut admission = install::admission();
-    let served =
-        sandbox.admin().list_api_group_resources("admissionregistration.k8s.io/v1").await?;
+    let served = admin.list_api_group_resources("admissionregistration.k8s.io/v1").await?;
     if !served.resources.iter().any(|served| served.name == "mutatingadmissionpolicies") {
         admission.retain(|object| !install::mutates(object));
     }
     applier.apply_all(admission).await?;
-    finish(sandbox).await?;
+    finish(&admin).await?;
     applier.apply(serde_json::to_value(install::monthly_drill())?).await?;
     step.done("installed CRDs, RBAC, the guard and the default policy");
     Ok(())
 }
 
 /// Waits until the guard is enforced, and applies the sandbox's default policy.
-pub(super) async fn finish(sandbox: &Sandbox) -> Result<()> {
-    wait_for_guard(&Api::all(sandbox.admin()), &crate::api::crds()[0].name_any()).await?;
-    wait_for_requests(&sandbox.admin()).await?;
-    let applied = Applier::new(sandbox.admin()).apply_all(documents(POLICY)?).await;
+pub(super) async fn finish(admin: &Client) -> Result<()> {
+    wait_for_guard(&Api::all(admin.clone()), &crate::api::crds()[0].name_any()).await?;
+    wait_for_requests(admin).await?;
+    let applied = Applier::new(admin.clone()).apply_all(documents(POLICY)?).await;
     applied.context("cannot apply the default policy")
 }
 

@@ -59,7 +59,8 @@ fn may_recreate(volume: &Value, from: DataSource, origin: Origin) -> Result<bool
     };
     match origin {
         Origin { other: OtherCluster::Running, .. } => {
-            Err("another cluster is running with this backup store and may be using the volume"
+            Err("another cluster is running with this backup store and may be using the volume; if that \
+             cluster is gone, take over the store (docs/runbooks/store-ownership.md)"
                 .to_owned())
         }
         _ if !forced && volume["spec"]["persistentVolumeReclaimPolicy"] != RETAIN => {

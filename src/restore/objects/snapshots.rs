@@ -159,7 +159,7 @@ impl ObjectWriter<'_> {
         body: &mut Value,
     ) -> Result<Result<String, String>, WriteError> {
         if snapshots.is_empty() {
-            return Ok(Err(format!("{gone}, and the backup has no snapshot of it")));
+            return Ok(Err(format!("{gone}. The backup has no snapshot of the volume")));
         }
         let mut best = None;
         let mut served = false;

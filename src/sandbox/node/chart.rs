@@ -55,7 +55,7 @@ impl Sandbox {
             .arg(format!("settings.REPRIEVE_AGE_RECIPIENTS={}", recipient.to_public()));
         helm.args(helm_args);
         tokio::task::spawn_blocking(move || output(&mut helm)).await??;
-        finish(self).await?;
+        finish(&self.admin()).await?;
         step.done("the operator is ready");
         Ok(())
     }
