@@ -25,7 +25,9 @@ async fn enforces_every_rule_with_static_policies() {
     let mut options = Options::new(REPRIEVE);
     options.static_manifests = Some(dir.path().to_owned());
     let Some(sandbox) = Sandbox::for_test_with(options).await else { return };
-    crate::support::user::User::admin(&sandbox).apply(super::fixtures::CONTENTS_CRD).expect_ok();
+    for crd in [super::fixtures::CONTENTS_CRD, super::fixtures::SNAPSHOTS_CRD] {
+        crate::support::user::User::admin(&sandbox).apply(crd).expect_ok();
+    }
     sandbox.install().await.expect("Reprieve installs while the static policies are enforced");
     let mut c = Cluster::new(sandbox).await.expect("the identities are created");
 
