@@ -110,8 +110,3 @@ pub async fn delete(client: &Client, live: &Value) -> Result<()> {
         result => result.map(drop).during(format!("delete {what}")),
     }
 }
-
-/// Whether a write failed because the object had changed, so that it should be read again.
-pub fn has_changed(error: &Error) -> bool {
-    error.status().is_some_and(|status| status.code == 409)
-}

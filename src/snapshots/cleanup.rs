@@ -44,7 +44,7 @@ pub async fn all(ctx: &Context) -> Result<()> {
 async fn repeat_on_conflict(ctx: &Context, ending: Option<&Owner>) -> Result<()> {
     for _ in 1..ATTEMPTS {
         match collect(ctx, ending).await {
-            Err(error) if api::has_changed(&error) => {}
+            Err(error) if error.is_conflict() => {}
             result => return result,
         }
     }
@@ -145,7 +145,7 @@ async fn delete_staged(ctx: &Context, content: &Value, ending: Option<&Owner>) -
 }
 
 /// Deletes a content and leaves its snapshot in the storage system.
-pub async fn delete_content_only(ctx: &Context, content: &Value) -> Result<()> {
+async fn delete_content_only(ctx: &Context, content: &Value) -> Result<()> {
     let patch = json!({
         "metadata": { "annotations": { (BEING_DELETED): "yes" } }, "spec": { "deletionPolicy": RETAIN },
     });

@@ -37,7 +37,7 @@ pub async fn discard(ctx: &Context, store: &Store, backup: &Backup) -> Result<()
             && content["metadata"]["labels"][names::LABEL_EXPIRED].is_null()
         {
             match cleanup::mark_expired(ctx, &content, &owner.uid).await {
-                Err(error) if api::has_changed(&error) => {}
+                Err(error) if error.is_conflict() => {}
                 result => result.map(drop)?,
             }
         }

@@ -28,6 +28,11 @@ impl Error {
         Self::Other { operation: operation.into(), cause: what.to_string() }
     }
 
+    /// Whether a write failed because the object had changed, so that it should be read again.
+    pub(crate) fn is_conflict(&self) -> bool {
+        self.status().is_some_and(|status| status.code == 409)
+    }
+
     /// The API server's error status, if it responded with one.
     pub fn status(&self) -> Option<&Status> {
         match self {

@@ -20,7 +20,7 @@ impl ObjectVersion {
         }
     }
 
-    pub(super) fn metadata(&self) -> Value {
+    pub(crate) fn metadata(&self) -> Value {
         json!({ "uid": self.uid, "resourceVersion": self.resource_version })
     }
 }

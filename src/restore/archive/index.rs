@@ -98,7 +98,7 @@ impl Index {
                 key.namespace == app.namespace
                     && !part.contains(*key)
                     && (item.owners.iter().any(owner)
-                        || key.is("", "PersistentVolumeClaim") && part.iter().any(creates_it))
+                        || key.is_pvc() && part.iter().any(creates_it))
             });
             let owned: Vec<ObjectKey> = owned.map(|(key, _)| key.clone()).collect();
             if owned.is_empty() {

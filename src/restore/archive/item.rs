@@ -115,7 +115,7 @@ impl Item {
         if special || text.contains("\"ownerReferences\"") {
             let mut object = entry.object();
             item.id = app_id(&object);
-            if entry.key.is("", "PersistentVolumeClaim") {
+            if entry.key.is_pvc() {
                 item.volume_name = object["spec"]["volumeName"].as_str().map(Box::from);
                 item.seed = object["spec"]["dataSource"]["name"].as_str().map(Box::from);
             } else if entry.key.kind == "VolumeSnapshot" {

@@ -18,9 +18,8 @@ impl ObjectWriter<'_> {
     pub async fn unbound_claim(&self, plan: &Plan) -> Option<String> {
         let mut planned: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         // The restore does not wait for PVCs that were unbound in the backup.
-        let claims = plan.items().filter(|(key, item)| {
-            key.is("", "PersistentVolumeClaim") && item.state == ObjectState::Ready
-        });
+        let claims =
+            plan.items().filter(|(key, item)| key.is_pvc() && item.state == ObjectState::Ready);
         for (key, _) in claims {
             let namespace = key.namespace.as_deref().unwrap_or_default();
             planned.entry(namespace).or_default().insert(&key.name);

@@ -85,7 +85,7 @@ async fn delete_as_site(
         .uri(format!("/api/v1/namespaces/{namespace}/{plural}/{}", object.name));
     let options = json!({
         "apiVersion": "v1", "kind": "DeleteOptions",
-        "preconditions": { "uid": object.uid, "resourceVersion": object.resource_version },
+        "preconditions": object.metadata(),
         "dryRun": dry_run.then_some(["All"]),
     });
     match request::send::<Value>(&ctx.client, delete, "application/json", options.to_string()).await

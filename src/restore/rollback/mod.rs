@@ -36,7 +36,7 @@ pub async fn reconcile(ctx: &Context, store: &Store, source: source::Facts) -> R
     for effect in std::mem::take(&mut decision.effects) {
         match act::perform(ctx, &facts, &effect).await {
             Ok(()) => {}
-            Err(error) if error.status().is_some_and(|status| status.code == 409) => {
+            Err(error) if error.is_conflict() => {
                 return Ok(Action::requeue(Duration::from_millis(100)));
             }
             Err(error) => {

@@ -83,7 +83,7 @@ pub async fn observe(ctx: &Context, store: &Store, from: source::Facts) -> Resul
             let warning = volume_warnings(client, namespace).await.about(name, current.as_deref());
             facts.warnings.extend(warning.map(|why| format!("PVC {claim}: {why}")));
         }
-        for name in volumes.into_iter().flatten().chain(current) {
+        for name in volumes.into_iter().flatten().chain(current).collect::<BTreeSet<_>>() {
             let path = format!("/api/v1/persistentvolumes/{name}");
             let live = request::get(client, &path)
                 .await

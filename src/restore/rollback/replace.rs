@@ -62,7 +62,7 @@ pub fn held_volume(plan: &RollbackStatus, volume: &Value) -> HeldObject {
 }
 
 /// Whether a live PVC has, or will get, the data that `goal` describes.
-pub fn has_reached(live: &Value, goal: &Value) -> bool {
+fn has_reached(live: &Value, goal: &Value) -> bool {
     let (spec, wanted) = (&live["spec"], &goal["spec"]);
     live["metadata"]["deletionTimestamp"].is_null()
         && match wanted["volumeName"].is_string() {

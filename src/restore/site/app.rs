@@ -235,7 +235,7 @@ fn restrict_to_app(job: &Job, app: &CataloguedApp, plan: &mut Plan) -> Result<()
 /// Removes existing PVCs from the plan. They outlive their App, and their data may be newer than
 /// the backup.
 async fn skip_existing_pvcs(writer: &ObjectWriter<'_>, plan: &mut Plan) -> Result<(), Interrupted> {
-    let claims = plan.items().filter(|(key, _)| key.is("", "PersistentVolumeClaim"));
+    let claims = plan.items().filter(|(key, _)| key.is_pvc());
     let claims: Vec<ObjectKey> = claims.map(|(key, _)| key.clone()).collect();
     for key in claims {
         let Ok(kind) = writer.kind("v1", &key) else { continue };
