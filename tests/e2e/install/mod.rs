@@ -227,7 +227,11 @@ impl Pod {
         let pods = "pods -n reprieve-system -l app.kubernetes.io/name=reprieve";
         let pods = admin.wait_until(pods, "two running Pods", |pods| {
             let all = pods["items"].as_array().expect("a list");
-            all.len() == 2 && all.iter().all(|pod| pod["status"]["phase"] == "Running")
+            let runs = |pod: &Value| {
+                pod["status"]["phase"] == "Running"
+                    && pod["metadata"]["deletionTimestamp"].is_null()
+            };
+            all.len() == 2 && all.iter().all(runs)
         });
         let pod = &pods["items"][0];
         let container = &pod["spec"]["containers"][0];
@@ -269,6 +273,28 @@ impl Pod {
         let mut pod = Self { process, listen };
         pod.wait_until_leader(sandbox);
         pod
+    }
+
+    /// Runs a Helm command that replaces the Deployment's Pods, and starts the operator of a new Pod
+    /// as a kubelet would. The old operator cannot continue, because its token ends with its Pod.
+    fn replace_during(self, sandbox: &Sandbox, command: &str) -> Self {
+        let admin = User::admin(sandbox);
+        let deployment = "deployment reprieve -n reprieve-system";
+        let old = admin.get(deployment)["metadata"]["generation"].clone();
+        drop(self);
+        std::thread::scope(|threads| {
+            let helm = threads.spawn(|| helm(sandbox, command));
+            admin.wait_until(deployment, "the end of the rollout", |live| {
+                let (generation, status) = (&live["metadata"]["generation"], &live["status"]);
+                *generation != old
+                    && status["observedGeneration"] == *generation
+                    && status["updatedReplicas"] == 2
+                    && status["replicas"] == 2
+            });
+            let new = Self::start(sandbox);
+            helm.join().expect("no panic").expect("Helm succeeds");
+            new
+        })
     }
 
     fn wait_until_leader(&mut self, sandbox: &Sandbox) {
@@ -338,14 +364,12 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     let upgrade = format!(
         "upgrade {RELEASE} {CHART} {set} --set drill.sites=3 --set settings.REPRIEVE_LOG=debug"
     );
-    helm(&sandbox, &upgrade).expect("the upgrade succeeds");
+    let operator = operator.replace_during(&sandbox, &upgrade);
     let changed = admin.get("restoredrill monthly");
     assert_eq!(changed["metadata"]["uid"], drill["metadata"]["uid"]);
     assert_eq!(changed["spec"]["sample"]["sites"], 3);
-    drop(operator);
-    let operator = Pod::start(&sandbox);
-    helm(&sandbox, &format!("rollback {RELEASE} 1 --wait --timeout 120s"))
-        .expect("the rollback succeeds");
+    let rollback = format!("rollback {RELEASE} 1 --wait --timeout 120s");
+    let operator = operator.replace_during(&sandbox, &rollback);
     let expect_site_unchanged = |what: &str| {
         let live = admin.get("site acme");
         assert_eq!(live["metadata"]["uid"], site["metadata"]["uid"], "{what}");
