@@ -1,6 +1,6 @@
 //! Measures the accuracy of restore estimates. Repeatedly deletes and restores a fleet with Sites
-//! of very different sizes. The estimates at 10%, 50% and 90% of the objects are compared with the
-//! actual completion time.
+//! of very different sizes. The first estimate of each run, and those at 10%, 50% and 90% of the
+//! objects, are compared with the actual completion time.
 //!
 //! The first rounds only provide timings for later estimates.
 //!
@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use chrono::{DateTime, Utc};
 use clap::Parser;
 use kube::Client;
@@ -22,7 +22,7 @@ use common::fleet::{back_up, create_sites, delete_fleet, name, until_ready};
 use common::{STEP_TIMEOUT, in_parallel, post};
 
 /// Percentages of restored objects at which the estimate is sampled.
-const SAMPLE_PERCENTAGES: [i64; 3] = [10, 50, 90];
+const SAMPLE_PERCENTAGES: [i64; 4] = [0, 10, 50, 90];
 
 /// Samples with fewer seconds left are ignored, because a running Restore always estimates at least
 /// 5 s and status times have a resolution of one second.
@@ -40,6 +40,9 @@ struct Args {
     /// Number of initial rounds to exclude, because the first round has no earlier timings.
     #[arg(long, default_value_t = 1)]
     teach: usize,
+    /// Delete the timings before each round, so that each is the first restore ever.
+    #[arg(long)]
+    forget: bool,
     /// `spec.parallelism` of the Restores.
     #[arg(long, default_value_t = 4)]
     parallelism: i32,
@@ -72,9 +75,20 @@ async fn main() -> Result<()> {
     let mut all = vec![];
     for round in 0..args.rounds {
         delete_fleet(&client).await?;
+        if args.forget && round > 0 {
+            std::fs::remove_dir_all(sandbox.dir().join("store/timings"))
+                .context("delete the timings")?;
+        }
         sandbox.install().await?;
         let operator = sandbox.start_operator(&[]).await?;
         let (took, samples) = restore(&client, &args, round).await?;
+        // The operator writes the timings after the status.
+        let (timings, ended) = (sandbox.store_dir().join("timings"), Instant::now());
+        let count = if args.forget { 1 } else { round + 1 };
+        while std::fs::read_dir(&timings).map_or(0, Iterator::count) < count {
+            ensure!(ended.elapsed() < Duration::from_secs(30), "the operator wrote no timings");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
         drop(operator);
         println!("round {round}: {took:.1} s");
         for Sample { at, expected, no_later, actual } in &samples {
@@ -84,7 +98,7 @@ async fn main() -> Result<()> {
                  {no_later:>6.1} s: {met}"
             );
         }
-        if round >= args.teach {
+        if round >= args.teach || args.forget {
             all.extend(
                 samples.into_iter().filter(|samples| samples.actual >= MIN_REMAINING_SECONDS),
             );
@@ -179,6 +193,8 @@ async fn restore(client: &Client, args: &Args, round: usize) -> Result<(f64, Vec
             break;
         }
         let percent = status.objects.as_ref().map_or(0, |o| 100 * o.done / o.total.max(1));
+        // The first estimate counts as the one at 0%, whenever it appears.
+        let percent = if snapshots.is_empty() { 0 } else { percent };
         if let Some(at) = SAMPLE_PERCENTAGES.iter().filter(|at| **at <= percent).max()
             && snapshots.last().is_none_or(|(last, ..)| last < at)
             && status.estimated_completion_time.is_some()

@@ -24,7 +24,7 @@ spec:
       jsonPath: .spec.purpose
       name: Purpose
       type: string
-    - description: Whether the archive was read back and every digest matched
+    - description: Whether the archive and all copied data were read back
       jsonPath: .status.conditions[?(@.type=="Verified")].status
       name: Verified
       type: string
@@ -55,8 +55,8 @@ spec:
       openAPIV3Schema:
         description: >-
           A Backup saves the objects in the namespaces of one Site to the backup store.
-          The operator verifies the archive by reading it back. Volume data is not in the
-          archive, but a Backup can take CSI snapshots.
+          The operator verifies the archive by reading it back. A Backup can also take CSI
+          snapshots, and copy the data of the volumes to the backup store.
         properties:
           spec:
             description: The Site to back up and the purpose of the backup.
@@ -201,10 +201,11 @@ spec:
                 default: []
                 description: |-
                   The conditions of the Backup. `Succeeded`: the archive is written. `Verified`: the archive
-                  was read back, and every digest and count matched. `Encrypted`: reading the archive requires
-                  a key. `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
-                  `SnapshotsReady`: every CSI snapshot can be restored. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
-                  progress.
+                  and all copied data were read back. `Encrypted`: reading the archive requires a key.
+                  `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
+                  `SnapshotsReady`: every CSI snapshot can be restored. `DataStored`: every PVC and dump is in
+                  the backup store. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and
+                  `Stalled` report progress.
                 items:
                   description: One aspect of the observed state of an object.
                   properties:
@@ -244,6 +245,101 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              data:
+                description: The volume data and dumps in the backup store.
+                nullable: true
+                properties:
+                  copies:
+                    description: One entry for each PVC and each dump.
+                    items:
+                      description: The copy of one PVC or dump.
+                      properties:
+                        consistency:
+                          description: The state of the data in a copy of a volume.
+                          enum:
+                          - Stopped
+                          - Quiesced
+                          - Snapshot
+                          - Live
+                          nullable: true
+                          type: string
+                        content:
+                          description: What the repository contains for this copy. Set once it is `Stored`.
+                          nullable: true
+                          properties:
+                            bytes:
+                              description: The total size of the files, in bytes.
+                              format: int64
+                              type: integer
+                            files:
+                              description: The number of regular files.
+                              format: int64
+                              type: integer
+                            id:
+                              description: The ID of the restic snapshot.
+                              type: string
+                            inventory:
+                              description: |-
+                                A digest of the name, type, owner, mode, size and link target of every file. A restored volume
+                                must have the same digest. Unset for dumps and `Live` copies.
+                              nullable: true
+                              type: string
+                            uploadedBytes:
+                              description: >-
+                                The bytes that the copy added to the backup store, after deduplication and
+                                compression.
+                              format: int64
+                              type: integer
+                          required:
+                          - bytes
+                          - files
+                          - id
+                          - uploadedBytes
+                          type: object
+                        message:
+                          description: What the copy is waiting for, or why it was skipped or has failed.
+                          nullable: true
+                          type: string
+                        name:
+                          description: The PVC as `namespace/name`, or the file name of the dump.
+                          type: string
+                        state:
+                          description: "The state of the copy: `Pending`, `Stored`, `Skipped` or `Failed`."
+                          enum:
+                          - Pending
+                          - Stored
+                          - Skipped
+                          - Failed
+                          type: string
+                        time:
+                          description: The time that the data is from.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        volume:
+                          description: The PersistentVolume of the PVC. Unset for a dump.
+                          nullable: true
+                          type: string
+                      required:
+                      - name
+                      - state
+                      type: object
+                    type: array
+                  generation:
+                    description: |-
+                      The restic repository, `data/SITE_ID/GENERATION` in the backup store. Example:
+                      `20261224t180000z-3fa9c01b7e55`. Unset while there is nothing to copy.
+                    nullable: true
+                    type: string
+                  temporarySnapshots:
+                    description: >-
+                      Whether the CSI snapshots exist only to be copied, and are deleted when the
+                      Backup ends.
+                    type: boolean
+                  volumes:
+                    description: Whether the Backup copies volumes. If false, it stores only dumps.
+                    type: boolean
+                type: object
               digest:
                 description: |-
                   The root digest of the objects. Backups with the same content have the same digest. Example:
@@ -391,6 +487,7 @@ spec:
                       - Stopped
                       - Quiesced
                       - Snapshot
+                      - Live
                       nullable: true
                       type: string
                     content:
@@ -435,9 +532,7 @@ spec:
                   type: object
                 type: array
               volumes:
-                description: |-
-                  The Site's PVCs and how the volume of each is protected. The archive does not contain volume
-                  data.
+                description: The Site's PVCs and how the volume of each is protected.
                 items:
                   description: A PVC and the protection of its volume.
                   properties:
@@ -455,6 +550,11 @@ spec:
                       description: |-
                         The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
                         unless the Backup took the snapshot itself. See `status.snapshots` for those.
+                      nullable: true
+                      type: string
+                    storedTime:
+                      description: The time of the PVC's data in the backup store. Unset if the store has none.
+                      format: date-time
                       nullable: true
                       type: string
                   required:

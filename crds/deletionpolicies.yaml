@@ -172,6 +172,12 @@ spec:
                 description: The requirements for backups.
                 nullable: true
                 properties:
+                  dataBeforePurge:
+                    description: |-
+                      If true, nothing is purged until the data of every PVC is in the backup store and was read
+                      back in full. A PVC that cannot be copied safely requires `override`. Defaults to false.
+                    nullable: true
+                    type: boolean
                   drillBeforePurge:
                     description: |-
                       If true, a RestoreDrill restores and verifies the request's own backup during the hold.
@@ -209,6 +215,12 @@ spec:
                     description: |-
                       If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
                       `spec.data.snapshots`. Defaults to false.
+                    nullable: true
+                    type: boolean
+                  storeData:
+                    description: |-
+                      If true, the backups of every Site under this policy copy volume data to the backup store, as
+                      if the Site set `spec.data.store`. Defaults to false.
                     nullable: true
                     type: boolean
                 type: object

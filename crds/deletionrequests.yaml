@@ -412,6 +412,11 @@ spec:
                                   unless the Backup took the snapshot itself. See `status.snapshots` for those.
                                 nullable: true
                                 type: string
+                              storedTime:
+                                description: The time of the PVC's data in the backup store. Unset if the store has none.
+                                format: date-time
+                                nullable: true
+                                type: string
                             required:
                             - claim
                             - protection
@@ -649,6 +654,16 @@ spec:
                           - name
                           - uid
                           type: object
+                        storedBytes:
+                          description: The size of that data, in bytes. Not in the digest.
+                          format: int64
+                          type: integer
+                        storedClaims:
+                          description: |-
+                            The number of PVCs whose data is in the backup store. The others exist only on their
+                            disks. Not in the digest.
+                          format: int64
+                          type: integer
                         tenant:
                           description: The name of the tenant.
                           type: string
@@ -830,6 +845,11 @@ spec:
                               keepSeconds: 2592000
                             description: The requirements for backups.
                             properties:
+                              dataBeforePurge:
+                                description: |-
+                                  If true, nothing is purged until the data of every PVC is in the backup store and was read
+                                  back in full. A PVC that cannot be copied safely requires `override`. Defaults to false.
+                                type: boolean
                               drillBeforePurge:
                                 default: false
                                 description: |-
@@ -867,6 +887,11 @@ spec:
                                 description: |-
                                   If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
                                   `spec.data.snapshots`. Defaults to false.
+                                type: boolean
+                              storeData:
+                                description: |-
+                                  If true, the backups of every Site under this policy copy volume data to the backup store, as
+                                  if the Site set `spec.data.store`. Defaults to false.
                                 type: boolean
                             type: object
                           blastRadius:

@@ -65,15 +65,38 @@ spec:
           A RestoreDrill tests that backups can be restored. It restores a sample of
           Sites into scratch namespaces, compares the restored objects with the backup,
           measures the time taken and deletes the scratch namespaces. It skips objects that could
-          have an effect elsewhere, such as Pods, PVCs and Ingresses.
+          have an effect elsewhere, such as Pods and Ingresses. It can also restore and
+          test the data of PVCs.
         properties:
           spec:
             description: Which backups to test, and when.
             properties:
+              data:
+                description: |-
+                  If true, the run fills new volumes from the backup store and runs each Site's
+                  `hooks.drillChecks`. A NetworkPolicy isolates the scratch namespaces. Defaults to false.
+                nullable: true
+                type: boolean
+              keepSeconds:
+                description: |-
+                  How long to keep the scratch namespaces for inspection after a run, in seconds: 1 to 2592000
+                  (30 days). This implies `data`. The next run, or deleting the drill, removes them earlier.
+                format: int64
+                maximum: 2592000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
               sample:
                 description: The backups to test. Defaults to the newest backups of three random Sites.
                 nullable: true
                 properties:
+                  atTime:
+                    description: |-
+                      With `ids`, use the newest backup taken at or before this time. Example:
+                      `2026-12-22T18:00:00Z`.
+                    format: date-time
+                    nullable: true
+                    type: string
                   backupRefs:
                     description: |-
                       The exact Backups to test, at most 100. If set, `sites` and `strategy` are ignored. Example:
@@ -96,6 +119,19 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  ids:
+                    description: |-
+                      The IDs of the Sites to test, at most 100. If set, `sites` and `strategy` are ignored. Example:
+                      `["site-4711"]`.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    minItems: 1
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: set
                   sites:
                     description: |-
                       The number of Sites to test, 1 to 100. Each is restored from its newest backup in the
@@ -118,6 +154,9 @@ spec:
                     nullable: true
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: atTime requires ids, and ids cannot be combined with backupRefs
+                  rule: "has(self.ids) ? !has(self.backupRefs) : !has(self.atTime)"
               schedule:
                 description: |-
                   The schedule in cron format (minute, hour, day of month, month, day of week), or a macro
@@ -197,6 +236,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              keepUntilTime:
+                description: >-
+                  When the scratch namespaces of the last run are deleted, if `spec.keepSeconds`
+                  keeps them.
+                format: date-time
+                nullable: true
+                type: string
               lastRunNow:
                 description: >-
                   The last value of the `reprieve.dev/run-now` annotation that the operator
@@ -547,9 +593,9 @@ spec:
                 maxItems: 10
                 type: array
               scratchNamespaces:
-                description: |-
-                  The scratch namespaces that still exist and are being deleted. The drill never deletes any
-                  other namespace.
+                description: >-
+                  The scratch namespaces that still exist. The drill never deletes any other
+                  namespace.
                 items:
                   description: >-
                     A reference to a namespace. The UID distinguishes it from a later namespace

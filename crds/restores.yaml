@@ -90,9 +90,16 @@ spec:
                       - Best
                       - Volume
                       - Snapshot
+                      - Store
                     description: The source of the data of restored PVCs.
                     nullable: true
                     type: string
+                  loadDumps:
+                    description: |-
+                      If true, the `afterRestore` hooks that load a `dump` run. They can overwrite a database outside
+                      the cluster. Defaults to false.
+                    nullable: true
+                    type: boolean
                   storageClasses:
                     additionalProperties:
                       maxLength: 253
@@ -478,7 +485,9 @@ spec:
                 has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from ==
                 oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) ==
                 (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) &&
-                has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses)
+                has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) &&
+                (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) ==
+                (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps)
             - message: only rollback.confirm can be changed; create a new Restore
               rule: >-
                 has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) &&
@@ -913,6 +922,7 @@ spec:
                           - Stopped
                           - Quiesced
                           - Snapshot
+                          - Live
                           nullable: true
                           type: string
                         keptVolume:

@@ -146,9 +146,18 @@ spec:
                 description: "How backups protect the data in the Site's volumes. Example: `{\"snapshots\": true}`."
                 nullable: true
                 properties:
+                  copyTimeoutSeconds:
+                    description: |-
+                      How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
+                      21600 (6 hours).
+                    format: int64
+                    maximum: 172800.0
+                    minimum: 10.0
+                    nullable: true
+                    type: integer
                   exclude:
                     description: |-
-                      The PVCs to leave out, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
+                      The PVCs to leave out of snapshots and copies, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
                       PVCs that `spec.claims` declares as `Scratch` are always left out. Example:
                       `["acme/shared-*"]`.
                     items:
@@ -174,6 +183,21 @@ spec:
                       ready. The Site's DeletionPolicy can also turn this on. Defaults to false.
                     nullable: true
                     type: boolean
+                  store:
+                    description: |-
+                      If true, every backup copies the files of each PVC to the backup store, and is verified only
+                      when they were checked there. Requires the chart value `data.enabled`. The Site's
+                      DeletionPolicy can also turn this on. Defaults to false.
+                    nullable: true
+                    type: boolean
+                  withoutSnapshot:
+                    anyOf:
+                    - enum:
+                      - Fail
+                      - Live
+                    description: What a backup does with a PVC that is in use and cannot have a CSI snapshot.
+                    nullable: true
+                    type: string
                 type: object
               hooks:
                 description: |-
@@ -190,6 +214,16 @@ spec:
                     items:
                       description: A hook that runs after a restore.
                       properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
                         name:
                           description: |-
                             The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
@@ -274,6 +308,16 @@ spec:
                     items:
                       description: A Job that runs once for each backup or restore.
                       properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
                         name:
                           description: |-
                             The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
@@ -351,6 +395,102 @@ spec:
                     items:
                       description: A Job that runs once for each backup or restore.
                       properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
+                        name:
+                          description: |-
+                            The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
+                            name of the Job is derived from it. Example: `dump-database`.
+                          maxLength: 40
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        onError:
+                          anyOf:
+                          - enum:
+                            - Fail
+                            - Continue
+                          description: |-
+                            What happens if the hook fails, times out, cannot be created or is lost. `Fail` fails the
+                            backup or the restore of the Site. `Continue` proceeds and records the error in the status.
+                            Defaults to `Fail`.
+                          nullable: true
+                          type: string
+                        template:
+                          description: The Job to run, in the same format as the `jobTemplate` of a CronJob.
+                          properties:
+                            metadata:
+                              description: The labels and annotations of the Job.
+                              nullable: true
+                              properties:
+                                annotations:
+                                  additionalProperties:
+                                    type: string
+                                  description: The annotations to set on the Job.
+                                  nullable: true
+                                  type: object
+                                labels:
+                                  additionalProperties:
+                                    type: string
+                                  description: The labels to set on the Job.
+                                  nullable: true
+                                  type: object
+                              type: object
+                            spec:
+                              description: |-
+                                The `spec` of a `batch/v1` Job. The operator validates it with a dry run when the Site
+                                changes, and reports the result in the Site's `HooksValid` condition. The operator sets
+                                `suspend`, `activeDeadlineSeconds` (at most `timeoutSeconds`) and `ttlSecondsAfterFinished`.
+                                `backoffLimit` defaults to 0, and the Pod's `serviceAccountName` defaults to `reprieve-app`.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                          required:
+                          - spec
+                          type: object
+                        timeoutSeconds:
+                          description: |-
+                            The maximum time from the start of the hook to its completion, including scheduling, in
+                            seconds: 1 to 86400. It becomes the Job's `activeDeadlineSeconds`. Defaults to 600.
+                          format: int64
+                          maximum: 86400.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - name
+                      - template
+                      type: object
+                    maxItems: 8
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  drillChecks:
+                    description: |-
+                      Jobs that test the restored data in a drill with `spec.data`, at most 8. They run in order in
+                      the first scratch namespace and can mount its PVCs. They never run in the Site itself.
+                    items:
+                      description: A Job that runs once for each backup or restore.
+                      properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
                         name:
                           description: |-
                             The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
@@ -971,14 +1111,14 @@ spec:
                     type: object
                   stage:
                     description: |-
-                      The current stage: `Queued`, `Creating`, `WaitingForReady`, `Verifying`, `RunningHooks` or
-                      `Stopped`. `Stopped` means that the Restore ended before the Site was complete, and
-                      `message` says how to resume.
+                      The current stage: `Queued`, `Creating`, `FillingVolumes`, `WaitingForReady`, `Verifying`,
+                      `RunningHooks` or `Stopped`. `Stopped` means that the Restore ended before the Site was
+                      complete, and `message` says how to resume.
                     type: string
                   stages:
                     description: |-
                       The estimated completion time of each remaining stage: `Queue`, `Create`, `WaitForReady` and
-                      `Verify`. Stages without an estimate are omitted.
+                      `Verify`. `Create` includes filling volumes. Stages without an estimate are omitted.
                     items:
                       description: The estimated completion time of a stage.
                       properties:
@@ -1210,6 +1350,28 @@ spec:
                 - Degraded
                 nullable: true
                 type: string
+              storedVolumes:
+                description: The PVCs whose data is in the backup store, as of the newest verified backup.
+                items:
+                  description: A PVC whose data is in the backup store.
+                  properties:
+                    bytes:
+                      description: The total size of its files, in bytes.
+                      format: int64
+                      type: integer
+                    claim:
+                      description: The PVC, as `namespace/name`.
+                      type: string
+                    time:
+                      description: The time that the data is from.
+                      format: date-time
+                      type: string
+                  required:
+                  - bytes
+                  - claim
+                  - time
+                  type: object
+                type: array
               unexpectedDelete:
                 description: Set if a DELETE of this Site bypassed the guard.
                 nullable: true

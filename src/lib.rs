@@ -16,12 +16,13 @@
 //!    restore or drill.
 //! 5. `store`: the archive format and the backup store.
 //! 6. `snapshots`: the CSI snapshots that the operator creates and deletes.
-//! 7. `site`, `deletion`, `backup`, `restore` and `drill`: the controllers, which do not import
+//! 7. `data`: the gateway and the Jobs that move volume data to and from the store.
+//! 8. `site`, `deletion`, `backup`, `restore` and `drill`: the controllers, which do not import
 //!    each other. Each has the phases `observe` (reads), `decide` (pure) and `act` (writes).
-//! 8. `notify`: notifications and tenant status pages.
-//! 9. `cli`: the operator's commands.
-//! 10. `kubectl`: the plugin `kubectl reprieve`.
-//! 11. `sandbox`: the local test cluster and the demo.
+//! 9. `notify`: notifications and tenant status pages.
+//! 10. `cli`: the operator's commands.
+//! 11. `kubectl`: the plugin `kubectl reprieve`.
+//! 12. `sandbox`: the local test cluster and the demo.
 
 pub mod api;
 #[doc(hidden)]
@@ -30,6 +31,8 @@ pub mod backup;
 pub mod cli;
 #[doc(hidden)]
 pub mod cluster;
+#[doc(hidden)]
+pub mod data;
 #[doc(hidden)]
 pub mod deletion;
 #[doc(hidden)]

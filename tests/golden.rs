@@ -9,14 +9,16 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use reprieve::api::CopyContent;
 use reprieve::api::{ChangedObjects, Consistency, ReadVersions};
 use reprieve::cluster::objects::digest::object_digest;
 use reprieve::cluster::objects::json_text::JsonText;
 use reprieve::cluster::objects::key::ObjectKey;
 use reprieve::cluster::objects::readiness::ObjectState;
 use reprieve::store::{
-    CatalogueEntry, CataloguedSnapshot, Encryption, Entry, Expected, Header, Identity, Keys,
-    Options, Storage, Store, Volumes, archive, catalogue, layout,
+    CatalogueEntry, CataloguedData, CataloguedSnapshot, DataKey, Encryption, Entry, Expected,
+    Header, Identity, Keys, Options, Placement, Repository, RepositorySize, Storage, Store,
+    Volumes, archive, catalogue, layout,
 };
 use serde_json::{Value, json};
 
@@ -199,6 +201,58 @@ async fn reads_catalogue_v3_with_volumes_and_snapshots() {
     assert_eq!(Storage { volumes, ..stored }, storage());
 }
 
+const GENERATION: &str = "20261226t120000z-0123456789ab";
+
+/// The expected data of a catalogue entry of version 4.
+fn data() -> Vec<CataloguedData> {
+    let content = CopyContent {
+        id: "ab".repeat(32),
+        bytes: 5 << 30,
+        files: 7,
+        uploaded_bytes: 99,
+        inventory: Some("0f".repeat(16)),
+    };
+    let placement = Placement {
+        node_selector: json!({"pool": "db"}),
+        node_affinity: json!({"nodeSelectorTerms": []}),
+        tolerations: vec![json!({"key": "db", "operator": "Exists"})],
+        beside: Some("acme/config".into()),
+    };
+    let volume = CataloguedData {
+        name: "acme/data".into(),
+        volume: Some("pv-1".into()),
+        generation: GENERATION.into(),
+        content,
+        time: header("").time,
+        consistency: Some(Consistency::Stopped),
+        sequence: 3,
+        repository: RepositorySize { files: 12, bytes: 3456 },
+        placement,
+    };
+    let dump = CataloguedData {
+        name: "shop.sql".into(),
+        volume: None,
+        consistency: None,
+        placement: Placement::default(),
+        ..volume.clone()
+    };
+    vec![volume, dump]
+}
+
+#[tokio::test]
+async fn reads_catalogue_v4_with_data_and_its_key() {
+    assert_readable("v2-data", true, true, true).await;
+    let directory = tempfile::tempdir().unwrap();
+    copy(&golden("v2-data"), directory.path());
+    let store = opened(directory.path(), true, true).await;
+    let entry = store.backups_of(&site().id).await.unwrap().remove(0);
+    assert_eq!((&*entry.format, entry.data), ("reprieve.dev/catalogue/v4", data()));
+    let generation = store.generations(Some(&site().id)).await.unwrap().remove(0);
+    assert_eq!(generation.repository, Repository::new(&site().id, GENERATION));
+    let key = store.data_key(&generation.repository).await.unwrap().unwrap();
+    assert_eq!((&*key.password, key.reserved_for.as_deref()), ("golden-password", Some("u-9")));
+}
+
 #[tokio::test]
 async fn reads_v1_plain() {
     assert_readable("v1-plain", false, false, false).await;
@@ -230,6 +284,7 @@ async fn write_new_ones() {
         ("new-encrypted", true, true),
         ("new-reference", true, true),
         ("new-snapshots", true, true),
+        ("new-data", true, true),
     ] {
         let directory = golden(name);
         fs::create_dir_all(&directory).unwrap();
@@ -259,7 +314,7 @@ async fn write_new_ones() {
         writer.add(&pod()).await.unwrap();
         let written = writer.finish().await.unwrap();
         let has_snapshots = name == "new-snapshots";
-        let entry = CatalogueEntry {
+        let mut entry = CatalogueEntry {
             format: if has_snapshots { catalogue::SNAPSHOT_FORMAT } else { catalogue::FORMAT }
                 .into(),
             backup: "acme-golden".into(),
@@ -282,7 +337,17 @@ async fn write_new_ones() {
             }),
             keep_until_time: None,
             contents: None,
+            data: vec![],
         };
+        if name == "new-data" {
+            (entry.format, entry.data) = (catalogue::DATA_FORMAT.into(), data());
+            let key =
+                DataKey::new(&store, "golden-password".into(), header.time, Some("u-9".into()));
+            store
+                .create_generation(&Repository::new(&site().id, GENERATION), &key, vec![])
+                .await
+                .unwrap();
+        }
         store.add_to_catalogue(&entry).await.unwrap();
         if name == "new-reference" {
             let header = Header { format: archive::REFERENCE_FORMAT.into(), ..header };

@@ -8,13 +8,14 @@ use std::sync::LazyLock;
 
 /// The top-level modules. Each may import the earlier ones. Modules on one line may not import each
 /// other.
-const ORDER: [&[&str]; 11] = [
+const ORDER: [&[&str]; 12] = [
     &["api"],
     &["guard"],
     &["cluster"],
     &["hold", "hooks"],
     &["store"],
     &["snapshots"],
+    &["data"],
     &["site", "deletion", "backup", "restore", "drill"],
     &["notify"],
     &["cli"],
@@ -39,11 +40,15 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 32] = [
+const PURE: [&str; 37] = [
+    "backup/data/plan",
     "backup/expiry/history_limit",
     "backup/retained_volumes/blockers",
     "backup/snapshots/plan",
     "cluster/client/limit_algorithm",
+    "data/gateway/request",
+    "data/queue",
+    "data/ticket",
     "deletion/gates",
     "deletion/plan",
     "drill/choose",
@@ -52,6 +57,7 @@ const PURE: [&str; 32] = [
     "drill/run",
     "drill/timing",
     "hold/workload",
+    "hooks/dump",
     "kubectl/ids/file",
     "notify/topics",
     "notify/rate_limiter",
@@ -397,6 +403,7 @@ fn only_known_files_delete_objects() {
             "delete_collection(",
             "delete_if_unchanged(",
             "Request::delete",
+            "untyped::delete(",
             "Method::DELETE",
         ];
         if deletes.iter().any(|word| code.contains(word)) {
@@ -408,17 +415,23 @@ fn only_known_files_delete_objects() {
     deleters.retain(|path| !path.starts_with("store/"));
     // `expiry` deletes Backups. `write` defines the function. The guard's probes are dry runs.
     // `drill` deletes its scratch namespaces and Restores. The plugin deletes its own draft
-    // or unconfirmed rollback. `snapshots` deletes the snapshots that the operator has created.
+    // or unconfirmed rollback. `snapshots` and `data` delete what the operator has created for them,
+    // and `hooks` the Secret of a dump. The gateway only answers a DELETE.
     let expected = [
         "backup/expiry/act.rs",
+        "backup/snapshots/mod.rs",
         "cluster/client/write.rs",
+        "cluster/objects/untyped.rs",
         "cluster/runtime/guard.rs",
+        "data/cleanup.rs",
+        "data/gateway/mod.rs",
         "deletion/act.rs",
         "drill/act.rs",
+        "hooks/act.rs",
         "kubectl/draft.rs",
         "kubectl/rollback.rs",
         "restore/rollback/act.rs",
-        "snapshots/api.rs",
+        "snapshots/cleanup.rs",
     ];
     assert_eq!(deleters, expected);
 }

@@ -58,6 +58,41 @@ serviceAccount:
   # always named `reprieve`.
   annotations: {}
 
+data:
+  # Install the gateway and the namespace `reprieve-data`, so that backups can copy volume data to
+  # the store. Each Site or its policy must still turn that on.
+  enabled: false
+  # The number of volumes that are copied at the same time.
+  movers: 16
+  mover:
+    # Resource requests and limits of each mover. A directory with millions of files needs more
+    # memory.
+    resources:
+      requests:
+        cpu: 250m
+        memory: 256Mi
+      limits:
+        memory: 2Gi
+    # Tolerations for the movers, in addition to those of the tenant's Pod.
+    tolerations: []
+    # The PriorityClass of the movers.
+    priorityClassName: ""
+  gateway:
+    # The number of gateway Pods. All volume data passes through them.
+    replicaCount: 2
+    # A Secret with the gateway's credentials for the store. It needs to list, read and write below
+    # `data/`, and never deletes. If empty, `store.secretName` is used.
+    secretName: ""
+    # Annotations for workload identity, on the ServiceAccount `reprieve-gateway`.
+    serviceAccountAnnotations: {}
+    # Resource requests and limits of the gateway.
+    resources:
+      requests:
+        cpu: 250m
+        memory: 128Mi
+      limits:
+        memory: 512Mi
+
 drill:
   # Create a RestoreDrill, which restores a sample of Sites into scratch namespaces. It is named
   # `monthly`. A drill of that name that you have created is left alone.
@@ -68,6 +103,8 @@ drill:
   timeZone: Etc/UTC
   # The number of Sites to restore in each run.
   sites: 10
+  # Also restore the volume data of these Sites, and run their drill checks. Requires `data.enabled`.
+  data: false
 
 pages:
   # The directory or bucket for tenant status pages, such as `s3://BUCKET/pages`. If empty, no pages

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Condition, ConditionType, Conditions};
+use super::data::BackupData;
 use super::hook::HookStatus;
 use super::nullable;
 use super::reason::Reason;
@@ -25,8 +26,8 @@ use super::time::Time;
     derive = "PartialEq",
     selectable = ".status.site.id",
     doc = "A Backup saves the objects in the namespaces of one Site to the backup store. The \
-         operator verifies the archive by reading it back. Volume data is not in the archive, but a \
-         Backup can take CSI snapshots.",
+         operator verifies the archive by reading it back. A Backup can also take CSI snapshots, \
+         and copy the data of the volumes to the backup store.",
     printcolumn(
         name = "Site",
         type_ = "string",
@@ -43,7 +44,7 @@ use super::time::Time;
         name = "Verified",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Verified\")].status",
-        description = "Whether the archive was read back and every digest matched"
+        description = "Whether the archive and all copied data were read back"
     ),
     printcolumn(
         name = "Drilled",
@@ -136,8 +137,8 @@ impl Backup {
     /// Returns why a Backup that was once verified cannot be restored any more.
     pub fn damage(&self) -> Option<&str> {
         let verified = self.status.as_ref()?.conditions.get(ConditionType::Verified)?;
-        let reasons = [Reason::ArchiveInvalid, Reason::SnapshotMissing].map(Reason::as_str);
-        reasons.contains(&verified.reason.as_str()).then_some(&verified.message)
+        let reasons = [Reason::ArchiveInvalid, Reason::SnapshotMissing, Reason::DataDamaged];
+        reasons.map(Reason::as_str).contains(&verified.reason.as_str()).then_some(&verified.message)
     }
 
     /// Returns whether the Backup is verified or has failed permanently.
@@ -147,9 +148,10 @@ impl Backup {
 }
 
 impl BackupStatus {
-    /// Returns whether a hook or a snapshot has started.
+    /// Returns whether a hook, a snapshot or a copy has started.
     pub fn has_started(&self) -> bool {
         !self.hooks.is_empty()
+            || self.data.as_ref().is_some_and(|data| !data.copies.is_empty())
             || !self.after_snapshot_hooks.is_empty()
             || self.snapshots.iter().any(|snapshot| snapshot.start_time.is_some())
     }
@@ -170,10 +172,11 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The conditions of the Backup. `Succeeded`: the archive is written. `Verified`: the archive
-    /// was read back, and every digest and count matched. `Encrypted`: reading the archive requires
-    /// a key. `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
-    /// `SnapshotsReady`: every CSI snapshot can be restored. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
-    /// progress.
+    /// and all copied data were read back. `Encrypted`: reading the archive requires a key.
+    /// `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
+    /// `SnapshotsReady`: every CSI snapshot can be restored. `DataStored`: every PVC and dump is in
+    /// the backup store. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and
+    /// `Stalled` report progress.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -197,8 +200,7 @@ pub struct BackupStatus {
     /// `ed25519:…`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
-    /// The Site's PVCs and how the volume of each is protected. The archive does not contain volume
-    /// data.
+    /// The Site's PVCs and how the volume of each is protected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeProtection>,
     /// The range of core API resourceVersions over which the Site was read.
@@ -225,6 +227,9 @@ pub struct BackupStatus {
     /// The CSI snapshots of the Site's PVCs. They are deleted when the backup expires or fails.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub snapshots: Vec<SnapshotStatus>,
+    /// The volume data and dumps in the backup store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<BackupData>,
     /// When the most recent drill that restored and verified this backup finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drilled_time: Option<Time>,
@@ -270,6 +275,16 @@ pub struct VolumeProtection {
     /// unless the Backup took the snapshot itself. See `status.snapshots` for those.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<String>,
+    /// The time of the PVC's data in the backup store. Unset if the store has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_time: Option<Time>,
+}
+
+impl VolumeProtection {
+    /// Returns whether deleting the PVC would destroy the only copy of its data.
+    pub fn is_unprotected(&self) -> bool {
+        self.protection == Protection::None && self.stored_time.is_none()
+    }
 }
 
 /// How the data of a volume is protected.
@@ -280,7 +295,7 @@ pub enum Protection {
     /// The volume may be deleted, but it has a ready CSI VolumeSnapshot whose content has the
     /// deletion policy `Retain`.
     Snapshot,
-    /// The volume is not protected. It is deleted with its PVC.
+    /// The volume is deleted with its PVC. See `storedTime` for a copy in the backup store.
     None,
 }
 

@@ -66,6 +66,8 @@ pub enum ConditionType {
     DataRestored,
     /// Every CSI snapshot of the Backup can be restored.
     SnapshotsReady,
+    /// Every PVC and dump of the Backup is in the backup store.
+    DataStored,
 }
 
 impl ConditionType {
@@ -91,6 +93,7 @@ impl ConditionType {
             Self::ContactsValid => "ContactsValid",
             Self::BackupCurrent => "BackupCurrent",
             Self::SnapshotsReady => "SnapshotsReady",
+            Self::DataStored => "DataStored",
             Self::LossDetected => "LossDetected",
             Self::DataRestored => "DataRestored",
         }

@@ -47,7 +47,7 @@ conditions! {
         Approved: QuorumReached NotConfirmed AwaitingApprovals;
         BackedUp: BackupsVerified WaitingForEarlierGate BackingUp VolumeNotRetained BackupFailed
             BackupOutdated ComparisonFailed StoreUnavailable DrillPending DrillFailed DrillOverdue
-            BackupUnreadable ExternalNotRetained WaitingForSnapshots;
+            BackupUnreadable ExternalNotRetained WaitingForSnapshots DataNotStored;
         RetentionElapsed: WindowPassed WaitingForEarlierGate WindowNotBegun WindowRunning ClocksDisagree;
         AlertsClear: AlertsClear WaitingForEarlierGate NotConfigured UnexpectedAlert AlertSourceDown
             AlertSourceInvalid AlertSourceRestarted WatchdogMissing InvalidMatcher PolicyNotFound;
@@ -66,30 +66,34 @@ conditions! {
     "Backup" {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable
             DiscoveryFailed SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
-            WaitingForSnapshots SnapshotLimitReached SnapshotUnsupported SnapshotFailed;
-        Verified: Verified VerifyFailed ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing;
+            WaitingForSnapshots SnapshotLimitReached SnapshotUnsupported SnapshotFailed CopyingData
+            DataUnsupported DataIncomplete;
+        Verified: Verified VerifyFailed ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing
+            DataUnsupported DataIncomplete DataDamaged;
+        DataStored: DataStored CopyingData DataUnsupported DataIncomplete DataDamaged DataNotStored;
         SnapshotsReady: SnapshotsReady WaitingForSnapshots SnapshotLimitReached SnapshotUnsupported
             SnapshotFailed SnapshotMissing;
         LossDetected: ObjectsLost VolumeLost RestoreIncomplete;
         Encrypted: Encrypted NotEncrypted;
         Drilled: Drilled DrillFailed;
         Reconciling: Progressing HookRunning Restoring ClocksDisagree StoreUnavailable DiscoveryFailed
-            EntityNotActive VerifyFailed WaitingForSnapshots SnapshotLimitReached;
+            EntityNotActive VerifyFailed WaitingForSnapshots SnapshotLimitReached CopyingData;
         Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
-            ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing;
+            ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing DataUnsupported DataIncomplete
+            DataDamaged;
     }
     "Restore" {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
-            AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted;
+            AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes;
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
-            RolledBack RollbackRefused RollbackReverted;
+            RolledBack RollbackRefused RollbackReverted FillingVolumes;
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
-            AwaitingConfirmation RollingBack;
+            AwaitingConfirmation RollingBack FillingVolumes;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
             ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted;
     }

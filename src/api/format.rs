@@ -15,6 +15,16 @@ pub fn counted<N: Display + PartialEq + From<u8>>(count: N, noun: impl Display) 
     }
 }
 
+/// Formats a size in bytes: `512 B`, `1.5 MiB`, `38 GiB`.
+pub fn size(bytes: i64) -> String {
+    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
+    let Some((shift, unit)) = units.into_iter().find(|(shift, _)| bytes >= 1 << shift) else {
+        return format!("{bytes} B");
+    };
+    let number = bytes as f64 / (1_i64 << shift) as f64;
+    format!("{number:.*} {unit}", usize::from(number < 10.0))
+}
+
 /// Formats a duration: `3 days`, `1 hour 30 minutes`, `20 seconds`.
 pub fn duration(seconds: i64) -> String {
     let mut remaining = seconds;

@@ -47,12 +47,20 @@ pub struct Hooks {
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
     )]
     pub after_restore: Vec<AfterRestoreHook>,
+    /// Jobs that test the restored data in a drill with `spec.data`, at most 8. They run in order in
+    /// the first scratch namespace and can mount its PVCs. They never run in the Site itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 8),
+        extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
+    )]
+    pub drill_checks: Vec<Hook>,
 }
 
 impl Hooks {
     /// Returns whether there are no hooks.
     pub fn is_empty(&self) -> bool {
-        !self.run_in_backups() && self.after_restore.is_empty()
+        !self.run_in_backups() && self.after_restore.is_empty() && self.drill_checks.is_empty()
     }
 
     /// Returns whether a backup runs any hook.
@@ -81,6 +89,13 @@ pub struct Hook {
     /// Defaults to `Fail`.
     #[serde(default)]
     pub on_error: OnHookError,
+    /// The file name of a dump. In `beforeBackup`, the standard output of the first container's
+    /// `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+    /// the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+    /// the Restore sets `data.loadDumps`. Example: `shop.sql`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 100), regex(pattern = r"^[A-Za-z0-9][-._A-Za-z0-9]*$"))]
+    pub dump: Option<String>,
 }
 
 fn default_timeout() -> i64 {

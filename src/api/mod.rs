@@ -10,6 +10,7 @@ mod backup;
 mod condition;
 mod condition_reasons;
 pub(crate) mod crds;
+mod data;
 mod deletion;
 pub mod format;
 mod hook;
@@ -33,6 +34,7 @@ pub use condition::{Condition, ConditionStatus, ConditionType, Conditions};
 pub use condition_reasons::{CONDITIONS, KindConditions, condition_reasons};
 pub(crate) use crds::with_defaults;
 pub use crds::{CRD_FILES, crds};
+pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
 pub use deletion::plan::{
     EntityPhase, ExternalResource, Plan, PlanApp, PlanApplied, PlanEntity, PlanHead, PlanServed,
     PlanSite, PlanTotals, Refusal, RefusalCount, TargetKind,
@@ -80,6 +82,6 @@ pub use site::{
     RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule, Tenant,
     UnexpectedDelete,
 };
-pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus};
+pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus, WithoutSnapshot};
 pub use time::Time;
 pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};

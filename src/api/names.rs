@@ -29,6 +29,12 @@ pub const LABEL_SNAPSHOT_FOR: &str = "reprieve.dev/snapshot-for";
 pub const LABEL_EXPIRED: &str = "reprieve.dev/expired";
 /// Prefix of the names of the operator's VolumeSnapshots. It is followed by 32 hexadecimal digits.
 pub const SNAPSHOT_PREFIX: &str = "reprieve-snapshot-";
+/// Label on the temporary objects that move volume data: the UID of the Backup or Restore. The
+/// operator deletes them when that has ended. Only the operator may set it on a PersistentVolume or
+/// VolumeSnapshotContent.
+pub const LABEL_MOVER: &str = "reprieve.dev/mover";
+/// Label on a Backup that makes it copy volume data, whatever its Site says. Its value is `true`.
+pub const LABEL_DATA_ASKED: &str = "reprieve.dev/data-asked";
 
 /// Label on a drill's scratch namespace: the UID of the RestoreDrill. Only the operator may set it,
 /// and only when it creates the namespace. It cannot be changed or removed.
@@ -103,6 +109,10 @@ pub const REJECTION_PREFIX: &str = "rejection.reprieve.dev/";
 
 /// The operator's namespace.
 pub const OPERATOR_NAMESPACE: &str = "reprieve-system";
+/// The namespace of the Jobs that move volume data.
+pub const DATA_NAMESPACE: &str = "reprieve-data";
+/// The Service of the gateway and the Secret with its ticket key, both in the operator's namespace.
+pub const GATEWAY: &str = "reprieve-gateway";
 /// The operator's ServiceAccount.
 pub const OPERATOR_ACCOUNT: &str = "reprieve";
 /// The operator's user name in admission requests.
@@ -159,5 +169,5 @@ pub const APP_MANAGER: &str = "reprieve-app";
 
 /// Returns whether a namespace belongs to Kubernetes or Reprieve, and so cannot be part of a Site.
 pub fn is_system_namespace(name: &str) -> bool {
-    name == "default" || name == OPERATOR_NAMESPACE || name.starts_with("kube-")
+    ["default", OPERATOR_NAMESPACE, DATA_NAMESPACE].contains(&name) || name.starts_with("kube-")
 }

@@ -724,6 +724,44 @@ reasons! {
     /// A hook was skipped because the Site is held for deletion.
     HookSkipped: None,
 
+    // Volume data in the backup store.
+    /// Every PVC and dump of the Backup is in the backup store, and was checked there.
+    DataStored: None,
+    /// Data is being copied to the backup store, or is waiting for a free mover.
+    CopyingData: Some(
+        "Wait. To see the movers, run `kubectl get pods -n reprieve-data`. To run more at once, raise \
+         the chart value `data.movers`."
+    ),
+    /// The data cannot be copied, because of its volume or the installation.
+    DataUnsupported: Some(
+        "Follow the message, or list the PVC in the Site's `spec.data.exclude`. See \
+         docs/volume-data.md."
+    ),
+    /// A PVC or dump could not be copied to the backup store.
+    DataIncomplete: Some(
+        "Fix the cause in the message, then create a new Backup. The operator's log has the last \
+         lines of the mover."
+    ),
+    /// Data in the backup store is damaged or missing, or its key cannot be read.
+    DataDamaged: Some(
+        "Take a new backup, which starts a new repository. Find out what changed the files in the \
+         backup store. A restore still tries the damaged backup, and fails if it needs a damaged file."
+    ),
+    /// The data of a PVC is not in the backup store.
+    DataNotStored: Some(
+        "Stop the Pods that use the PVC, or give its driver a VolumeSnapshotClass. To rely on the \
+         retained volume instead, cancel the request and create one with `override`."
+    ),
+    /// A PVC has less than half of the data that it had in the previous backup.
+    VolumeShrank: Some(
+        "If that is unexpected, look at the earlier backup with `kubectl reprieve inspect` before it \
+         expires."
+    ),
+    /// New volumes are being filled from the backup store.
+    FillingVolumes: Some("Wait. To see the movers, run `kubectl get pods -n reprieve-data`."),
+    /// A hook that loads a dump did not run, because the Restore did not ask for it.
+    DumpNotLoaded: Some("If the database has lost its data, restore again with `--load-dumps`."),
+
     // Snapshots and rollbacks.
     /// Every CSI snapshot of the Backup is ready.
     SnapshotsReady: None,
@@ -741,7 +779,7 @@ reasons! {
     ),
     /// A CSI snapshot timed out or was deleted.
     SnapshotFailed: Some("Fix the cause in the message, then create a new Backup. See docs/snapshots.md."),
-    /// The CSI snapshot of an expired or failed backup was deleted.
+    /// A CSI snapshot was deleted, because its backup has expired or failed, or has copied it.
     SnapshotDeleted: None,
     /// The plan of a rollback is waiting for its confirmation.
     AwaitingConfirmation: Some("Review `status.rollback`, then run the command in the message."),

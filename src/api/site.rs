@@ -8,6 +8,7 @@ use super::backup::HeldBackup;
 use super::condition::Condition;
 use super::nullable;
 
+use super::data::StoredVolume;
 use super::hook::{Hooks, RestoreHooks};
 use super::names;
 use super::notifier::contact;
@@ -16,7 +17,7 @@ use super::restore::drill::DrillOutcome;
 use super::restore::report::{EstimateBasis, StageEstimate, is_none};
 use super::snapshots::SiteData;
 use super::time::Time;
-use super::volumes::{ClaimRule, RestoredVolume};
+use super::volumes::{ClaimContent, ClaimRule, RestoredVolume};
 
 /// The desired state of a Site.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -213,6 +214,19 @@ fn policy<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectRef, D::Er
     Ok(nullable::given(deserializer)?.unwrap_or_else(default_policy))
 }
 
+impl SiteSpec {
+    /// Returns whether `spec.claims` declares a PVC, given as `namespace/name`, as disposable.
+    pub fn is_scratch(&self, claim: &str) -> bool {
+        let (namespace, name) = claim.split_once('/').unwrap_or_default();
+        ClaimRule::content_of(&self.claims, namespace, name) == Some(ClaimContent::Scratch)
+    }
+
+    /// Returns whether `spec.data.exclude` lists a PVC, given as `namespace/name`.
+    pub fn excludes(&self, claim: &str) -> bool {
+        self.data.as_ref().is_some_and(|data| data.excludes(claim))
+    }
+}
+
 /// The observed state of a Site.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -264,6 +278,9 @@ pub struct SiteStatus {
     /// The newest verified backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<LastBackup>,
+    /// The PVCs whose data is in the backup store, as of the newest verified backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stored_volumes: Vec<StoredVolume>,
     /// The result of the last drill that included the Site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_drill: Option<LastDrill>,
@@ -341,9 +358,9 @@ pub struct UnexpectedDelete {
 pub struct SiteRestore {
     /// The Restore that is restoring the Site.
     pub restore_ref: ObjectRef,
-    /// The current stage: `Queued`, `Creating`, `WaitingForReady`, `Verifying`, `RunningHooks` or
-    /// `Stopped`. `Stopped` means that the Restore ended before the Site was complete, and
-    /// `message` says how to resume.
+    /// The current stage: `Queued`, `Creating`, `FillingVolumes`, `WaitingForReady`, `Verifying`,
+    /// `RunningHooks` or `Stopped`. `Stopped` means that the Restore ended before the Site was
+    /// complete, and `message` says how to resume.
     pub stage: String,
     /// The Site's position in the Restore's queue, starting at 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -372,7 +389,7 @@ pub struct SiteRestore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimate_basis: Option<EstimateBasis>,
     /// The estimated completion time of each remaining stage: `Queue`, `Create`, `WaitForReady` and
-    /// `Verify`. Stages without an estimate are omitted.
+    /// `Verify`. `Create` includes filling volumes. Stages without an estimate are omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 4))]
     pub stages: Vec<StageEstimate>,

@@ -24,7 +24,26 @@ pub struct SiteData {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 86_400))]
     pub snapshot_timeout_seconds: Option<i64>,
-    /// The PVCs to leave out, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
+    /// If true, every backup copies the files of each PVC to the backup store, and is verified only
+    /// when they were checked there. Requires the chart value `data.enabled`. The Site's
+    /// DeletionPolicy can also turn this on. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub store: bool,
+    /// What to do if `store` is on and a PVC is in use but cannot have a CSI snapshot. `Fail` fails the
+    /// backup. `Live` reads the volume while it is being written, which is not safe for a database.
+    /// Defaults to `Fail`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without_snapshot: Option<WithoutSnapshot>,
+    /// How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
+    /// 21600 (6 hours).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 10, max = 172_800))]
+    pub copy_timeout_seconds: Option<i64>,
+    /// The PVCs to leave out of snapshots and copies, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
     /// PVCs that `spec.claims` declares as `Scratch` are always left out. Example:
     /// `["acme/shared-*"]`.
     #[serde(
@@ -40,10 +59,25 @@ pub struct SiteData {
     pub exclude: Vec<String>,
 }
 
+/// What a backup does with a PVC that is in use and cannot have a CSI snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum WithoutSnapshot {
+    /// The backup fails and names the PVC.
+    #[default]
+    Fail,
+    /// The volume is read while it is being written. A database in such a copy can lack rows.
+    Live,
+}
+
 impl SiteData {
     /// Returns the snapshot timeout in seconds, or its default.
     pub fn snapshot_timeout(&self) -> i64 {
         self.snapshot_timeout_seconds.unwrap_or(14_400)
+    }
+
+    /// Returns the copy timeout in seconds, or its default.
+    pub fn copy_timeout(&self) -> i64 {
+        self.copy_timeout_seconds.unwrap_or(21_600)
     }
 
     /// Returns whether a PVC, given as `namespace/name`, is listed in `exclude`.
@@ -107,4 +141,6 @@ pub enum Consistency {
     Quiesced,
     /// The volume was in use. The data is as it would be after a power failure.
     Snapshot,
+    /// The volume was read while it was in use. Its files may be from different moments.
+    Live,
 }

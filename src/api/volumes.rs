@@ -67,7 +67,7 @@ pub enum VolumeSource {
     Original,
     /// The PVC was provisioned from a snapshot.
     Snapshot,
-    /// A user provided another volume with the data.
+    /// The PVC has another volume with the data, from the backup store or from a user.
     Supplied,
     /// The restore created the PVC with a new volume, or could not create it.
     Empty,

@@ -13,14 +13,15 @@ use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
 use super::retention;
 use super::unchanged::{self, ReadBack, Unchanged};
-use crate::api::{ChangedObjects, ReadVersions, Reason, Time, names};
+use crate::api::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{Collected, FullObject, SharedMetadata, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
 use crate::store::{
-    ArchiveWriter, CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedSnapshot, Contents,
-    Entry, Expected, Header, Storage, Store, StoreError, Volumes, Written, archive, catalogue,
+    ArchiveWriter, CatalogueEntry, CataloguedApp, CataloguedData, CataloguedKind,
+    CataloguedSnapshot, Contents, Entry, Expected, Header, Storage, Store, StoreError, Volumes,
+    Written, archive, catalogue,
 };
 
 /// An archive that is written, but not yet verified or in the catalogue.
@@ -33,6 +34,13 @@ pub struct Draft {
 }
 
 impl Draft {
+    /// Deletes the archive of a Backup that has failed. It would otherwise outlive the Site's backups.
+    pub async fn discard(self, store: &Store) {
+        if let Err(error) = store.delete_archive(&self.written.location).await {
+            tracing::warn!("cannot delete the archive of a failed Backup: {error}");
+        }
+    }
+
     pub fn claims(&self) -> &[Claim] {
         &self.read.tally.claims
     }
@@ -67,19 +75,29 @@ pub async fn check_store(store: &Store) -> Result<(), Outcome> {
     store.check_available().await.map_err(unavailable)
 }
 
-/// Verifies the archive and adds it to the catalogue, with the snapshots that the backup has taken.
+/// Verifies the archive and adds it to the catalogue, with the backup's snapshots and data.
 pub async fn publish(
     ctx: &Context,
     store: &Store,
     draft: Draft,
     mut snapshots: Vec<CataloguedSnapshot>,
+    data: Vec<CataloguedData>,
 ) -> Result<BackupResult, Outcome> {
     let Draft { job, entry, written, read, same_as } = draft;
     let inherited = claims::inherited(ctx, store, &entry.site.id, &read.tally.claims).await;
     snapshots.extend(inherited.map_err(discovery_failed)?);
-    let Located { protection, lost, volumes, snapshots } =
+    let Located { mut protection, lost, volumes, snapshots } =
         claims::locate(ctx, &read.tally.claims, snapshots).await.map_err(discovery_failed)?;
+    let stored = data.iter().filter(|it| it.volume.is_some());
+    let stored_volumes: Vec<StoredVolume> = stored
+        .map(|it| StoredVolume { claim: it.name.clone(), bytes: it.content.bytes, time: it.time })
+        .collect();
+    for volume in &mut protection {
+        volume.stored_time =
+            stored_volumes.iter().find(|it| it.claim == volume.claim).map(|it| it.time);
+    }
     let mut result = BackupResult {
+        stored_volumes,
         loss: None,
         held: vec![],
         location: written.location.clone(),
@@ -112,7 +130,7 @@ pub async fn publish(
         keys_digest: Some(store.keys_digest()),
         ..entry
     };
-    if !volumes.is_empty() || !snapshots.is_empty() {
+    if !volumes.is_empty() || !snapshots.is_empty() || !result.stored_volumes.is_empty() {
         let cluster = ctx.cluster_id().await.map_err(discovery_failed)?;
         let volumes = Volumes::Clear(volumes);
         entry.storage =
@@ -120,6 +138,9 @@ pub async fn publish(
     }
     if entry.own_snapshots().next().is_some() {
         entry.format = catalogue::SNAPSHOT_FORMAT.to_owned();
+    }
+    if !data.is_empty() {
+        (entry.format, entry.data) = (catalogue::DATA_FORMAT.to_owned(), data);
     }
     let (summary, loss) =
         loss::compare(store, &job, &entry, &read.tally).await.map_err(unavailable)?;
@@ -286,6 +307,11 @@ pub async fn record_last_backup(ctx: &Context, facts: &Facts, update: &SiteUpdat
     let mut status = json!({ "lastBackup": update.last_backup });
     if site.status.as_ref().is_none_or(|status| status.held_backups != update.held) {
         status["heldBackups"] = json!(update.held);
+    }
+    if site.status.as_ref().map_or(&[][..], |status| &status.stored_volumes)
+        != update.stored_volumes
+    {
+        status["storedVolumes"] = json!(update.stored_volumes);
     }
     if let Some((slot, next)) = update.slot {
         status["lastScheduleTime"] = json!(slot);

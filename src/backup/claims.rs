@@ -17,6 +17,7 @@ use crate::cluster::{Context, During, Error, Result};
 use crate::snapshots::{api, objects::catalogued};
 use crate::store::{CataloguedSnapshot, Store};
 
+#[derive(Clone)]
 pub struct Claim {
     /// The PVC, as `namespace/name`.
     pub name: String,
@@ -106,6 +107,7 @@ pub async fn locate(
             claim: claim.clone(),
             protection,
             snapshot: None,
+            stored_time: None,
         });
     }
     add_user_snapshots(ctx, &mut found).await?;

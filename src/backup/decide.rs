@@ -9,9 +9,9 @@ use super::facts::{BackupResult, Facts, Outcome};
 use super::schedule::decide::unrecorded_slot;
 use crate::api::format::counted;
 use crate::api::{
-    BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, Deletion,
-    DeletionPhase, HookStatus, LastBackup, NamespaceRef, Protection, Reason, Site, SiteRef,
-    SiteState, Time, names,
+    BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, Deletion,
+    DeletionPhase, HookStatus, LastBackup, NamespaceRef, Reason, Site, SiteRef, SiteState, Time,
+    names,
 };
 use crate::cluster::{EventRecord, clock_skew};
 use crate::store::{
@@ -156,6 +156,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             contents: None,
             summary: None,
             storage: None,
+            data: vec![],
         },
         // A backup for a deletion never shares its archive.
         last: facts
@@ -235,14 +236,22 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
             message += &format!("; {} {detail}", counted(number, noun));
         }
     };
-    let unprotected = result.volumes.iter().filter(|v| v.protection == Protection::None);
+    let unprotected = result.volumes.iter().filter(|volume| volume.is_unprotected());
     add(unprotected.count(), "volume", "without protection");
+    add(result.stored_volumes.len(), "PVC", "in the backup store");
+    let elsewhere = result.volumes.iter().filter(|volume| volume.stored_time.is_none());
+    add(elsewhere.count(), "PVC", "not in the backup store");
+    let copies = status.data.iter().flat_map(|data| &data.copies);
+    let skipped = copies.filter(|copy| copy.state == CopyState::Skipped);
+    add(skipped.count(), "copy", "skipped, see status.data");
     if let Some(first) = result.lost_volumes.first() {
         add(result.lost_volumes.len(), "PVC", &format!("with a lost volume: {first}"));
     }
     let changed = result.changed.count.try_into().unwrap_or_default();
     add(changed, "object", "changed during the backup, see status.changedObjects");
-    add(status.snapshots.len(), "snapshot", "ready");
+    if !status.data.as_ref().is_some_and(|data| data.temporary_snapshots) {
+        add(status.snapshots.len(), "snapshot", "ready");
+    }
     let failed = |hooks: &[HookStatus]| hooks.iter().filter(|hook| hook.state.is_error()).count();
     add(failed(&status.hooks), "hook", "failed, see status.hooks");
     add(failed(&status.after_snapshot_hooks), "hook", "failed, see status.afterSnapshotHooks");
@@ -261,13 +270,18 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     });
     Decision {
         status,
-        site_update: Some(SiteUpdate { last_backup, held: result.held.clone(), slot }),
+        site_update: Some(SiteUpdate {
+            last_backup,
+            held: result.held.clone(),
+            stored_volumes: result.stored_volumes.clone(),
+            slot,
+        }),
         events: lost_volumes_event(result).into_iter().chain(loss).chain([verified]).collect(),
         next: Next::Done,
     }
 }
 
-/// Updates `Verified` of a completed Backup after its archive and snapshots were checked again.
+/// Updates `Verified` of a completed Backup after its archive, snapshots and data were checked again.
 /// Returns `None` if nothing changes. The Backup stays completed, because a new attempt would capture
 /// a different point in time.
 pub fn reverified(
@@ -294,13 +308,26 @@ pub fn reverified(
                 now,
             );
         }
+        if status
+            .conditions
+            .get(ConditionType::DataStored)
+            .is_some_and(|it| it.reason == Reason::DataDamaged.as_str())
+        {
+            set(&mut status, ConditionType::DataStored, true, Reason::DataStored, message, now);
+        }
         return Some((status, EventRecord::normal(reason, message.to_owned())));
     };
     let message = format!("this backup cannot be restored: {damage}");
     set(&mut status, ConditionType::Verified, false, reason, &message, now);
     set(&mut status, ConditionType::Stalled, true, reason, &message, now);
-    if reason == Reason::SnapshotMissing {
-        set(&mut status, ConditionType::SnapshotsReady, false, reason, &damage, now);
+    match reason {
+        Reason::SnapshotMissing => {
+            set(&mut status, ConditionType::SnapshotsReady, false, reason, &damage, now)
+        }
+        Reason::DataDamaged => {
+            set(&mut status, ConditionType::DataStored, false, reason, &damage, now)
+        }
+        _ => {}
     }
     Some((status, EventRecord::warning(reason, message)))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::api::{
-    BackupStatus, ClaimRule, HeldBackup, LastBackup, LastRestore, NamespaceRef, Time,
+    BackupStatus, ClaimRule, HeldBackup, LastBackup, LastRestore, NamespaceRef, StoredVolume, Time,
 };
 use crate::cluster::EventRecord;
 use crate::store::{CatalogueEntry, Header};
@@ -56,6 +56,7 @@ pub struct Decision {
 pub struct SiteUpdate {
     pub last_backup: LastBackup,
     pub held: Vec<HeldBackup>,
+    pub stored_volumes: Vec<StoredVolume>,
     /// The backup's schedule slot and the next start time, if the scheduler has not recorded them.
     pub slot: Option<(Time, Option<Time>)>,
 }

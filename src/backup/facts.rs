@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::api::{
-    Backup, ChangedObjects, Deletion, HeldBackup, ReadVersions, Reason, Site, Time,
+    Backup, ChangedObjects, Deletion, HeldBackup, ReadVersions, Reason, Site, StoredVolume, Time,
     VolumeProtection,
 };
 
@@ -17,6 +17,8 @@ pub struct Facts {
     pub site_object: Arc<Value>,
     /// Whether the Site or its policy turns on snapshots.
     pub takes_snapshots: bool,
+    /// Whether the Site, its policy or a DeletionRequest wants the volume data in the store.
+    pub stores_data: bool,
     /// Whether the same DeletionRequest has an earlier Backup of this Site that runs its hooks.
     pub has_earlier_backup: bool,
     /// The namespaces in the Site's spec that it owns. The spec can name another tenant's by mistake.
@@ -52,6 +54,7 @@ pub struct BackupResult {
     /// The Backup whose archive contains the objects, if none has changed since.
     pub same_as: Option<String>,
     pub volumes: Vec<VolumeProtection>,
+    pub stored_volumes: Vec<StoredVolume>,
     /// Descriptions of the PVCs that have lost their volume.
     pub lost_volumes: Vec<String>,
     pub versions: ReadVersions,

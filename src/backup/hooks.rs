@@ -4,11 +4,12 @@
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
+use super::data::Data;
 use super::decide;
 use super::decision::Decision;
 use super::facts::Facts;
 use crate::api::{Backup, Hook, HookState, HookStatus, Time, names};
-use crate::cluster::{Context, ObjectVersion, Result, patch_status_if_unchanged};
+use crate::cluster::{ObjectVersion, Result, patch_status_if_unchanged};
 use crate::hooks::{Progress, Run, Turn, step, turn, upsert_record};
 
 /// How long the `afterSnapshot` hooks wait for the snapshots. A database may be locked meanwhile.
@@ -27,19 +28,20 @@ pub fn are_ahead(facts: &Facts) -> bool {
 }
 
 /// Advances the `beforeBackup` hooks as far as possible. Returns `None` when they have finished.
-pub async fn run_before_backup(ctx: &Context, facts: &mut Facts) -> Result<Option<Decision>> {
+pub async fn run_before_backup(data: Data<'_>, facts: &mut Facts) -> Result<Option<Decision>> {
     let hooks = facts.site.iter().flat_map(|site| site.hooks().before_backup).collect::<Vec<_>>();
-    let progress = advance(ctx, facts, Phase::Before, &hooks).await?;
-    Ok(decision(facts, progress, ctx.now()))
+    let progress = advance(data, facts, Phase::Before, &hooks).await?;
+    Ok(decision(facts, progress, data.ctx.now()))
 }
 
 /// Advances the `afterSnapshot` hooks as far as possible. Returns `None` when they have finished. A
 /// failure is reported only after all of them have run.
-pub async fn run_after_snapshot(ctx: &Context, facts: &mut Facts) -> Result<Option<Decision>> {
+pub async fn run_after_snapshot(data: Data<'_>, facts: &mut Facts) -> Result<Option<Decision>> {
+    let ctx = data.ctx;
     let hooks = facts.site.iter().flat_map(|site| site.hooks().after_snapshot).collect::<Vec<_>>();
     let mut result = Progress::Done;
     for hook in hooks {
-        match advance(ctx, facts, Phase::After, &[hook]).await? {
+        match advance(data, facts, Phase::After, &[hook]).await? {
             waiting @ Progress::Wait(_) => return Ok(decision(facts, waiting, ctx.now())),
             ended if result == Progress::Done => result = ended,
             _ => {}
@@ -70,12 +72,12 @@ fn decision(facts: &Facts, progress: Progress, now: Time) -> Option<Decision> {
 }
 
 async fn advance(
-    ctx: &Context,
+    data: Data<'_>,
     facts: &mut Facts,
     phase: Phase,
     hooks: &[Hook],
 ) -> Result<Progress> {
-    let Some(site) = facts.site.clone() else { return Ok(Progress::Done) };
+    let (ctx, Some(site)) = (data.ctx, facts.site.clone()) else { return Ok(Progress::Done) };
     let status = facts.backup.status.clone().unwrap_or_default();
     let mut skip_reason = decide::why_hooks_are_skipped(facts);
     // The Job's name is a hash of this text. Changing it would orphan running hooks on upgrade.
@@ -105,8 +107,13 @@ async fn advance(
             ("REPRIEVE_SITE_ID", site.spec.id.clone()),
             ("REPRIEVE_BACKUP_NAME", facts.backup.name_any()),
         ],
+        dump: None,
     };
     loop {
+        let dump = match run.next_dump(&records).filter(|_| phase == Phase::Before) {
+            Some((hook, name)) => Some(data.dump_access(facts, hook, name).await?),
+            None => None,
+        };
         // A hook that has started is awaited even if a hold began in the meantime.
         let (record, event) = match (turn(hooks, &records), &skip_reason) {
             (Turn::Current(hook, None), Some(why)) => {
@@ -121,7 +128,7 @@ async fn advance(
                 };
                 (skipped, None)
             }
-            _ => match step(&run, &records, ctx.now()).await? {
+            _ => match step(&Run { dump: dump.as_ref(), ..run }, &records, ctx.now()).await? {
                 Progress::Record(record, event) => (record, event),
                 progress => return Ok(progress),
             },

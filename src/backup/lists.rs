@@ -53,6 +53,18 @@ pub async fn backups_for(ctx: &Context, request: &str) -> Result<Vec<Deserialize
     list_all(ctx, Pages::of(PAGE).labels(&selector), "list the Backups of a DeletionRequest").await
 }
 
+/// Returns what `select` finds in all Backups, without keeping them in memory.
+pub async fn backups<T>(ctx: &Context, select: impl Fn(Backup) -> Option<T>) -> Result<Vec<T>> {
+    let api: Api<DeserializeGuard<Backup>> = Api::all(ctx.client.clone());
+    let (mut pages, mut all) = (Pages::of(PAGE), vec![]);
+    while let Some(params) = pages.next() {
+        let page = api.list(params).await.during("list Backups")?;
+        pages.advance(&page.metadata);
+        all.extend(page.into_iter().filter_map(|backup| select(backup.0.ok()?)));
+    }
+    Ok(all)
+}
+
 async fn list_all<K>(
     ctx: &Context,
     mut pages: Pages,

@@ -1,15 +1,17 @@
 //! The Backup controller, which finds a Site's objects through API discovery, writes them to the
-//! backup store and verifies the archive. It also takes the CSI snapshots of the Site's PVCs.
+//! backup store and verifies the archive. It also takes the CSI snapshots of the Site's PVCs, and
+//! copies their data to the store.
 //!
 //! This module also runs backup schedules, expires backups and releases retained volumes.
 //!
 //! It must not change a Site except for the backup fields of its status. It deletes only Backups,
-//! archives and snapshots that are not needed. It must not revert the reclaim policy of a retained volume
+//! archives, repositories and snapshots that are not needed. It must not revert the reclaim policy of a retained volume
 //! that a backup, a PVC or a DeletionRequest may still need.
 
 mod act;
 mod batch;
 mod claims;
+mod data;
 mod decide;
 mod decision;
 pub mod expiry;
@@ -40,6 +42,7 @@ use self::facts::Facts;
 use self::runner::Runner;
 use crate::api::Backup;
 use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_status};
+use crate::data::{Movers, cleanup};
 use crate::store::Store;
 
 /// Maximum number of concurrent backups. Each keeps pages of objects in memory, and a page of large
@@ -49,11 +52,17 @@ const MAX_CONCURRENT_BACKUPS: u16 = 16;
 /// by the timeouts of individual requests to the API server and the store.
 const TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
-pub async fn run(mut ctx: Context, store: Store, max_snapshots: u16, down: Shutdown) {
+pub async fn run(
+    mut ctx: Context,
+    store: Store,
+    max_snapshots: u16,
+    movers: Option<Movers>,
+    down: Shutdown,
+) {
     ctx.concurrency = ctx.concurrency.min(MAX_CONCURRENT_BACKUPS);
     let (controller, history) = watch::start(&ctx.client);
     let batches = Arc::new(Batches::of(controller.store()));
-    let runner = Arc::new(Runner::new(ctx.clone(), store.clone(), max_snapshots));
+    let runner = Arc::new(Runner::new(ctx.clone(), store.clone(), max_snapshots, movers));
     let trimmed = expiry::trim::run(ctx.clone(), store.clone(), history, down.clone());
     let scheduled = schedule::run(ctx.clone(), down.clone());
     let swept = housekeeping::run(ctx.clone(), store.clone(), down.clone());
@@ -100,6 +109,10 @@ async fn finish(ctx: &Context, facts: &Facts, decision: Decision) -> Result<Acti
     write_status(&api, &facts.backup, old, &decision.status, false).await?;
     for event in &decision.events {
         ctx.record_event(&facts.backup, event).await;
+    }
+    // Only now, because a restart before the write would need the snapshots again.
+    if decision.status.has_ended() && decision.status.data.is_some() {
+        cleanup::after(ctx, &snapshots::owner(&facts.backup)).await;
     }
     match decision.next {
         Next::Done => Ok(Action::await_change()),

@@ -35,9 +35,9 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         Some(site) if !backup.has_ended() => owned_namespaces(ctx, site).await?,
         _ => vec![],
     };
-    let takes_snapshots = match &site {
-        Some(site) if !backup.has_ended() => takes_snapshots(ctx, site).await?,
-        _ => false,
+    let (takes_snapshots, stores_data) = match &site {
+        Some(site) if !backup.has_ended() => data_options(ctx, site, &backup).await?,
+        _ => (false, false),
     };
     let api_time = match backup.has_ended() {
         true => None,
@@ -49,6 +49,7 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         site,
         site_object,
         takes_snapshots,
+        stores_data,
         has_earlier_backup: follows,
         owned,
         held_apps,
@@ -88,16 +89,19 @@ async fn owned_namespaces(ctx: &Context, site: &Site) -> Result<Vec<String>> {
     Ok(owned)
 }
 
-async fn takes_snapshots(ctx: &Context, site: &Site) -> Result<bool> {
-    if site.spec.data.as_ref().is_some_and(|data| data.snapshots) {
-        return Ok(true);
-    }
+/// Returns whether the Backup keeps snapshots, and whether it copies volume data to the store.
+async fn data_options(ctx: &Context, site: &Site, backup: &Backup) -> Result<(bool, bool)> {
     // Read it untyped, so that a mistake elsewhere in the policy does not stop backups.
     let name = &site.spec.policy_ref.name;
     let path = object_path(&DeletionPolicy::url_path(&(), None), name);
     let policy: Option<Value> =
         request::get(&ctx.client, &path).await.during(format!("read DeletionPolicy {name}"))?;
-    Ok(policy.is_some_and(|policy| policy["spec"]["backup"]["snapshots"] == true))
+    let requires =
+        |field: &str| policy.as_ref().is_some_and(|it| it["spec"]["backup"][field] == true);
+    let own = site.spec.data.clone().unwrap_or_default();
+    let is_asked =
+        backup.labels().get(names::LABEL_DATA_ASKED).is_some_and(|value| value == "true");
+    Ok((own.snapshots || requires("snapshots"), own.store || requires("storeData") || is_asked))
 }
 
 async fn last_verified(backups: &Api<Backup>, site: &Site) -> Result<Option<Backup>> {
@@ -126,11 +130,12 @@ async fn has_earlier_backup(backups: &Api<Backup>, backup: &Backup) -> Result<bo
     let all = backups.list(&ours).await.during("list the Backups of a DeletionRequest")?;
     let site = |it: &Backup| it.spec.site_ref.uid.clone();
     let order = |it: &Backup| (it.creation_timestamp(), it.name_any());
-    // A Backup can fail before its hooks, because its snapshots are impossible.
+    // A Backup can fail before its hooks, because its snapshots are impossible. One that fails while
+    // it copies data loses its dumps, so they must be written again.
     let runs_hooks = |it: &Backup| {
         !it.has_ended()
             || it.is_verified()
-            || it.status.as_ref().is_some_and(|it| !it.hooks.is_empty())
+            || it.status.as_ref().is_some_and(|it| !it.hooks.is_empty() && it.data.is_none())
     };
     Ok(all.iter().any(|it| site(it) == site(backup) && order(it) < order(backup) && runs_hooks(it)))
 }

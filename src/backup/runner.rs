@@ -1,7 +1,7 @@
-//! Takes a Backup through its steps: hooks, snapshots, hooks, archive, catalogue.
+//! Takes a Backup through its steps: hooks, snapshots, hooks, archive, copies, catalogue.
 //!
 //! The archive is written as soon as the snapshots are taken, so that objects and data match. It
-//! enters the catalogue only when the snapshots are ready, which can take hours.
+//! enters the catalogue only when the snapshots are ready and the data is copied, which can take hours.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use kube::{Api, ResourceExt};
 use parking_lot::Mutex;
 
 use super::act::{self, Draft};
+use super::data::{self, Copied, Data};
 use super::decision::{Decision, Job, Next, Step};
 use super::facts::{Facts, Outcome};
 use super::snapshots::{self, Slots};
@@ -18,6 +19,7 @@ use super::{decide, hooks};
 use crate::api::{Backup, ConditionType, Conditions};
 use crate::cluster::objects::site_objects::SharedMetadata;
 use crate::cluster::{Context, Result, write_status};
+use crate::data::Movers;
 use crate::store::Store;
 
 /// How long a backup runs before its status reports `Progressing`.
@@ -29,21 +31,26 @@ pub struct Runner {
     pub ctx: Context,
     pub store: Store,
     slots: Slots,
-    /// The archives that wait for snapshots, by Backup UID. They are written again after a restart.
+    movers: Option<Movers>,
+    /// The archives that wait for snapshots or copies, by Backup UID. They are written again after a restart.
     drafts: Mutex<HashMap<String, Draft>>,
 }
 
 impl Runner {
-    pub fn new(ctx: Context, store: Store, max_snapshots: u16) -> Self {
+    pub fn new(ctx: Context, store: Store, max_snapshots: u16, movers: Option<Movers>) -> Self {
         let slots = Slots::new(max_snapshots.into(), ctx.metrics.snapshots_in_progress.clone());
-        Self { ctx, store, slots, drafts: Mutex::default() }
+        Self { ctx, store, slots, movers, drafts: Mutex::default() }
+    }
+
+    fn data(&self) -> Data<'_> {
+        Data { ctx: &self.ctx, store: &self.store, movers: self.movers.as_ref() }
     }
 
     /// Advances an unfinished Backup as far as possible.
     pub async fn advance(&self, facts: &mut Facts, survey: Survey) -> Result<Decision> {
         let (ctx, uid) = (&self.ctx, facts.backup.uid().unwrap_or_default());
         if hooks::are_overdue(facts, ctx.now()) {
-            hooks::run_after_snapshot(ctx, facts).await?;
+            hooks::run_after_snapshot(self.data(), facts).await?;
         }
         // A backup that has its objects and data is completed even if the namespace was lost since.
         let drafted = self.drafts.lock().get(&uid).map(|draft| draft.job.clone());
@@ -57,7 +64,7 @@ impl Runner {
         if decision.status.conditions.is_true(ConditionType::Stalled)
             && decision.status.has_started()
         {
-            let waiting = hooks::run_after_snapshot(ctx, facts).await?;
+            let waiting = hooks::run_after_snapshot(self.data(), facts).await?;
             if let Some(waiting) = waiting.filter(|decision| !decision.status.has_ended()) {
                 return Ok(waiting);
             }
@@ -67,8 +74,12 @@ impl Runner {
         }
         if decision.status.has_ended() {
             snapshots::decide::conclude(&mut decision.status, ctx.now());
+            self.data().conclude(&mut decision.status).await?;
             self.slots.release(&uid);
-            self.drafts.lock().remove(&uid);
+            let unused = self.drafts.lock().remove(&uid);
+            if let Some(draft) = unused {
+                draft.discard(&self.store).await;
+            }
         }
         Ok(decision)
     }
@@ -80,59 +91,85 @@ impl Runner {
         let report =
             |facts: &Facts, outcome: Outcome| Ok(decide::report(facts, &outcome, ctx.now()));
         // Hooks and snapshots run only once, so do not start them while the backup cannot be written.
-        if (hooks::are_ahead(facts) || snapshots::need_plan(facts))
+        let starts_data =
+            data::decide::wanted(facts).is_some() && data::decide::data_of(facts).is_none();
+        if (hooks::are_ahead(facts) || snapshots::need_plan(facts) || starts_data)
             && let Err(outcome) = act::check_store(store).await
         {
             return report(facts, outcome);
         }
+        if let Some(decision) = self.data().prepare(facts).await? {
+            return Ok(decision);
+        }
         if let Some(decision) = snapshots::prepare(ctx, &self.slots, facts).await? {
             return Ok(decision);
         }
-        if let Some(decision) = hooks::run_before_backup(ctx, facts).await? {
+        if let Some(decision) = hooks::run_before_backup(self.data(), facts).await? {
             return Ok(decision);
         }
         let ready = match snapshots::take(ctx, facts).await? {
             Ok(ready) => ready,
             Err(decision) => return Ok(*decision),
         };
-        if let Some(decision) = hooks::run_after_snapshot(ctx, facts).await? {
+        if let Some(decision) = hooks::run_after_snapshot(self.data(), facts).await? {
             return Ok(decision);
         }
-        let drafted = self.drafts.lock().remove(&uid);
-        let draft = match drafted {
-            Some(draft) => draft,
+        let drafted = self.drafts.lock().get(&uid).map(|draft| draft.claims().to_vec());
+        let claims = match drafted {
+            Some(claims) => claims,
             None => {
                 // Discard the shared list if hooks may have run since it was taken.
                 let survey = survey.filter(|_| facts.backup.resource_version() == version);
-                match self.with_progress(facts, act::write_draft(ctx, store, job, survey)).await {
+                let draft = match self
+                    .with_progress(facts, act::write_draft(ctx, store, job, survey))
+                    .await
+                {
                     Ok(draft) => draft,
                     Err(outcome) => return report(facts, outcome),
-                }
+                };
+                let claims = draft.claims().to_vec();
+                self.drafts.lock().insert(uid.clone(), draft);
+                claims
             }
         };
-        if !snapshots::decide::cover(facts, draft.claims()) {
-            // A PVC was bound in the meantime. Take its snapshot, then write the archive again.
-            let refusal = snapshots::plan(ctx, facts).await?;
-            return Ok(refusal.unwrap_or_else(|| Decision {
-                next: Next::Wait(Duration::from_secs(1)),
-                ..snapshots::decide::waiting(facts, ctx.now())
-            }));
+        if !snapshots::decide::cover(facts, &claims) {
+            return self.include_new_claims(facts).await;
         }
-        let Some(ready) = ready else {
-            self.drafts.lock().insert(uid, draft);
+        let Some(mut ready) = ready else {
             return Ok(snapshots::decide::waiting(facts, ctx.now()));
         };
         self.slots.release(&uid);
-        let unbound = snapshots::decide::unbound(facts, draft.claims());
-        match self.with_progress(facts, act::publish(ctx, store, draft, ready)).await {
+        let stored = match self.data().copy(facts, &claims, &ready).await? {
+            Copied::All(stored) => stored,
+            Copied::Not(decision) => return Ok(*decision),
+            Copied::OtherClaims => return self.include_new_claims(facts).await,
+        };
+        ready.retain(|_| !snapshots::decide::are_temporary(facts));
+        let draft =
+            self.drafts.lock().remove(&uid).expect("only this Backup's reconcile removes it");
+        match self.with_progress(facts, act::publish(ctx, store, draft, ready, stored)).await {
             Ok(result) => {
                 let mut decision =
                     decide::report(facts, &Outcome::Verified(Box::new(result)), ctx.now());
+                let unbound = snapshots::decide::unbound(facts, &claims);
                 snapshots::decide::ready(&mut decision.status, &unbound, ctx.now());
                 Ok(decision)
             }
             Err(outcome) => report(facts, outcome),
         }
+    }
+
+    /// Handles a PVC that was bound in the meantime: takes its snapshot, then writes the archive again.
+    async fn include_new_claims(&self, facts: &mut Facts) -> Result<Decision> {
+        let outdated = self.drafts.lock().remove(&facts.backup.uid().unwrap_or_default());
+        if let Some(draft) = outdated {
+            draft.discard(&self.store).await;
+        }
+        let refusal = snapshots::plan(&self.ctx, facts).await?;
+        Ok(refusal.unwrap_or_else(|| Decision {
+            next: Next::Wait(Duration::from_secs(1)),
+            ..snapshots::decide::waiting(facts, self.ctx.now())
+        }))
     }
 
     /// Awaits work on the archive, and reports `Progressing` if it is slow.

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use reprieve::cli::{
-    adopt, alerts, contacts, generate, image, install, krew, pages, probe, run, sign,
+    adopt, alerts, contacts, gateway, generate, image, install, krew, pages, probe, run, sign,
 };
+use reprieve::data::mover;
 #[cfg(feature = "sandbox")]
 use reprieve::sandbox;
 
@@ -40,7 +41,7 @@ enum Command {
     Sign(Box<sign::Args>),
     /// Write the operator's container image to standard output, for `docker load` or a registry.
     ///
-    /// The image contains one static binary and comes with a software bill of materials. In a
+    /// The image contains only static binaries and comes with a software bill of materials. In a
     /// checkout, `cargo image` builds the binary and runs this command.
     Image(image::Args),
     /// Package the plugin for `kubectl krew install`: one archive per platform and a manifest.
@@ -49,6 +50,10 @@ enum Command {
     Alerts(alerts::Args),
     /// Serve the tenant status pages, if you have no other static file server.
     Pages(pages::Args),
+    /// Serve the volume data in the backup store to movers. The Helm chart runs this.
+    Gateway(gateway::Args),
+    /// Copy one volume to or from the backup store. The operator runs this in Jobs.
+    Move(mover::Args),
     /// Check whether a running operator is ready, and print its response. Exits with 0 if it is
     /// ready.
     Probe(probe::Args),
@@ -93,6 +98,8 @@ fn main() -> ExitCode {
         Command::Alerts(args) => alerts::main(&args),
         Command::Krew(args) => krew::main(&args),
         Command::Pages(args) => pages::main(&args),
+        Command::Gateway(args) => gateway::main(&args),
+        Command::Move(args) => Ok(mover::main(&args)),
         Command::Probe(args) => probe::main(&args),
         Command::Generate(args) => generate::main(&args),
         #[cfg(feature = "sandbox")]

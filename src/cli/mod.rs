@@ -7,6 +7,7 @@ pub mod adopt;
 pub mod alerts;
 pub mod contacts;
 pub mod files;
+pub mod gateway;
 pub mod generate;
 pub mod image;
 pub mod install;

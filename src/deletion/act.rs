@@ -13,8 +13,8 @@ use super::decide::decision::{Effect, Entity};
 use super::decide::step::Step;
 use super::facts::entity::{deletion_of, is_marked_for_purge};
 use super::facts::{Facts, OwnObject, SiteFacts};
-use super::gates::drills;
 use super::gates::token::PurgeToken;
+use super::gates::{drills, stored_data};
 use super::ledger::{purged, rate_limit};
 use crate::api::{
     App, Backup, BackupPurpose, BackupSpec, Deletion, DeletionRequest, Site, SiteRef, Time, names,
@@ -138,12 +138,11 @@ async fn create_backup(
         (names::LABEL_REQUEST_UID.to_owned(), facts.request_uid()),
         (names::LABEL_SITE.to_owned(), live.site.name_any()),
     ]);
-    let plan = facts.request.status.as_ref().and_then(|status| status.plan.as_ref());
-    let planned = plan.and_then(|plan| plan.head.as_ref()).map(|head| &head.policy);
-    if drills::required_before_purge(
-        planned.into_iter().chain(facts.policies.values().map(|p| &p.spec)),
-    ) {
+    if drills::required_before_purge(facts.all_policies()) {
         labels.insert(names::LABEL_DRILL_ASKED.to_owned(), "true".to_owned());
+    }
+    if stored_data::required_before_purge(facts.all_policies()) {
+        labels.insert(names::LABEL_DATA_ASKED.to_owned(), "true".to_owned());
     }
     let spec = BackupSpec {
         site_ref: SiteRef {

@@ -6,8 +6,9 @@ use kube::ResourceExt;
 
 use super::decision::{AFTER_WRITE, BLOCKED_INTERVAL, Decision, Effect};
 use super::facts::Facts;
-use super::run::{advance_run, delete_scratch, describe_scratch};
+use super::run::{advance_run, delete_scratch, describe_scratch, may_keep};
 use super::timing::{self, Due};
+use crate::api::format::listed;
 use crate::api::{
     ConditionType, Conditions, DrillRun, DrillStage, DrillState, Reason, RestoreDrill,
     RestoreDrillStatus, Time, names,
@@ -27,7 +28,25 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
 fn idle(facts: &Facts, status: RestoreDrillStatus, now: Time) -> Decision {
     let drill = &facts.drill;
     let mut decision = Decision::new(status);
-    // Clean up after a run that the status has lost, for example because a user cleared the status.
+    let table = timing::parse_schedule(drill).unwrap_or_default();
+    let is_kept =
+        |until: &Time| now < *until && drill.spec.keep_seconds.is_some() && may_keep(facts);
+    if let Some(until) = decision.status.keep_until_time.filter(is_kept)
+        && !facts.scratch.is_empty()
+        && timing::due(drill, table.as_ref(), now).is_none()
+    {
+        let names: Vec<String> = facts.scratch.iter().map(|it| it.namespace.name.clone()).collect();
+        let message =
+            format!("keeping the scratch namespaces until {until}: {}", listed(&names, 10));
+        decision.set_state(facts, now, DrillState::Idle, Reason::Ready, message);
+        let next = table.and_then(|table| table.next(now)).map_or(until, |next| next.min(until));
+        decision.requeue = Some(Duration::from_secs(
+            next.seconds_since(now).clamp(1, MAX_REQUEUE_SECONDS).unsigned_abs(),
+        ));
+        return decision;
+    }
+    decision.status.keep_until_time = None;
+    // Clean up after a run whose namespaces were kept, or that the status has lost.
     if !facts.scratch.is_empty() {
         delete_scratch(facts, &mut decision);
         let message = describe_scratch(facts);

@@ -447,3 +447,24 @@ fn emits_an_event_for_an_overdue_drill() {
     assert!(is_reported(done("2026-11-02T04:00:00Z"), "2026-12-02T04:00:00Z"));
     assert!(!is_reported(done("2026-12-01T04:10:00Z"), "2026-12-02T04:00:00Z"));
 }
+
+#[test]
+fn keeps_scratch_namespaces_until_their_time_or_the_deletion_of_the_drill() {
+    let mut facts = started(json!({"sample": {"sites": 3}, "keepSeconds": 60}));
+    facts.scratch = vec![scratch("one", false)];
+    ended(facts.restore.as_mut().unwrap(), &["a", "b", "c"], &[]);
+    for decision in run_to_completion(facts.clone()) {
+        apply(&mut facts, &decision);
+    }
+    let deletes = |facts: &Facts, seconds| {
+        let mut facts = facts.clone();
+        for _ in 0..3 {
+            let decision = decide(&facts, time(NOW).plus_seconds(seconds));
+            apply(&mut facts, &decision);
+        }
+        facts.scratch.is_empty()
+    };
+    assert_eq!([deletes(&facts, 59), deletes(&facts, 60)], [false, true]);
+    facts.drill.metadata.deletion_timestamp = facts.drill.metadata.creation_timestamp.clone();
+    assert!(deletes(&facts, 1));
+}

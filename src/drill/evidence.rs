@@ -19,7 +19,7 @@ pub fn evidence(facts: &Facts, run: &DrillRun, now: Time) -> DrillEvidence {
         drill: drill.name_any(),
         drill_uid: drill.uid().unwrap_or_default(),
         restore_uid: restore.and_then(ResourceExt::uid),
-        strategy: sample.backup_refs.is_none().then_some(sample.strategy),
+        strategy: (!sample.is_explicit()).then_some(sample.strategy),
         time: now,
         run: run.clone(),
         sites: source.map(|source| sites(source, restore)).unwrap_or_default(),

@@ -99,7 +99,37 @@ async fn candidates(
         }
         return Ok(Ok(all));
     }
+    if let Some(ids) = &drill.spec.sample.ids {
+        return Ok(with_ids(store, ids, drill.spec.sample.at_time).await);
+    }
     Ok(in_catalogue(store, drill.spec.sample.strategy, refused).await.map_err(sample_error))
+}
+
+/// Finds the newest backup of each of these Sites that is not after `at`.
+async fn with_ids(
+    store: &Store,
+    ids: &[String],
+    at: Option<Time>,
+) -> std::result::Result<Vec<Candidate>, SampleError> {
+    let mut all = vec![];
+    for id in ids {
+        let mut entries = store.backups_of(id).await.map_err(sample_error)?;
+        let oldest = entries.first().map(|entry| entry.time);
+        entries.retain(|entry| at.is_none_or(|at| entry.time <= at));
+        if entries.is_empty() {
+            let why = match oldest {
+                Some(oldest) => format!(
+                    "the oldest backup of the Site with ID {id:?} is from {oldest}; choose a later time"
+                ),
+                None => format!(
+                    "the backup store has no backup of a Site with ID {id:?}; see kubectl get sites"
+                ),
+            };
+            return Err(SampleError::Permanent(Reason::BackupNotFound, why));
+        }
+        all.extend(choose::newest(&entries, &BTreeMap::new()));
+    }
+    Ok(all)
 }
 
 fn sample_error(error: StoreError) -> SampleError {

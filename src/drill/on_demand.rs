@@ -19,6 +19,7 @@ use crate::api::{
 use crate::cluster::{Context, Shutdown, create_if_absent, drive};
 
 const TIMEOUT_SECONDS: i64 = 3600;
+const DATA_TIMEOUT_SECONDS: i64 = 86_400;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(ctx: Context, down: Shutdown) {
@@ -48,6 +49,7 @@ fn drill(backup: &Backup) -> Option<RestoreDrill> {
         return None;
     }
     let name = backup.name_any();
+    let data = backup.status.as_ref()?.data.as_ref().is_some_and(|data| !data.copies.is_empty());
     let owner = OwnerReference {
         api_version: Backup::api_version(&()).into_owned(),
         kind: Backup::kind(&()).into_owned(),
@@ -68,7 +70,9 @@ fn drill(backup: &Backup) -> Option<RestoreDrill> {
             backup_refs: Some(vec![ObjectRef { name }]),
             ..DrillSample::default()
         },
-        timeout_seconds: TIMEOUT_SECONDS,
+        timeout_seconds: if data { DATA_TIMEOUT_SECONDS } else { TIMEOUT_SECONDS },
+        data,
+        keep_seconds: None,
     };
     Some(RestoreDrill { metadata, spec, status: None })
 }

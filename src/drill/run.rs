@@ -9,9 +9,9 @@ use super::facts::{Facts, SampleError, Scratch};
 use super::{choose, evidence, outcome};
 use crate::api::format::counted;
 use crate::api::{
-    ConditionStatus, ConditionType, Conditions, DrillOutcome, DrillRun, DrillSource, DrillStage,
-    DrillState, DrilledArchive, NamespaceRef, ObjectRef, OnConflict, Reason, Restore,
-    RestoreDrillStatus, RestoreSource, RestoreSpec, Time,
+    ConditionStatus, ConditionType, Conditions, DataSource, DrillOutcome, DrillRun, DrillSource,
+    DrillStage, DrillState, DrilledArchive, NamespaceRef, ObjectRef, OnConflict, Reason, Restore,
+    RestoreData, RestoreDrillStatus, RestoreSource, RestoreSpec, Time,
 };
 use crate::cluster::EventRecord;
 use crate::store::layout;
@@ -116,9 +116,9 @@ fn choosing(facts: &Facts, decision: &mut Decision, run: &mut DrillRun, now: Tim
         }
     };
     let sample = &facts.drill.spec.sample;
-    let archives: Vec<DrilledArchive> = match sample.backup_refs {
-        Some(_) => all.into_iter().map(|candidate| candidate.archive).collect(),
-        None => choose::sample(all, sample.sites, sample.strategy, run.seed),
+    let archives: Vec<DrilledArchive> = match sample.is_explicit() {
+        true => all.into_iter().map(|candidate| candidate.archive).collect(),
+        false => choose::sample(all, sample.sites, sample.strategy, run.seed),
     };
     if archives.is_empty() {
         let why = "the backup store has no backup to test".to_owned();
@@ -145,6 +145,9 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
         drill_uid: facts.drill.uid().unwrap_or_default(),
         archives,
     };
+    let spec = &facts.drill.spec;
+    let data =
+        RestoreData { from: Some(DataSource::Store), load_dumps: true, ..RestoreData::default() };
     Restore {
         metadata: ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() },
         spec: RestoreSpec {
@@ -156,7 +159,7 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
             include_purged: false,
             accept_data_loss: false,
             run_hooks: None,
-            data: None,
+            data: (spec.data || spec.keep_seconds.is_some()).then_some(data),
             rollback: None,
             cancel: false,
         },
@@ -221,6 +224,12 @@ pub(super) fn delete_scratch(facts: &Facts, decision: &mut Decision) {
     decision.requeue = Some(POLL_INTERVAL);
 }
 
+/// Whether nothing has begun to remove the drill or its scratch namespaces.
+pub(super) fn may_keep(facts: &Facts) -> bool {
+    facts.drill.metadata.deletion_timestamp.is_none()
+        && facts.scratch.iter().all(|it| it.terminating.is_none())
+}
+
 fn cleaning_up(facts: &Facts, decision: &mut Decision, run: &mut DrillRun, now: Time) -> String {
     // Wait for the Restore to stop, because it may still be creating namespaces.
     if let Some(restore) = own_restore(facts).filter(|restore| !restore.has_ended()) {
@@ -235,6 +244,14 @@ fn cleaning_up(facts: &Facts, decision: &mut Decision, run: &mut DrillRun, now: 
         run.stage = DrillStage::Recording;
         decision.requeue = Some(AFTER_WRITE);
         return "cleanup finished; recording the result".to_owned();
+    }
+    if let Some(seconds) = facts.drill.spec.keep_seconds.filter(|_| may_keep(facts)) {
+        decision.status.scratch_namespaces =
+            facts.scratch.iter().map(|it| it.namespace.clone()).collect();
+        decision.status.keep_until_time = Some(now.plus_seconds(seconds));
+        run.stage = DrillStage::Recording;
+        decision.requeue = Some(AFTER_WRITE);
+        return "keeping the scratch namespaces; recording the result".to_owned();
     }
     delete_scratch(facts, decision);
     let is_stuck = |scratch: &Scratch| {

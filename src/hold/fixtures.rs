@@ -51,6 +51,7 @@ pub fn claim(namespace: &str, name: &str, reclaim_policy: &str) -> Claim {
         owners: vec![],
         disk: Disk::Volume(Box::new(volume)),
         snapshot: ClaimSnapshot::None,
+        is_block: false,
     }
 }
 

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::workload::{HeldKind, HeldObject};
 use crate::api::names;
 use crate::cluster::ObjectVersion;
-use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::volumes::claim_templates;
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
+use crate::cluster::objects::untyped::api_kind;
 
 /// The workload kinds to read: API version, kind, plural and hold category.
 const WORKLOADS: [(&str, &str, &str, HeldKind); 5] = [
@@ -35,18 +35,6 @@ pub async fn list_workloads<T: Send>(
         in_namespaces(client, &kind, namespaces, read).await
     });
     Ok(try_join_all(lists).await?.into_iter().flatten().flatten().collect())
-}
-
-pub fn api_kind(api_version: &str, kind: &str, plural: &str, namespaced: bool) -> Kind {
-    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let resource = kube::discovery::ApiResource {
-        group: group.to_owned(),
-        version: version.to_owned(),
-        api_version: api_version.to_owned(),
-        kind: kind.to_owned(),
-        plural: plural.to_owned(),
-    };
-    Kind { resource, namespaced }
 }
 
 /// Classifies a workload. Returns `None` for a Deployment's ReplicaSet that has no hold record.

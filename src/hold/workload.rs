@@ -92,6 +92,8 @@ pub struct Claim {
     pub disk: Disk,
     /// The PVC's snapshot, if any. Only read if the volume is lost or terminating.
     pub snapshot: ClaimSnapshot,
+    /// Whether it is a raw block volume.
+    pub is_block: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -134,7 +136,7 @@ impl Claim {
             (_, ClaimSnapshot::Ready { name, .. }) => (Protection::Snapshot, Some(name.clone())),
             _ => (Protection::None, None),
         };
-        Some(VolumeProtection { claim: self.name.clone(), protection, snapshot })
+        Some(VolumeProtection { claim: self.name.clone(), protection, snapshot, stored_time: None })
     }
 
     pub(crate) fn is_unprotected(&self) -> bool {

@@ -8,6 +8,7 @@ use kube::core::Status;
 use serde_json::{Value, json};
 
 use super::decide::{Step, Turn, describe_hook, next, timeout_message, turn};
+use super::dump::{self, Dump};
 use super::job::{self, LiveJob};
 use super::metrics::{HookMetrics, HookOutcome};
 use crate::api::{Hook, HookState, HookStatus, OnHookError, Reason, Time, names};
@@ -28,6 +29,7 @@ const SUSPENDED: &str = "the Job could not be resumed and stays suspended";
 const SUSPENDED_V0_1: &str = "its Job may not be let run, and stays suspended";
 
 /// The hooks of one backup or restore of a Site.
+#[derive(Clone, Copy)]
 pub struct Run<'a> {
     pub client: &'a Client,
     pub metrics: &'a Metrics,
@@ -42,9 +44,17 @@ pub struct Run<'a> {
     pub hooks: &'a [Hook],
     /// The environment variables that describe the backup or restore.
     pub env: &'a [(&'a str, String)],
+    /// What the hook of [`Run::next_dump`] needs, or why it cannot run.
+    pub dump: Option<&'a Result<Dump, String>>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// Returns the current hook and the name of its dump, if it has one.
+    pub fn next_dump(&self, records: &'a [HookStatus]) -> Option<(&'a Hook, &'a str)> {
+        let Turn::Current(hook, _) = turn(self.hooks, records) else { return None };
+        Some((hook, hook.dump.as_deref()?))
+    }
+
     /// Counts a finished hook and shortens its Job's TTL to one day. Call this after the result is
     /// in the status. If the patch fails, the Job's longer initial TTL applies.
     pub async fn finish_recorded(&self, record: &HookStatus) {
@@ -55,7 +65,13 @@ impl Run<'_> {
         let label = HookOutcome { when: self.when, outcome };
         self.metrics.of::<HookMetrics>().ended.get_or_create(&label).inc();
         let Some(uid) = &record.job_uid else { return };
-        let path = format!("{}/{}", jobs(self.namespace), job::name(&record.name, self.subject));
+        let name = job::name(&record.name, self.subject);
+        // If this fails, the Secret is deleted with the Job. Its ticket has expired long before.
+        if self.hooks.iter().any(|hook| hook.name == record.name && hook.dump.is_some()) {
+            let path = format!("{}/{name}", secrets(self.namespace));
+            let _ = send(self.client, self.namespace, Method::DELETE, &path, &json!({})).await;
+        }
+        let path = format!("{}/{name}", jobs(self.namespace));
         let spec = json!({ "ttlSecondsAfterFinished": job::RECORDED_TTL_SECONDS });
         let patch = json!({ "metadata": { "uid": uid }, "spec": spec });
         let sent = send(self.client, self.namespace, Method::PATCH, &path, &patch).await;
@@ -178,7 +194,13 @@ impl HookRunner<'_> {
             let why = format!("namespace {namespace} does not have the label {label}={value}");
             return Ok(self.ended(HookState::Refused, why));
         }
-        let job = job::job(self.hook, self.run.namespace, self.run.subject, self.run.env);
+        let mut job = job::job(self.hook, self.run.namespace, self.run.subject, self.run.env);
+        match (dump::problem(self.run.when, self.hook), &self.hook.dump, self.run.dump) {
+            (Some(why), ..) => return Ok(self.ended(HookState::Refused, why.to_owned())),
+            (_, Some(_), Some(Err(why))) => return Ok(self.ended(HookState::Refused, why.clone())),
+            (_, Some(name), Some(Ok(dump))) => dump.apply(&mut job, name),
+            _ => {}
+        }
         let path = jobs(self.run.namespace);
         match send(self.run.client, self.run.namespace, Method::POST, &path, &job).await? {
             WriteResult::Done(live) => Ok(self.begin(job::read(&live).uid)),
@@ -219,6 +241,16 @@ impl HookRunner<'_> {
     }
 
     async fn resume(&self, uid: &str) -> Result<Progress> {
+        if let Some(Ok(dump)) = self.run.dump {
+            let (namespace, secret) =
+                (self.run.namespace, dump.secret(self.hook, &self.name(), uid));
+            let path = secrets(namespace);
+            if let WriteResult::Refused(why) =
+                send(self.run.client, namespace, Method::POST, &path, &secret).await?
+            {
+                return Ok(self.not_resumed(&why));
+            }
+        }
         match self.patch(uid, json!({ "suspend": false })).await? {
             WriteResult::Done(_) | WriteResult::Conflict => Ok(self.waiting()),
             // The refusal may be temporary, so keep retrying until the hook times out.
@@ -292,6 +324,10 @@ impl HookRunner<'_> {
 
 fn jobs(namespace: &str) -> String {
     format!("/apis/batch/v1/namespaces/{namespace}/jobs")
+}
+
+fn secrets(namespace: &str) -> String {
+    format!("/api/v1/namespaces/{namespace}/secrets")
 }
 
 /// Sends a request that impersonates the Site's ServiceAccount.
@@ -368,9 +404,11 @@ pub async fn check(
     let mut rejected = vec![];
     for (when, hook) in hooks {
         let job = job::job(hook, namespace, "a dry run", &[]);
-        if let WriteResult::Refused(why) =
-            send(client, namespace, Method::POST, &path, &job).await?
-        {
+        let result = match dump::problem(when, hook) {
+            Some(why) => WriteResult::Refused(why.to_owned()),
+            None => send(client, namespace, Method::POST, &path, &job).await?,
+        };
+        if let WriteResult::Refused(why) = result {
             let why = why.chars().take(MAX_MESSAGE_CHARS).collect();
             rejected.push(RejectedHook { hook: format!("{when}/{}", hook.name), why });
         }

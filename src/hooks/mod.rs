@@ -12,6 +12,7 @@
 
 mod act;
 pub mod decide;
+pub mod dump;
 pub mod job;
 mod metrics;
 

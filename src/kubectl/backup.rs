@@ -11,7 +11,10 @@ use super::output::{self, Format, print};
 use super::session::{Session, with_advice, with_operation};
 use super::view::reasons::reasons;
 use crate::api::format::quoted;
-use crate::api::{Backup, ConditionType, Conditions as _, Protection, Site, TargetKind, names};
+use crate::api::format::size;
+use crate::api::{
+    Backup, ConditionType, Conditions as _, CopyContent, DataCopy, Site, TargetKind, names,
+};
 use crate::cluster::{EntityRef, find_by_id, list_where};
 
 /// How long to wait for a backup or a drill to finish.
@@ -44,7 +47,7 @@ enum BackupCommand {
         #[command(flatten)]
         output: output::Args,
     },
-    /// Show a Backup's problems, snapshots and unprotected volumes.
+    /// Show a Backup's problems, snapshots, stored data and unprotected volumes.
     Show {
         /// Name of the Backup.
         name: String,
@@ -246,10 +249,26 @@ async fn show(session: &Session, name: &str) -> Result<Exit> {
     if !rows.is_empty() {
         print!("{}", session.reader.table(&["PVC", "SNAPSHOT", "CONSISTENCY", "HANDLE"], rows));
     }
-    let is_unprotected =
-        |volume: &&crate::api::VolumeProtection| volume.protection == Protection::None;
+    let copies = backup.status.iter().flat_map(|status| &status.data).flat_map(|data| &data.copies);
+    let row = |copy: &DataCopy| {
+        let content =
+            |show: fn(&CopyContent) -> String| copy.content.as_ref().map(show).unwrap_or_default();
+        vec![
+            copy.describe(),
+            format!("{:?}", copy.state),
+            copy.consistency.map(|it| format!("{it:?}")).unwrap_or_default(),
+            content(|it| size(it.bytes)),
+            content(|it| it.files.to_string()),
+            content(|it| size(it.uploaded_bytes)),
+        ]
+    };
+    let rows: Vec<_> = copies.map(row).collect();
+    if !rows.is_empty() {
+        let head = ["DATA", "COPY", "CONSISTENCY", "SIZE", "FILES", "UPLOADED"];
+        print!("{}", session.reader.table(&head, rows));
+    }
     let volumes = backup.status.iter().flat_map(|status| &status.volumes);
-    for volume in volumes.filter(is_unprotected) {
+    for volume in volumes.filter(|volume| volume.is_unprotected()) {
         println!(
             "The volume of PVC {} is not protected. Its data is lost if the PVC is deleted.",
             volume.claim

@@ -12,6 +12,7 @@ mod draft;
 mod drill;
 mod explain;
 mod ids;
+mod inspect;
 mod output;
 mod request;
 mod restore;
@@ -78,6 +79,11 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Run a restore drill to test that backups can be restored.
     Drill(drill::Args),
+    /// Restore an earlier state of a Site beside it, with its volume data, for inspection.
+    ///
+    /// The copy is in scratch namespaces that a NetworkPolicy isolates. Its workloads are scaled to
+    /// zero. The Site itself is not changed.
+    Inspect(inspect::Args),
     /// Check the installation and suggest fixes.
     Doctor,
     /// Create Sites for existing namespaces, after a preview and confirmation.
@@ -147,6 +153,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
         Command::Watch(args) => status::watch(&session().await?, args).await,
         Command::Explain(args) => explain::explain(&session().await?, args).await,
         Command::Restore(args) => restore::restore(&session().await?, args).await,
+        Command::Inspect(args) => inspect::inspect(&session().await?, args).await,
         Command::Rollback(args) => rollback::rollback(&session().await?, args).await,
         Command::Backup(args) => backup::backup(&session().await?, args).await,
         Command::Drill(args) => drill::drill(&session().await?, args).await,

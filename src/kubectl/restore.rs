@@ -60,6 +60,9 @@ pub struct Args {
     /// Whether to run the `afterRestore` hooks. By default they run unless --object is given.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     run_hooks: Option<bool>,
+    /// Run the `afterRestore` hooks that load a dump. They can overwrite an external database.
+    #[arg(long)]
+    load_dumps: bool,
     #[command(flatten)]
     data: DataArgs,
     /// Name of the Restore. Default: a generated name that starts with `restore-`.
@@ -76,7 +79,7 @@ pub struct Args {
 /// The flags for `spec.data` of a Restore.
 #[derive(Debug, clap::Args)]
 pub struct DataArgs {
-    /// Take the data of PVCs only from this source. By default, both are considered.
+    /// Take the data of PVCs only from this source. By default, the best one is used.
     #[arg(long, value_enum, value_name = "SOURCE")]
     from: Option<DataFrom>,
     /// Use the StorageClass NEW wherever the backup has OLD. Can be repeated.
@@ -90,6 +93,8 @@ enum DataFrom {
     Volume,
     /// The CSI snapshots of the backup.
     Snapshot,
+    /// The copies in the backup store. Use this if the storage system is lost.
+    Store,
 }
 
 impl DataArgs {
@@ -182,6 +187,9 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         "data": args.data.spec()?,
     },
     });
+    if args.load_dumps {
+        restore["spec"]["data"]["loadDumps"] = json!(true);
+    }
     if !include.is_empty() {
         restore["spec"]["include"] = json!(include);
     }

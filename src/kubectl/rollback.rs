@@ -187,7 +187,7 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
             Some(Consistency::Stopped) => " (workloads stopped)",
             Some(Consistency::Quiesced) => " (quiesced)",
             Some(Consistency::Snapshot) => " (crash-consistent)",
-            None => "",
+            Some(Consistency::Live) | None => "",
         };
         let taken =
             it.snapshot_time.map(|time| format!(", {}", reader.time(time))).unwrap_or_default();

@@ -213,8 +213,8 @@ fn set_estimate(
     now: Time,
 ) {
     let Some(estimate) = estimate else {
-        let message = "no estimate yet: no site has finished, and the backup store has no timings from \
-             earlier restores or drills";
+        let message = "no estimate yet: too few sites or volumes have finished, and the backup store has \
+             no timings of such work from earlier restores or drills";
         status.estimate_basis =
             Some(EstimateBasis { message: message.to_owned(), ..Default::default() });
         return;
@@ -233,7 +233,7 @@ fn set_estimate(
             expected: previous.estimated_completion_time,
             no_later: previous.no_later_than_time,
         });
-        let Eta { expected, no_later } = Eta::of(left, previous, now);
+        let Eta { expected, no_later } = estimate.eta(left, previous, now);
         status.stages.push(StageEstimate {
             stage: stage.as_str().to_owned(),
             estimated_completion_time: expected,

@@ -77,7 +77,7 @@ pub enum SitePhase {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DrillHooks {
     pub namespace: String,
-    /// The hooks that set `safeInDrills`.
+    /// The hooks that set `safeInDrills`, and then the `drillChecks`.
     pub hooks: Vec<Hook>,
 }
 

@@ -33,6 +33,7 @@ use tokio::sync::watch;
 use self::objects::ReservedVolumes;
 use crate::api::{ConditionType, Conditions, Restore, RestoreSpec, Time};
 use crate::cluster::{Context, Result, Shutdown, controller, drive, write_status};
+use crate::data::{self, Movers};
 use crate::snapshots::{cleanup, objects::Owner};
 use crate::store::Store;
 use archive::Selection;
@@ -61,12 +62,12 @@ const MAX_STATUS_PAUSE: Duration = Duration::from_secs(10);
 /// of sites.
 const SITES_PER_PAUSE_SECOND: usize = 250;
 
-pub async fn run(ctx: Context, store: Store, down: Shutdown) {
+pub async fn run(ctx: Context, store: Store, movers: Option<Movers>, down: Shutdown) {
     let restores: Api<DeserializeGuard<Restore>> = Api::all(ctx.client.clone());
     let controller = controller(restores);
     let seen = controller.store();
     let reconciler =
-        Reconciler { ctx: ctx.clone(), store, runs: RunStates::default(), restores: seen };
+        Reconciler { ctx: ctx.clone(), store, movers, runs: RunStates::default(), restores: seen };
     let orphans = orphans::run(reconciler.clone(), down.clone());
     let restores = drive("restore", controller, ctx, TIMEOUT, down, move |restore| {
         reconcile(reconciler.clone(), restore)
@@ -83,6 +84,7 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
     if facts.restore.spec.rollback.is_some() {
         return rollback::reconcile(ctx, &reconciler.store, facts).await;
     }
+    let had_ended = facts.restore.has_ended();
     let began = facts.restore.status.as_ref().is_some_and(|status| status.start_time.is_some());
     let decision = match decide::decide(&facts, ctx.now()) {
         Step::Report(decision) => {
@@ -111,6 +113,9 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
             decision
         }
     };
+    if decision.requeue.is_none() && reconciler.movers.is_some() && !had_ended {
+        data::cleanup::after(ctx, &Owner::restore(&name, &uid)).await;
+    }
     if decision.requeue.is_none() {
         reconciler.forget(&uid).await;
     }
@@ -169,6 +174,7 @@ impl Reconciler {
             run_hooks: restore.spec.run_hooks.unwrap_or(restore.spec.include.is_none()),
             reserved: ReservedVolumes::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
+            movers: self.movers.clone(),
         }
     }
 
@@ -190,7 +196,9 @@ impl Reconciler {
             Some(forecast) => forecast,
             none => {
                 let drill = facts.restore.spec.source.drill.is_some();
-                none.insert(Forecast::load(&self.store, drill).await)
+                let may_fill = scope.jobs.iter().any(|job| context.may_fill(job));
+                let movers = self.movers.as_ref().filter(|_| may_fill).map_or(0, Movers::limit);
+                none.insert(Forecast::load(&self.store, drill, movers).await)
             }
         };
         if facts.restore.spec.source.store.is_some() && !facts.restore.spec.cancel {

@@ -14,6 +14,7 @@ use super::scheduler::forecast::Forecast;
 use super::scheduler::progress::SitesProgress;
 use crate::api::Restore;
 use crate::cluster::Context;
+use crate::data::Movers;
 use crate::store::Store;
 
 /// The state of each Restore, by UID. It is only a cache, and can be rebuilt from the cluster.
@@ -32,6 +33,7 @@ pub struct RunState {
 pub struct Reconciler {
     pub ctx: Context,
     pub store: Store,
+    pub movers: Option<Movers>,
     pub runs: RunStates,
     pub restores: reflector::Store<DeserializeGuard<Restore>>,
 }

@@ -71,7 +71,8 @@ fn all(site: &Site) -> Vec<(&'static str, Hook)> {
     let before = hooks.before_backup.into_iter().map(|hook| ("beforeBackup", hook));
     let after = hooks.after_snapshot.into_iter().map(|hook| ("afterSnapshot", hook));
     let restore = hooks.after_restore.into_iter().map(|it| ("afterRestore", it.hook));
-    before.chain(after).chain(restore).collect()
+    let checks = hooks.drill_checks.into_iter().map(|hook| ("drillChecks", hook));
+    before.chain(after).chain(restore).chain(checks).collect()
 }
 
 /// Returns the namespace that hooks run in, once the Site owns it and its ServiceAccount exists.

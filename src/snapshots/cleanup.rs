@@ -14,6 +14,7 @@ use crate::api::{Backup, Reason, Restore, names};
 use crate::cluster::objects::disks::snapshot_lists::{content_kind, not_ours, snapshot_kind};
 use crate::cluster::objects::disks::snapshots::{API_VERSION, CONTENT, Content, is_reserved_name};
 use crate::cluster::objects::hold_record::RETAIN;
+use crate::cluster::objects::untyped;
 use crate::cluster::{Context, During, EventRecord, Result};
 
 /// The sidecar acts on a deleted content only if it has this annotation.
@@ -28,7 +29,7 @@ const ATTEMPTS: usize = 5;
 pub async fn mark_expired(ctx: &Context, content: &Value, owner: &str) -> Result<Value> {
     let owner = label(content, names::LABEL_SNAPSHOT_FOR).unwrap_or(owner);
     let labels = json!({ (names::LABEL_SNAPSHOT_FOR): owner, (names::LABEL_EXPIRED): "true" });
-    api::patch(&ctx.client, content, json!({ "metadata": { "labels": labels } })).await
+    untyped::patch(&ctx.client, content, json!({ "metadata": { "labels": labels } })).await
 }
 
 /// Cleans up after a Backup or Restore that is ending.
@@ -72,6 +73,13 @@ async fn collect(ctx: &Context, ending: Option<&Owner>) -> Result<()> {
     for snapshot in list(snapshot_kind(), &own).await? {
         result = result.and(delete_snapshot(ctx, &snapshot, ending).await);
     }
+    // A snapshot that was taken only to be copied expires with the end of its Backup.
+    let temporary = format!("{own},{},!{}", names::LABEL_MOVER, names::LABEL_EXPIRED);
+    for content in list(content_kind(), &temporary).await? {
+        if !is_needed(ctx, &content, ending).await? {
+            result = result.and(mark_expired(ctx, &content, "").await.map(drop));
+        }
+    }
     // The contents that remain, and may share their snapshot with an expired one.
     let mut others = vec![];
     let staged = format!("{own},!{},!{}", names::LABEL_KEPT, names::LABEL_EXPIRED);
@@ -97,9 +105,13 @@ async fn collect(ctx: &Context, ending: Option<&Owner>) -> Result<()> {
 
 /// Whether the Backup or Restore that an object belongs to is still running.
 async fn is_needed(ctx: &Context, object: &Value, ending: Option<&Owner>) -> Result<bool> {
-    let Some(Owner { kind, name, uid }) = Owner::of(object).filter(|it| Some(it) != ending) else {
-        return Ok(false);
-    };
+    match Owner::of(object).filter(|it| Some(it) != ending) {
+        Some(owner) => is_running(ctx, owner).await,
+        None => Ok(false),
+    }
+}
+
+pub async fn is_running(ctx: &Context, Owner { kind, name, uid }: Owner) -> Result<bool> {
     let (client, operation) = (ctx.client.clone(), format!("read {kind} {name}"));
     let running = if kind == Owner::BACKUP {
         let live = Api::<Backup>::all(client).get_opt(&name).await.during(operation)?;
@@ -120,10 +132,11 @@ async fn delete_snapshot(ctx: &Context, snapshot: &Value, ending: Option<&Owner>
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(ctx.client.clone(), namespace);
     let claims =
         claims.list(&ListParams::default()).await.during(format!("list PVCs in {namespace}"))?;
-    let is_awaited = claims.iter().map(|claim| json!(claim.spec)).any(|spec| {
+    let remaining = claims.iter().filter(|claim| claim.metadata.deletion_timestamp.is_none());
+    let is_awaited = remaining.map(|claim| json!(claim.spec)).any(|spec| {
         spec["dataSource"]["name"] == snapshot["metadata"]["name"] && spec["volumeName"].is_null()
     });
-    if is_awaited { Ok(()) } else { api::delete(&ctx.client, snapshot).await }
+    if is_awaited { Ok(()) } else { untyped::delete(&ctx.client, snapshot).await }
 }
 
 async fn has_snapshot(ctx: &Context, content: &Value) -> Result<bool> {
@@ -149,7 +162,7 @@ async fn delete_content_only(ctx: &Context, content: &Value) -> Result<()> {
     let patch = json!({
         "metadata": { "annotations": { (BEING_DELETED): "yes" } }, "spec": { "deletionPolicy": RETAIN },
     });
-    api::delete(&ctx.client, &api::patch(&ctx.client, content, patch).await?).await
+    untyped::delete(&ctx.client, &untyped::patch(&ctx.client, content, patch).await?).await
 }
 
 /// Expires a snapshot whose VolumeSnapshot was deleted before the operator had labelled its content.
@@ -189,7 +202,7 @@ async fn delete_expired(ctx: &Context, live: &Value, others: &[Content]) -> Resu
         "metadata": { "annotations": { (BEING_DELETED): "yes" }, "finalizers": finalizers },
         "spec": { "deletionPolicy": "Delete" },
     });
-    api::delete(&ctx.client, &api::patch(&ctx.client, live, patch).await?).await?;
+    untyped::delete(&ctx.client, &untyped::patch(&ctx.client, live, patch).await?).await?;
     let reference = ObjectReference {
         api_version: Some(API_VERSION.to_owned()),
         kind: Some(CONTENT.to_owned()),
@@ -198,7 +211,7 @@ async fn delete_expired(ctx: &Context, live: &Value, others: &[Content]) -> Resu
         ..ObjectReference::default()
     };
     let handle = content.handle.unwrap_or_else(|| "that was never taken".to_owned());
-    let text = format!("deleted the snapshot {handle}, because its backup has expired or failed");
+    let text = format!("deleted the snapshot {handle}, because no backup needs it any more");
     ctx.record_event_of(&reference, &EventRecord::normal(Reason::SnapshotDeleted, text)).await;
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::cluster::objects::hold_record::RETAIN;
 use crate::store::CataloguedSnapshot;
 
 /// The annotation that names the [`Owner`], as `Backup/NAME` or `Restore/NAME`.
-const OWNER: &str = "reprieve.dev/snapshot-owner";
+pub const OWNER: &str = "reprieve.dev/snapshot-owner";
 /// The prefix of the annotations that name the driver's Secret.
 const SECRET_ANNOTATIONS: &str = "snapshot.storage.kubernetes.io/deletion-secret-";
 /// The label by which the sidecar of a node-local driver finds its contents.
@@ -38,7 +38,12 @@ impl Owner {
     }
 
     pub fn of(object: &Value) -> Option<Self> {
-        let uid = object["metadata"]["labels"][names::LABEL_SNAPSHOT_FOR].as_str()?;
+        Self::in_label(object, names::LABEL_SNAPSHOT_FOR)
+    }
+
+    /// Returns the owner of an object that has the owner's UID in this label.
+    pub fn in_label(object: &Value, label: &str) -> Option<Self> {
+        let uid = object["metadata"]["labels"][label].as_str()?;
         match object["metadata"]["annotations"][OWNER].as_str()?.split_once('/')? {
             (Self::BACKUP, name) => Some(Self::backup(name, uid)),
             (Self::RESTORE, name) => Some(Self::restore(name, uid)),
@@ -59,13 +64,15 @@ impl Owner {
 
     /// Returns the labels and annotations of this owner's objects for a PVC.
     pub fn metadata(&self, claim: &str) -> Value {
-        json!({
-            "labels": { (names::LABEL_SNAPSHOT_FOR): self.uid },
-            "annotations": {
-                (OWNER): format!("{}/{}", self.kind, self.name),
-                (names::ANNOTATION_SNAPSHOT_OF): split_claim(claim).1,
-            },
-        })
+        let mut metadata = self.marks(names::LABEL_SNAPSHOT_FOR);
+        metadata["annotations"][names::ANNOTATION_SNAPSHOT_OF] = json!(split_claim(claim).1);
+        metadata
+    }
+
+    /// Returns the metadata from which [`Owner::in_label`] finds this owner.
+    pub fn marks(&self, label: &str) -> Value {
+        let name = format!("{}/{}", self.kind, self.name);
+        json!({ "labels": { (label): self.uid }, "annotations": { (OWNER): name } })
     }
 
     /// Builds this owner's VolumeSnapshot for a PVC.
@@ -190,7 +197,7 @@ pub fn quantity(text: &str) -> Option<f64> {
     Some(number.parse::<f64>().ok()? * factor)
 }
 
-fn format_bytes(bytes: i64) -> String {
+pub fn format_bytes(bytes: i64) -> String {
     let exact = [(30, "Gi"), (20, "Mi"), (10, "Ki")]
         .into_iter()
         .find(|(shift, _)| bytes % (1 << shift) == 0);

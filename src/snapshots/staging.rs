@@ -11,6 +11,7 @@ use super::objects::{Owner, error_of, is_missing_in_storage};
 use crate::cluster::Result;
 use crate::cluster::objects::disks::snapshots::API_VERSION;
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::objects::untyped;
 use crate::store::CataloguedSnapshot;
 
 /// How long one call waits for the snapshot controller and the driver, which usually answer at once.
@@ -49,7 +50,7 @@ pub async fn import(
     for (label, value) in labels {
         content["metadata"]["labels"][label] = json!(value);
     }
-    api::create(client, &content).await.map(|()| None)
+    untyped::create(client, &content).await.map(|()| None)
 }
 
 /// Asks the driver for a snapshot, through a content with the owner's name for the PVC.
@@ -94,7 +95,7 @@ pub async fn stage(
     let (namespace, name) = (split_claim(&snapshot.claim).0, owner.snapshot_name(&snapshot.claim));
     if api::snapshot(client, namespace, &name).await?.is_none() {
         let spec = json!({ "source": { "volumeSnapshotContentName": name } });
-        api::create(client, &owner.snapshot(&snapshot.claim, &spec)).await?;
+        untyped::create(client, &owner.snapshot(&snapshot.claim, &spec)).await?;
     }
     let live = answer(|| api::snapshot(client, namespace, &name)).await?;
     if live["status"]["readyToUse"] == true && live["metadata"]["deletionTimestamp"].is_null() {

@@ -102,6 +102,7 @@ pub fn catalogued(site: Identity, backup: &str, time: Time, location: &str) -> C
         keys_digest: None,
         summary: None,
         storage: None,
+        data: vec![],
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -131,9 +131,14 @@ pub fn drilled(site_id: &str, archive: &str) -> String {
     format!("{DRILLED}/{}/{name}.json", segment(site_id))
 }
 
+/// The directory of the restic repositories.
+pub const DATA: &str = "data";
+/// The directory of their keys and marks.
+pub const DATA_KEYS: &str = "keys";
+
 /// The directories of signed documents and records.
-pub const DOCUMENT_DIRECTORIES: [&str; 8] =
-    ["ledger", POLICIES, "retention", RECORDS, RESTORES, TIMINGS, DRILLS, MESSAGES];
+pub const DOCUMENT_DIRECTORIES: [&str; 9] =
+    ["ledger", DATA_KEYS, POLICIES, "retention", RECORDS, RESTORES, TIMINGS, DRILLS, MESSAGES];
 
 pub const SIGNATURE_SUFFIX: &str = ".sig";
 

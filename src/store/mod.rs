@@ -7,6 +7,10 @@
 //! sites/<id>/<backup>.<uid>.<attempt>.jsonl.zst   an archive, see [`archive`]
 //! sites/<id>/<backup>.<uid>.<attempt>.json        its catalogue entry, written after verification
 //! sites/<id>/….jsonl.zst.expired                  marks an archive that is being deleted
+//! data/<id>/<generation>/…              a restic repository with volume data, see [`data`]
+//! keys/<id>/<generation>.json           its password
+//! keys/<id>/<generation>.damaged        marks that a check has found damage in it
+//! keys/<id>/<generation>.retired        marks that it may be deleted once no backup needs it
 //! policies/<name>/<uid>.json            the latest spec of a DeletionPolicy, see [`policies`]
 //! ledger/purged/<id>/<uid>.json         a purged Site or App, see [`ledger`]
 //! ledger/restored/<id>/<uid>.json       a later restore of it
@@ -36,6 +40,7 @@ mod args;
 mod backend;
 pub mod catalogue;
 mod crypto;
+pub mod data;
 mod detached;
 mod documents;
 mod error;
@@ -55,6 +60,8 @@ pub use backend::Store;
 pub use backend::access::OtherCluster;
 pub use backend::options::Options;
 pub use catalogue::Listing;
+pub use catalogue::data::RepositorySize;
+pub use catalogue::data::{CataloguedData, Placement};
 pub use catalogue::entry::{
     CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedTenant, Contents, Summary,
 };
@@ -63,12 +70,13 @@ pub use catalogue::site_archives::{ArchiveFile, SiteArchives};
 pub use catalogue::storage::{CataloguedSnapshot, Storage, Volumes};
 pub use crypto::encryption::Encryption;
 pub use crypto::signing::Keys;
+pub use data::generation::{DataKey, Generation, Mark, Repository};
 pub use documents::drills::{DrillEvidence, DrilledBackup, DrilledSite};
 pub use documents::ledger::{Purge, Restored};
 pub use documents::messages::{DeliveredMessage, DeliveredSite, DeliveryRecord};
 pub use documents::policies::StoredPolicy;
 pub use documents::records::{Record, Records};
-pub use documents::timings::{CheckedEstimate, RunTimings, SiteTiming};
+pub use documents::timings::{CheckedEstimate, FillTiming, RunTimings, SiteTiming};
 pub use documents::{Documents, drills, ledger, messages, policies, records, timings};
 pub use error::{Damage, StoreError};
 pub use ownership::{Ownership, Role, SeenOwner};

@@ -182,7 +182,7 @@ pub struct Root {
 }
 
 impl Root {
-    fn chroot(&self) -> Command {
+    pub fn chroot(&self) -> Command {
         let id = Command::new("id").arg("-u").output().expect("id runs");
         let mut command = Command::new("chroot");
         if id.stdout == b"0\n" {

@@ -16,7 +16,7 @@ use crate::{expect_matches_deployment, registry, small, tools};
 /// The tested version of `cargo auditable`, which embeds the dependency list in a binary.
 const AUDITABLE: &str = "0.7.7";
 /// Maximum size of the image archive, in bytes.
-const MAX_SIZE: usize = 30_000_000;
+const MAX_SIZE: usize = 45_000_000;
 
 fn cargo() -> Command {
     tools::cargo(Path::new(env!("CARGO_MANIFEST_DIR")))
@@ -55,6 +55,7 @@ fn cargo_image_packages_the_operator() {
     let help = expect_success(&root.run(&["run", "--help"]));
     assert!(help.contains("--store-url"), "{help}");
     expect_dns_resolution(&root);
+    assert!(root.dir.path().join("restic").is_file());
 }
 
 /// Checks that the SBOM lists every compiled crate, and no sandbox or test crate.

@@ -64,7 +64,9 @@ fn expect_matches_deployment(image: &Image, architecture: &str) {
     assert_eq!(container.get("command"), None);
 
     let files = image.files(architecture);
-    let seen: Vec<(&str, u32)> = files.iter().map(|file| (&*file.path, file.mode)).collect();
+    let seen = files.iter().map(|file| (&*file.path, file.mode));
+    let restic = [("restic", 0o755), ("restic.LICENSE", 0o644)];
+    let seen: Vec<(&str, u32)> = seen.filter(|file| !restic.contains(file)).collect();
     let expected = [
         ("etc/", 0o755),
         ("etc/ssl/", 0o755),
@@ -198,4 +200,21 @@ fn rejects_unsuitable_binaries() {
         let path = binaries[0].display().to_string();
         assert!(output_text.contains(&path), "{keyword} does not name {path}: {output_text}");
     }
+}
+
+#[test]
+fn image_contains_the_pinned_restic() {
+    let small = SmallBinary::build();
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_reprieve"));
+    let output = command.args(["image", "--with-restic"]).arg(&small.program).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let image = Image::read(&output.stdout);
+    expect_matches_deployment(&image, small::ARCHITECTURE);
+    let pins = include_str!("../../tools/restic/go.mod");
+    let version =
+        pins.split("github.com/restic/restic v").nth(1).unwrap().split_whitespace().next();
+    assert!(image.sbom(small::ARCHITECTURE).to_string().contains(version.unwrap()));
+    let Some(root) = image.unpack(small::ARCHITECTURE) else { return };
+    let printed = root.chroot().args(["/restic", "version"]).output().unwrap().stdout;
+    assert_eq!(String::from_utf8_lossy(&printed).split(' ').nth(1), version);
 }

@@ -75,6 +75,7 @@ pub fn site(index: usize, age: u8) -> SiteFacts {
             owners: vec![],
             disk: Disk::Volume(Box::new(volume)),
             snapshot: ClaimSnapshot::None,
+            is_block: false,
         }],
         held: vec![held("Deployment", HeldKind::Deployment, Some(name), json!({ "replicas": 2 }))],
         ..SiteFacts::of(from(site), vec![from(namespace)])

@@ -7,3 +7,4 @@ image: {tag: sandbox, pullPolicy: Never}
 replicaCount: 1
 # The node cannot enforce memory limits.
 resources: {limits: null}
+data: {gateway: {replicaCount: 1, resources: {limits: null}}, mover: {resources: {limits: null, requests: {cpu: 10m}}}}

@@ -146,9 +146,18 @@ spec:
                 description: "How backups protect the data in the Site's volumes. Example: `{\"snapshots\": true}`."
                 nullable: true
                 properties:
+                  copyTimeoutSeconds:
+                    description: |-
+                      How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
+                      21600 (6 hours).
+                    format: int64
+                    maximum: 172800.0
+                    minimum: 10.0
+                    nullable: true
+                    type: integer
                   exclude:
                     description: |-
-                      The PVCs to leave out, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
+                      The PVCs to leave out of snapshots and copies, as `namespace/name`, at most 64. A trailing `*` matches any suffix.
                       PVCs that `spec.claims` declares as `Scratch` are always left out. Example:
                       `["acme/shared-*"]`.
                     items:
@@ -174,6 +183,21 @@ spec:
                       ready. The Site's DeletionPolicy can also turn this on. Defaults to false.
                     nullable: true
                     type: boolean
+                  store:
+                    description: |-
+                      If true, every backup copies the files of each PVC to the backup store, and is verified only
+                      when they were checked there. Requires the chart value `data.enabled`. The Site's
+                      DeletionPolicy can also turn this on. Defaults to false.
+                    nullable: true
+                    type: boolean
+                  withoutSnapshot:
+                    anyOf:
+                    - enum:
+                      - Fail
+                      - Live
+                    description: What a backup does with a PVC that is in use and cannot have a CSI snapshot.
+                    nullable: true
+                    type: string
                 type: object
               hooks:
                 description: |-
@@ -190,6 +214,16 @@ spec:
                     items:
                       description: A hook that runs after a restore.
                       properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
                         name:
                           description: |-
                             The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
@@ -274,6 +308,16 @@ spec:
                     items:
                       description: A Job that runs once for each backup or restore.
                       properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
                         name:
                           description: |-
                             The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
@@ -351,6 +395,102 @@ spec:
                     items:
                       description: A Job that runs once for each backup or restore.
                       properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
+                        name:
+                          description: |-
+                            The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
+                            name of the Job is derived from it. Example: `dump-database`.
+                          maxLength: 40
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        onError:
+                          anyOf:
+                          - enum:
+                            - Fail
+                            - Continue
+                          description: |-
+                            What happens if the hook fails, times out, cannot be created or is lost. `Fail` fails the
+                            backup or the restore of the Site. `Continue` proceeds and records the error in the status.
+                            Defaults to `Fail`.
+                          nullable: true
+                          type: string
+                        template:
+                          description: The Job to run, in the same format as the `jobTemplate` of a CronJob.
+                          properties:
+                            metadata:
+                              description: The labels and annotations of the Job.
+                              nullable: true
+                              properties:
+                                annotations:
+                                  additionalProperties:
+                                    type: string
+                                  description: The annotations to set on the Job.
+                                  nullable: true
+                                  type: object
+                                labels:
+                                  additionalProperties:
+                                    type: string
+                                  description: The labels to set on the Job.
+                                  nullable: true
+                                  type: object
+                              type: object
+                            spec:
+                              description: |-
+                                The `spec` of a `batch/v1` Job. The operator validates it with a dry run when the Site
+                                changes, and reports the result in the Site's `HooksValid` condition. The operator sets
+                                `suspend`, `activeDeadlineSeconds` (at most `timeoutSeconds`) and `ttlSecondsAfterFinished`.
+                                `backoffLimit` defaults to 0, and the Pod's `serviceAccountName` defaults to `reprieve-app`.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                          required:
+                          - spec
+                          type: object
+                        timeoutSeconds:
+                          description: |-
+                            The maximum time from the start of the hook to its completion, including scheduling, in
+                            seconds: 1 to 86400. It becomes the Job's `activeDeadlineSeconds`. Defaults to 600.
+                          format: int64
+                          maximum: 86400.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - name
+                      - template
+                      type: object
+                    maxItems: 8
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  drillChecks:
+                    description: |-
+                      Jobs that test the restored data in a drill with `spec.data`, at most 8. They run in order in
+                      the first scratch namespace and can mount its PVCs. They never run in the Site itself.
+                    items:
+                      description: A Job that runs once for each backup or restore.
+                      properties:
+                        dump:
+                          description: |-
+                            The file name of a dump. In `beforeBackup`, the standard output of the first container's
+                            `command` is stored under this name in the backup store. In `afterRestore` and `drillChecks`,
+                            the Job gets that dump as the file `$REPRIEVE_DUMP`. Such an `afterRestore` hook runs only if
+                            the Restore sets `data.loadDumps`. Example: `shop.sql`.
+                          maxLength: 100
+                          nullable: true
+                          pattern: ^[A-Za-z0-9][-._A-Za-z0-9]*$
+                          type: string
                         name:
                           description: |-
                             The name of the hook: a DNS label of at most 40 characters that is unique in its list. The
@@ -971,14 +1111,14 @@ spec:
                     type: object
                   stage:
                     description: |-
-                      The current stage: `Queued`, `Creating`, `WaitingForReady`, `Verifying`, `RunningHooks` or
-                      `Stopped`. `Stopped` means that the Restore ended before the Site was complete, and
-                      `message` says how to resume.
+                      The current stage: `Queued`, `Creating`, `FillingVolumes`, `WaitingForReady`, `Verifying`,
+                      `RunningHooks` or `Stopped`. `Stopped` means that the Restore ended before the Site was
+                      complete, and `message` says how to resume.
                     type: string
                   stages:
                     description: |-
                       The estimated completion time of each remaining stage: `Queue`, `Create`, `WaitForReady` and
-                      `Verify`. Stages without an estimate are omitted.
+                      `Verify`. `Create` includes filling volumes. Stages without an estimate are omitted.
                     items:
                       description: The estimated completion time of a stage.
                       properties:
@@ -1210,6 +1350,28 @@ spec:
                 - Degraded
                 nullable: true
                 type: string
+              storedVolumes:
+                description: The PVCs whose data is in the backup store, as of the newest verified backup.
+                items:
+                  description: A PVC whose data is in the backup store.
+                  properties:
+                    bytes:
+                      description: The total size of its files, in bytes.
+                      format: int64
+                      type: integer
+                    claim:
+                      description: The PVC, as `namespace/name`.
+                      type: string
+                    time:
+                      description: The time that the data is from.
+                      format: date-time
+                      type: string
+                  required:
+                  - bytes
+                  - claim
+                  - time
+                  type: object
+                type: array
               unexpectedDelete:
                 description: Set if a DELETE of this Site bypassed the guard.
                 nullable: true
@@ -1991,6 +2153,11 @@ spec:
                                   unless the Backup took the snapshot itself. See `status.snapshots` for those.
                                 nullable: true
                                 type: string
+                              storedTime:
+                                description: The time of the PVC's data in the backup store. Unset if the store has none.
+                                format: date-time
+                                nullable: true
+                                type: string
                             required:
                             - claim
                             - protection
@@ -2228,6 +2395,16 @@ spec:
                           - name
                           - uid
                           type: object
+                        storedBytes:
+                          description: The size of that data, in bytes. Not in the digest.
+                          format: int64
+                          type: integer
+                        storedClaims:
+                          description: |-
+                            The number of PVCs whose data is in the backup store. The others exist only on their
+                            disks. Not in the digest.
+                          format: int64
+                          type: integer
                         tenant:
                           description: The name of the tenant.
                           type: string
@@ -2409,6 +2586,11 @@ spec:
                               keepSeconds: 2592000
                             description: The requirements for backups.
                             properties:
+                              dataBeforePurge:
+                                description: |-
+                                  If true, nothing is purged until the data of every PVC is in the backup store and was read
+                                  back in full. A PVC that cannot be copied safely requires `override`. Defaults to false.
+                                type: boolean
                               drillBeforePurge:
                                 default: false
                                 description: |-
@@ -2446,6 +2628,11 @@ spec:
                                 description: |-
                                   If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
                                   `spec.data.snapshots`. Defaults to false.
+                                type: boolean
+                              storeData:
+                                description: |-
+                                  If true, the backups of every Site under this policy copy volume data to the backup store, as
+                                  if the Site set `spec.data.store`. Defaults to false.
                                 type: boolean
                             type: object
                           blastRadius:
@@ -3099,6 +3286,12 @@ spec:
                 description: The requirements for backups.
                 nullable: true
                 properties:
+                  dataBeforePurge:
+                    description: |-
+                      If true, nothing is purged until the data of every PVC is in the backup store and was read
+                      back in full. A PVC that cannot be copied safely requires `override`. Defaults to false.
+                    nullable: true
+                    type: boolean
                   drillBeforePurge:
                     description: |-
                       If true, a RestoreDrill restores and verifies the request's own backup during the hold.
@@ -3136,6 +3329,12 @@ spec:
                     description: |-
                       If true, the backups of every Site under this policy take CSI snapshots, as if the Site set
                       `spec.data.snapshots`. Defaults to false.
+                    nullable: true
+                    type: boolean
+                  storeData:
+                    description: |-
+                      If true, the backups of every Site under this policy copy volume data to the backup store, as
+                      if the Site set `spec.data.store`. Defaults to false.
                     nullable: true
                     type: boolean
                 type: object
@@ -3486,7 +3685,7 @@ spec:
       jsonPath: .spec.purpose
       name: Purpose
       type: string
-    - description: Whether the archive was read back and every digest matched
+    - description: Whether the archive and all copied data were read back
       jsonPath: .status.conditions[?(@.type=="Verified")].status
       name: Verified
       type: string
@@ -3517,8 +3716,8 @@ spec:
       openAPIV3Schema:
         description: >-
           A Backup saves the objects in the namespaces of one Site to the backup store.
-          The operator verifies the archive by reading it back. Volume data is not in the
-          archive, but a Backup can take CSI snapshots.
+          The operator verifies the archive by reading it back. A Backup can also take CSI
+          snapshots, and copy the data of the volumes to the backup store.
         properties:
           spec:
             description: The Site to back up and the purpose of the backup.
@@ -3663,10 +3862,11 @@ spec:
                 default: []
                 description: |-
                   The conditions of the Backup. `Succeeded`: the archive is written. `Verified`: the archive
-                  was read back, and every digest and count matched. `Encrypted`: reading the archive requires
-                  a key. `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
-                  `SnapshotsReady`: every CSI snapshot can be restored. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and `Stalled` report
-                  progress.
+                  and all copied data were read back. `Encrypted`: reading the archive requires a key.
+                  `Drilled`: a RestoreDrill restored and verified it; the condition names the run.
+                  `SnapshotsReady`: every CSI snapshot can be restored. `DataStored`: every PVC and dump is in
+                  the backup store. `LossDetected`: it lacks much of an earlier backup. `Reconciling` and
+                  `Stalled` report progress.
                 items:
                   description: One aspect of the observed state of an object.
                   properties:
@@ -3706,6 +3906,101 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              data:
+                description: The volume data and dumps in the backup store.
+                nullable: true
+                properties:
+                  copies:
+                    description: One entry for each PVC and each dump.
+                    items:
+                      description: The copy of one PVC or dump.
+                      properties:
+                        consistency:
+                          description: The state of the data in a copy of a volume.
+                          enum:
+                          - Stopped
+                          - Quiesced
+                          - Snapshot
+                          - Live
+                          nullable: true
+                          type: string
+                        content:
+                          description: What the repository contains for this copy. Set once it is `Stored`.
+                          nullable: true
+                          properties:
+                            bytes:
+                              description: The total size of the files, in bytes.
+                              format: int64
+                              type: integer
+                            files:
+                              description: The number of regular files.
+                              format: int64
+                              type: integer
+                            id:
+                              description: The ID of the restic snapshot.
+                              type: string
+                            inventory:
+                              description: |-
+                                A digest of the name, type, owner, mode, size and link target of every file. A restored volume
+                                must have the same digest. Unset for dumps and `Live` copies.
+                              nullable: true
+                              type: string
+                            uploadedBytes:
+                              description: >-
+                                The bytes that the copy added to the backup store, after deduplication and
+                                compression.
+                              format: int64
+                              type: integer
+                          required:
+                          - bytes
+                          - files
+                          - id
+                          - uploadedBytes
+                          type: object
+                        message:
+                          description: What the copy is waiting for, or why it was skipped or has failed.
+                          nullable: true
+                          type: string
+                        name:
+                          description: The PVC as `namespace/name`, or the file name of the dump.
+                          type: string
+                        state:
+                          description: "The state of the copy: `Pending`, `Stored`, `Skipped` or `Failed`."
+                          enum:
+                          - Pending
+                          - Stored
+                          - Skipped
+                          - Failed
+                          type: string
+                        time:
+                          description: The time that the data is from.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        volume:
+                          description: The PersistentVolume of the PVC. Unset for a dump.
+                          nullable: true
+                          type: string
+                      required:
+                      - name
+                      - state
+                      type: object
+                    type: array
+                  generation:
+                    description: |-
+                      The restic repository, `data/SITE_ID/GENERATION` in the backup store. Example:
+                      `20261224t180000z-3fa9c01b7e55`. Unset while there is nothing to copy.
+                    nullable: true
+                    type: string
+                  temporarySnapshots:
+                    description: >-
+                      Whether the CSI snapshots exist only to be copied, and are deleted when the
+                      Backup ends.
+                    type: boolean
+                  volumes:
+                    description: Whether the Backup copies volumes. If false, it stores only dumps.
+                    type: boolean
+                type: object
               digest:
                 description: |-
                   The root digest of the objects. Backups with the same content have the same digest. Example:
@@ -3853,6 +4148,7 @@ spec:
                       - Stopped
                       - Quiesced
                       - Snapshot
+                      - Live
                       nullable: true
                       type: string
                     content:
@@ -3897,9 +4193,7 @@ spec:
                   type: object
                 type: array
               volumes:
-                description: |-
-                  The Site's PVCs and how the volume of each is protected. The archive does not contain volume
-                  data.
+                description: The Site's PVCs and how the volume of each is protected.
                 items:
                   description: A PVC and the protection of its volume.
                   properties:
@@ -3917,6 +4211,11 @@ spec:
                       description: |-
                         The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
                         unless the Backup took the snapshot itself. See `status.snapshots` for those.
+                      nullable: true
+                      type: string
+                    storedTime:
+                      description: The time of the PVC's data in the backup store. Unset if the store has none.
+                      format: date-time
                       nullable: true
                       type: string
                   required:
@@ -4027,9 +4326,16 @@ spec:
                       - Best
                       - Volume
                       - Snapshot
+                      - Store
                     description: The source of the data of restored PVCs.
                     nullable: true
                     type: string
+                  loadDumps:
+                    description: |-
+                      If true, the `afterRestore` hooks that load a `dump` run. They can overwrite a database outside
+                      the cluster. Defaults to false.
+                    nullable: true
+                    type: boolean
                   storageClasses:
                     additionalProperties:
                       maxLength: 253
@@ -4415,7 +4721,9 @@ spec:
                 has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from ==
                 oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) ==
                 (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) &&
-                has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses)
+                has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) &&
+                (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) ==
+                (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps)
             - message: only rollback.confirm can be changed; create a new Restore
               rule: >-
                 has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) &&
@@ -4850,6 +5158,7 @@ spec:
                           - Stopped
                           - Quiesced
                           - Snapshot
+                          - Live
                           nullable: true
                           type: string
                         keptVolume:
@@ -5134,15 +5443,38 @@ spec:
           A RestoreDrill tests that backups can be restored. It restores a sample of
           Sites into scratch namespaces, compares the restored objects with the backup,
           measures the time taken and deletes the scratch namespaces. It skips objects that could
-          have an effect elsewhere, such as Pods, PVCs and Ingresses.
+          have an effect elsewhere, such as Pods and Ingresses. It can also restore and
+          test the data of PVCs.
         properties:
           spec:
             description: Which backups to test, and when.
             properties:
+              data:
+                description: |-
+                  If true, the run fills new volumes from the backup store and runs each Site's
+                  `hooks.drillChecks`. A NetworkPolicy isolates the scratch namespaces. Defaults to false.
+                nullable: true
+                type: boolean
+              keepSeconds:
+                description: |-
+                  How long to keep the scratch namespaces for inspection after a run, in seconds: 1 to 2592000
+                  (30 days). This implies `data`. The next run, or deleting the drill, removes them earlier.
+                format: int64
+                maximum: 2592000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
               sample:
                 description: The backups to test. Defaults to the newest backups of three random Sites.
                 nullable: true
                 properties:
+                  atTime:
+                    description: |-
+                      With `ids`, use the newest backup taken at or before this time. Example:
+                      `2026-12-22T18:00:00Z`.
+                    format: date-time
+                    nullable: true
+                    type: string
                   backupRefs:
                     description: |-
                       The exact Backups to test, at most 100. If set, `sites` and `strategy` are ignored. Example:
@@ -5165,6 +5497,19 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  ids:
+                    description: |-
+                      The IDs of the Sites to test, at most 100. If set, `sites` and `strategy` are ignored. Example:
+                      `["site-4711"]`.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    minItems: 1
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: set
                   sites:
                     description: |-
                       The number of Sites to test, 1 to 100. Each is restored from its newest backup in the
@@ -5187,6 +5532,9 @@ spec:
                     nullable: true
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: atTime requires ids, and ids cannot be combined with backupRefs
+                  rule: "has(self.ids) ? !has(self.backupRefs) : !has(self.atTime)"
               schedule:
                 description: |-
                   The schedule in cron format (minute, hour, day of month, month, day of week), or a macro
@@ -5266,6 +5614,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              keepUntilTime:
+                description: >-
+                  When the scratch namespaces of the last run are deleted, if `spec.keepSeconds`
+                  keeps them.
+                format: date-time
+                nullable: true
+                type: string
               lastRunNow:
                 description: >-
                   The last value of the `reprieve.dev/run-now` annotation that the operator
@@ -5616,9 +5971,9 @@ spec:
                 maxItems: 10
                 type: array
               scratchNamespaces:
-                description: |-
-                  The scratch namespaces that still exist and are being deleted. The drill never deletes any
-                  other namespace.
+                description: >-
+                  The scratch namespaces that still exist. The drill never deletes any other
+                  namespace.
                 items:
                   description: >-
                     A reference to a namespace. The UID distinguishes it from a later namespace

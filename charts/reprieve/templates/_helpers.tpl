@@ -9,6 +9,11 @@ app.kubernetes.io/name: reprieve-pages
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- define "reprieve.gateway.selector" -}}
+app.kubernetes.io/name: reprieve-gateway
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
 {{- define "reprieve.metadata" -}}
 name: reprieve
 namespace: {{ .Release.Namespace }}
@@ -32,6 +37,11 @@ REPRIEVE_STORE_READ_ONLY: "true"
 {{- end }}
 {{- if ne .Values.keys.secretName "reprieve-keys" }}
 REPRIEVE_KEYS_SECRET: {{ .Values.keys.secretName | quote }}
+{{- end }}
+{{- if (.Values.data).enabled }}
+{{- $mover := dict "image" (include "reprieve.image" .) "imagePullPolicy" .Values.image.pullPolicy "imagePullSecrets" .Values.imagePullSecrets }}
+REPRIEVE_MOVER_SETTINGS: {{ merge $mover .Values.data.mover | toJson | quote }}
+REPRIEVE_DATA_MOVERS: {{ .Values.data.movers | quote }}
 {{- end }}
 {{- with .Values.pages.url }}
 REPRIEVE_PAGES_URL: {{ . | quote }}
@@ -66,6 +76,12 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- if not .Values.store.url }}
 {{- fail "store.url is required. Set the backup store, for example: --set store.url=s3://my-bucket/reprieve" }}
 {{- end }}
+{{- if and (.Values.data).enabled (not (and .Values.data.gateway .Values.data.mover)) }}
+{{- fail "the defaults for data are missing. Use --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
+{{- if and .Values.drill.data (not (.Values.data).enabled) }}
+{{- fail "drill.data requires data.enabled. Add --set data.enabled=true" }}
+{{- end }}
 {{- $existing := lookup "apps/v1" "Deployment" .Release.Namespace "reprieve" | default dict }}
 {{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" .Release.Name $existing }}
 {{- if ne $release .Release.Name }}
@@ -78,6 +94,10 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- $_ := set $drill.spec "schedule" .Values.drill.schedule }}
 {{- $_ := set $drill.spec "timeZone" .Values.drill.timeZone }}
 {{- $_ := set $drill.spec.sample "sites" .Values.drill.sites }}
+{{- if .Values.drill.data }}
+{{- $_ := set $drill.spec "data" true }}
+{{- $_ := set $drill.spec "timeoutSeconds" 21600 }}
+{{- end }}
 {{- toYaml $drill }}
 {{- end }}
 

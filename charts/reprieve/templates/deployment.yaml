@@ -113,6 +113,11 @@ spec:
             - name: keys
               mountPath: /etc/reprieve/keys
               readOnly: true
+            {{- if (.Values.data).enabled }}
+            # restic creates each new repository here.
+            - name: restic-tmp
+              mountPath: /tmp
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -121,6 +126,10 @@ spec:
           secret:
             secretName: {{ .Values.keys.secretName }}
             optional: true
+        {{- if (.Values.data).enabled }}
+        - name: restic-tmp
+          emptyDir: {}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

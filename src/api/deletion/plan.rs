@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::DeletionPolicySpec;
 use crate::api::backup::VolumeProtection;
+use crate::api::format::{counted, listed, size};
 use crate::api::references::{NamespaceRef, PlanBackup};
 use crate::api::site::{LastBackup, LastDrill};
 use crate::api::time::Time;
@@ -139,6 +140,13 @@ pub struct PlanEntity {
     /// `override`. Not in the digest.
     #[serde(default)]
     pub unprotected: i64,
+    /// The number of PVCs whose data is in the backup store. The others exist only on their
+    /// disks. Not in the digest.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub stored_claims: i64,
+    /// The size of that data, in bytes. Not in the digest.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub stored_bytes: i64,
     /// The volumes and their protection, with unprotected volumes first. Truncated to fit the
     /// status. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -197,6 +205,35 @@ pub struct PlanEntity {
     /// afterwards and the plan has a new digest. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved_digest: Option<String>,
+}
+
+impl PlanEntity {
+    /// Says how much of the entities' data is in the backup store, and which PVCs are not. Returns `None`
+    /// if they have no PVCs.
+    pub fn describe_data(entities: &[Self]) -> Option<String> {
+        let sum = |field: fn(&Self) -> i64| entities.iter().map(field).sum::<i64>();
+        let (all, stored) = (sum(|it| it.claims), sum(|it| it.stored_claims));
+        let disks = || entities.iter().flat_map(|entity| &entity.disks);
+        let mut parts = vec![];
+        if stored > 0 {
+            let time = disks().filter_map(|disk| disk.stored_time).min();
+            let time = time.map(|time| format!(" as of {time}")).unwrap_or_default();
+            let bytes = size(sum(|it| it.stored_bytes));
+            parts.push(format!("the backup store has {bytes} of {}{time}", counted(stored, "PVC")));
+        }
+        if all > stored {
+            let names =
+                disks().filter(|disk| disk.stored_time.is_none()).map(|disk| disk.claim.clone());
+            let names =
+                Some(listed(&names.collect::<Vec<_>>(), 3)).filter(|names| !names.is_empty());
+            let names = names.map(|names| format!(" ({names})")).unwrap_or_default();
+            parts.push(format!(
+                "the data of {} exists only on disks{names}, not in the backup store",
+                counted(all - stored, "PVC")
+            ));
+        }
+        (all > 0).then(|| parts.join(", and "))
+    }
 }
 
 fn is_zero(count: &i64) -> bool {

@@ -313,6 +313,14 @@ pub struct BackupRequirement {
     /// `spec.data.snapshots`. Defaults to false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub snapshots: bool,
+    /// If true, the backups of every Site under this policy copy volume data to the backup store, as
+    /// if the Site set `spec.data.store`. Defaults to false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub store_data: bool,
+    /// If true, nothing is purged until the data of every PVC is in the backup store and was read
+    /// back in full. A PVC that cannot be copied safely requires `override`. Defaults to false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub data_before_purge: bool,
 }
 
 impl Default for BackupRequirement {
@@ -323,6 +331,8 @@ impl Default for BackupRequirement {
             drilled_within_seconds: None,
             max_age_seconds: None,
             snapshots: false,
+            store_data: false,
+            data_before_purge: false,
         }
     }
 }

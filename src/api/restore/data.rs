@@ -14,10 +14,10 @@ use crate::api::time::Time;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreData {
-    /// The source of the data. `Best` uses a PVC's retained volume if that is safe, and otherwise
-    /// its snapshot. `Snapshot` uses only snapshots. `Volume` uses only the volumes that the backup
-    /// names, and recreates a missing PersistentVolume regardless of its reclaim policy. Defaults
-    /// to `Best`.
+    /// The source of the data. `Best` uses a PVC's retained volume if that is safe, then its
+    /// snapshot, then its copy in the backup store. `Snapshot` and `Store` use only that source.
+    /// `Volume` uses only the volumes that the backup names, and recreates a missing
+    /// PersistentVolume regardless of its reclaim policy. Defaults to `Best`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<DataSource>,
     /// Replaces StorageClass names in every `storageClassName` field of the restored objects, at
@@ -32,18 +32,28 @@ pub struct RestoreData {
         "additionalProperties" = {"type": "string", "minLength": 1, "maxLength": 253},
     ))]
     pub storage_classes: BTreeMap<String, String>,
+    /// If true, the `afterRestore` hooks that load a `dump` run. They can overwrite a database outside
+    /// the cluster. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub load_dumps: bool,
 }
 
 /// The source of the data of restored PVCs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum DataSource {
-    /// The retained volume if that is safe, and otherwise the snapshot.
+    /// The retained volume if that is safe, then the snapshot, then the backup store.
     #[default]
     Best,
     /// The volume that the backup names.
     Volume,
     /// The snapshot of the backup.
     Snapshot,
+    /// The copy in the backup store.
+    Store,
 }
 
 /// Replaces the volumes of an existing Site, instead of restoring missing objects.

@@ -27,7 +27,7 @@ use crate::api::time::Time;
     doc = "A RestoreDrill tests that backups can be restored. It restores a sample of Sites into \
          scratch namespaces, compares the restored objects with the backup, measures the time \
          taken and deletes the scratch namespaces. It skips objects that could have an effect \
-         elsewhere, such as Pods, PVCs and Ingresses.",
+         elsewhere, such as Pods and Ingresses. It can also restore and test the data of PVCs.",
     printcolumn(
         name = "Schedule",
         type_ = "string",
@@ -115,11 +115,25 @@ pub struct RestoreDrillSpec {
     #[serde(default = "default_timeout", deserialize_with = "timeout")]
     #[schemars(range(min = 10, max = 86400))]
     pub timeout_seconds: i64,
+    /// If true, the run fills new volumes from the backup store and runs each Site's
+    /// `hooks.drillChecks`. A NetworkPolicy isolates the scratch namespaces. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub data: bool,
+    /// How long to keep the scratch namespaces for inspection after a run, in seconds: 1 to 2592000
+    /// (30 days). This implies `data`. The next run, or deleting the drill, removes them earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 2_592_000))]
+    pub keep_seconds: Option<i64>,
 }
 
 /// The backups that a run tests.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.ids) ? !has(self.backupRefs) : !has(self.atTime)").message("atTime requires ids, and ids cannot be combined with backupRefs"))]
 pub struct DrillSample {
     /// The number of Sites to test, 1 to 100. Each is restored from its newest backup in the
     /// catalogue. If there are fewer Sites, all are tested. Defaults to 3.
@@ -139,11 +153,32 @@ pub struct DrillSample {
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"])
     )]
     pub backup_refs: Option<Vec<ObjectRef>>,
+    /// The IDs of the Sites to test, at most 100. If set, `sites` and `strategy` are ignored. Example:
+    /// `["site-4711"]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 100),
+        inner(length(min = 1, max = 253)),
+        extend("x-kubernetes-list-type" = "set")
+    )]
+    pub ids: Option<Vec<String>>,
+    /// With `ids`, use the newest backup taken at or before this time. Example:
+    /// `2026-12-22T18:00:00Z`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_time: Option<Time>,
+}
+
+impl DrillSample {
+    /// Returns whether the sample names its backups or Sites, so that nothing is chosen.
+    pub fn is_explicit(&self) -> bool {
+        self.backup_refs.is_some() || self.ids.is_some()
+    }
 }
 
 impl Default for DrillSample {
     fn default() -> Self {
-        Self { sites: default_sites(), strategy: DrillStrategy::Random, backup_refs: None }
+        let (sites, strategy) = (default_sites(), DrillStrategy::Random);
+        Self { sites, strategy, backup_refs: None, ids: None, at_time: None }
     }
 }
 
@@ -217,10 +252,12 @@ pub struct RestoreDrillStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]
     pub runs: Vec<DrillRun>,
-    /// The scratch namespaces that still exist and are being deleted. The drill never deletes any
-    /// other namespace.
+    /// The scratch namespaces that still exist. The drill never deletes any other namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scratch_namespaces: Vec<NamespaceRef>,
+    /// When the scratch namespaces of the last run are deleted, if `spec.keepSeconds` keeps them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_until_time: Option<Time>,
     /// The scheduled time of the last scheduled run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_schedule_time: Option<Time>,

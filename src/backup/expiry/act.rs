@@ -2,6 +2,7 @@
 
 use kube::Api;
 
+use super::generations;
 use super::observe::Facts;
 use crate::api::{Backup, Reason};
 use crate::backup::lists::running_restore;
@@ -32,8 +33,9 @@ pub async fn expire(
         store.unmark_expired(location).await.map_err(&failed)?;
         return Err(error);
     }
-    // Only the entry knows the snapshots, so mark them while it exists.
+    // Only the entry knows the snapshots and generations, so mark them while it exists.
     lifetime::expire(ctx, store, entry, remaining).await?;
+    generations::retire(store, entry, remaining).await?;
     store.delete_marked_archive(location).await.map_err(&failed)?;
     ctx.metrics.expired_archives.inc();
     let text = format!("deleted expired backup {} from {}", entry.backup, entry.time);

@@ -2,6 +2,7 @@
 
 mod act;
 pub mod decide;
+mod generations;
 mod history_limit;
 mod observe;
 pub(super) mod trim;
@@ -51,6 +52,7 @@ pub async fn sweep(ctx: &Context, store: &Store) -> Result<Swept> {
             swept.left_over.extend(left_over);
         }
     }
+    generations::sweep(ctx, store).await?;
     Ok(swept)
 }
 

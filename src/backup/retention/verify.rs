@@ -1,5 +1,5 @@
 //! Keeps the `Verified` condition consistent with the backup store. It becomes false if the archive
-//! cannot be read with the current keys or a snapshot is missing, and true when that is repaired.
+//! cannot be read with the current keys or a snapshot or stored data is missing, and true when that is repaired.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,8 @@ use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use crate::api::{Backup, LastBackup, Reason, Site};
+use crate::api::{Backup, DataCopy, LastBackup, Reason, Site};
+use crate::backup::data::health;
 use crate::backup::decide::reverified;
 use crate::backup::lists::{PAGE, backups_of};
 use crate::backup::snapshots::lifetime as snapshots;
@@ -51,6 +52,7 @@ async fn passes_quick_check(store: &Store, location: &str, expected: Expected) -
     let Ok(Some(entry)) = store.entry_of(location).await else { return false };
     store.read(location, expected).await.is_ok()
         && store.size_of(entry.objects_archive()).await == Some(entry.bytes)
+        && matches!(health::damage(store, &entry.site.id, &entry.data).await, Ok(None))
 }
 
 /// Returns the archive of a Backup that is or once was verified.
@@ -82,7 +84,11 @@ pub async fn site(ctx: &Context, store: &Store, id: &str) -> Result<()> {
         let read = async {
             let mut reader = store.read_backup(&location, expected, &backup.name_any()).await?;
             while reader.next_raw().await?.is_some() {}
-            reader.into_manifest()
+            reader.into_manifest()?;
+            match store.entry_of(&location).await? {
+                Some(entry) => health::damage(store, id, &entry.data).await,
+                None => Ok(None),
+            }
         };
         let damage = match read.await {
             Err(error) if error.is_transient() => {
@@ -94,7 +100,8 @@ pub async fn site(ctx: &Context, store: &Store, id: &str) -> Result<()> {
             // A newer release wrote the archive.
             Err(StoreError::Archive { damage: Damage::Format(_), .. }) => continue,
             Err(damage) => Some((Reason::ArchiveInvalid, damage.to_string())),
-            Ok(_) => match snapshots::check(ctx, store, backup).await? {
+            Ok(Some(why)) => Some((Reason::DataDamaged, why)),
+            Ok(None) => match snapshots::check(ctx, store, backup).await? {
                 Availability::Ready => None,
                 Availability::Missing(why) => Some((Reason::SnapshotMissing, why)),
                 Availability::Unknown(why) => {
@@ -139,11 +146,12 @@ async fn correct_last_backup(ctx: &Context, backups: &[Backup]) -> Result<()> {
     if good.as_ref() == current {
         return Ok(());
     }
-    patch_site_status(
-        &ctx.client,
-        name,
-        &site.uid().unwrap_or_default(),
-        json!({ "lastBackup": good }),
-    )
-    .await
+    let verified = backups.iter().rfind(|backup| backup.is_verified());
+    let copies = verified
+        .and_then(|it| it.status.as_ref()?.data.as_ref())
+        .into_iter()
+        .flat_map(|it| &it.copies);
+    let stored: Vec<_> = copies.filter_map(DataCopy::stored_volume).collect();
+    let status = json!({ "lastBackup": good, "storedVolumes": (Some(stored).filter(|all| !all.is_empty())) });
+    patch_site_status(&ctx.client, name, &site.uid().unwrap_or_default(), status).await
 }

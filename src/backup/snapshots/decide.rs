@@ -46,6 +46,12 @@ pub fn is_planned(facts: &Facts) -> bool {
         .is_some_and(|it| it.conditions.get(ConditionType::SnapshotsReady).is_some())
 }
 
+/// Whether the snapshots are taken only to be copied to the store.
+pub fn are_temporary(facts: &Facts) -> bool {
+    let data = facts.backup.status.as_ref().and_then(|status| status.data.as_ref());
+    data.is_some_and(|data| data.temporary_snapshots)
+}
+
 /// Sets the start time of new snapshots. `Stopped` holds only if the PVC is still unused when its
 /// snapshot is taken.
 pub fn started(mut all: Vec<SnapshotStatus>, users: &ClaimUsers, now: Time) -> Vec<SnapshotStatus> {
@@ -159,7 +165,7 @@ pub fn unbound(facts: &Facts, claims: &[Claim]) -> Vec<String> {
 }
 
 fn wanted<'a>(facts: &'a Facts, claims: &'a [Claim]) -> impl Iterator<Item = &'a Claim> {
-    let site = facts.site.as_ref().filter(|_| is_planned(facts));
+    let site = facts.site.as_ref().filter(|_| is_planned(facts) && !are_temporary(facts));
     claims.iter().filter(move |claim| site.is_some_and(|site| is_wanted(&site.spec, &claim.name)))
 }
 

@@ -5,26 +5,27 @@
 
 pub mod decide;
 pub mod lifetime;
-mod observe;
-mod plan;
+pub mod observe;
+pub mod plan;
 mod slots;
 
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use self::decide::{Act, Observed, is_planned};
+use self::decide::{Act, Observed, are_temporary, is_planned};
+use self::plan::LiveClaim;
 pub use self::slots::Slots;
 use super::decision::Decision;
 use super::facts::Facts;
 use crate::api::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
+use crate::cluster::objects::untyped;
 use crate::cluster::{Context, EventRecord, Result, write_status};
-use crate::snapshots::api;
 use crate::snapshots::objects::{Owner, catalogued};
 use crate::store::CataloguedSnapshot;
 
-fn owner(backup: &Backup) -> Owner {
+pub fn owner(backup: &Backup) -> Owner {
     Owner::backup(&backup.name_any(), &backup.uid().unwrap_or_default())
 }
 
@@ -33,7 +34,20 @@ fn status_of(facts: &Facts) -> BackupStatus {
 }
 
 pub fn need_plan(facts: &Facts) -> bool {
-    facts.takes_snapshots && !is_planned(facts)
+    let copies_volumes = status_of(facts).data.is_some_and(|data| data.volumes);
+    (facts.takes_snapshots || copies_volumes) && !is_planned(facts)
+}
+
+/// Whether one of these PVCs can have a snapshot, but has none in the plan.
+pub fn are_missing(facts: &Facts, claims: &[LiveClaim], classes: Option<&[Value]>) -> bool {
+    let planned = status_of(facts).snapshots;
+    claims
+        .iter()
+        .any(|live| is_clonable(live, classes) && planned.iter().all(|it| it.claim != live.name))
+}
+
+fn is_clonable(live: &LiveClaim, classes: Option<&[Value]>) -> bool {
+    live.has_data() && !live.is_block() && plan::snapshot_of(live, classes).is_ok()
 }
 
 /// Plans the snapshots and waits for their turn. Returns `None` when the hooks may start.
@@ -51,7 +65,11 @@ pub async fn prepare(ctx: &Context, slots: &Slots, facts: &mut Facts) -> Result<
 
 /// Records a snapshot for every PVC that has none yet. Returns the refusal if that is impossible.
 pub async fn plan(ctx: &Context, facts: &mut Facts) -> Result<Option<Decision>> {
-    let (claims, classes) = observe::claims(ctx, facts).await?;
+    let (mut claims, classes) = observe::claims(ctx, facts).await?;
+    // The plan of the copies decides what happens to the others.
+    if are_temporary(facts) {
+        claims.retain(|live| is_clonable(live, classes.as_deref()));
+    }
     match plan::plan(&status_of(facts).snapshots, &claims, classes.as_deref()) {
         Ok(snapshots) => record(ctx, facts, snapshots).await.map(|()| None),
         Err(why) => Ok(Some(decide::failed(facts, Reason::SnapshotUnsupported, &why, ctx.now()))),
@@ -130,7 +148,7 @@ pub async fn take(
     let finished = new.iter().zip(&observed).filter(|(it, _)| it.state == SnapshotState::Ready);
     for live in finished.filter_map(|(_, observed)| observed.snapshot.as_ref()) {
         if live["metadata"]["deletionTimestamp"].is_null() {
-            api::delete(&ctx.client, &in_any_version(live)).await?;
+            untyped::delete(&ctx.client, &untyped::in_any_version(live)).await?;
         }
     }
     Ok(match decide::until_taken(facts, ctx.now()) {
@@ -152,7 +170,7 @@ async fn perform(
         (Act::Create, _) => {
             let source = json!({ "persistentVolumeClaimName": split_claim(claim).1 });
             let spec = json!({ "source": source, "volumeSnapshotClassName": snapshot.class_name });
-            match api::create(&ctx.client, &owner.snapshot(claim, &spec)).await {
+            match untyped::create(&ctx.client, &owner.snapshot(claim, &spec)).await {
                 Err(error) => {
                     match error.status().filter(|status| matches!(status.code, 400..=404 | 422)) {
                         Some(status) => Ok(Some(status.message.chars().take(400).collect())),
@@ -165,17 +183,14 @@ async fn perform(
         (Act::Keep, Some(content)) => {
             let mut metadata = owner.metadata(claim);
             metadata["labels"][names::LABEL_KEPT] = json!(facts.backup.spec.site_ref.name);
+            if are_temporary(facts) {
+                metadata["labels"][names::LABEL_MOVER] = json!(owner.uid);
+            }
             let patch = json!({ "metadata": metadata, "spec": { "deletionPolicy": RETAIN } });
-            api::patch(&ctx.client, &in_any_version(content), patch).await.map(|_| None)
+            untyped::patch(&ctx.client, &untyped::in_any_version(content), patch)
+                .await
+                .map(|_| None)
         }
         _ => Ok(None),
     }
-}
-
-/// Limits the precondition of a write to the UID. The snapshot controllers update a new snapshot
-/// often, and neither retaining a content nor deleting its VolumeSnapshot afterwards can lose data.
-fn in_any_version(live: &Value) -> Value {
-    let mut live = live.clone();
-    live["metadata"]["resourceVersion"] = Value::Null;
-    live
 }

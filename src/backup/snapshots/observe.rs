@@ -14,8 +14,8 @@ use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::pages::in_namespaces;
+use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Error, Result};
-use crate::hold::read::api_kind;
 use crate::snapshots::api;
 use crate::snapshots::objects::Owner;
 

@@ -3,9 +3,8 @@
 use serde_json::Value;
 
 use crate::api::format::listed;
-use crate::api::{ClaimContent, ClaimRule, SiteSpec, SnapshotState, SnapshotStatus};
+use crate::api::{SiteSpec, SnapshotState, SnapshotStatus};
 use crate::cluster::objects::disks::snapshots::API_VERSION;
-use crate::cluster::objects::disks::volumes::split_claim;
 
 const DEFAULT_CLASS: &str = "snapshot.storage.kubernetes.io/is-default-class";
 /// Maximum number of PVCs that a message names.
@@ -19,10 +18,34 @@ pub struct LiveClaim {
     pub volume: Value,
 }
 
+impl LiveClaim {
+    pub fn has_data(&self) -> bool {
+        matches!(self.claim["status"]["phase"].as_str(), Some("Bound" | "Lost"))
+    }
+
+    pub fn is_block(&self) -> bool {
+        self.claim["spec"]["volumeMode"] == "Block"
+    }
+
+    /// Returns why the data of the PVC cannot be read in any way.
+    pub fn problem(&self) -> Option<String> {
+        let Self { claim, volume, .. } = self;
+        if claim["status"]["phase"] == "Lost"
+            || volume["spec"]["claimRef"]["uid"] != claim["metadata"]["uid"]
+        {
+            let name = claim["spec"]["volumeName"].as_str().unwrap_or_default();
+            return Some(format!(
+                "it has lost its volume {name}; delete the PVC, then restore the Site"
+            ));
+        }
+        let is_deleted = !claim["metadata"]["deletionTimestamp"].is_null();
+        is_deleted
+            .then(|| "it is being deleted; wait until it is gone, or restore the Site".to_owned())
+    }
+}
+
 pub fn is_wanted(site: &SiteSpec, claim: &str) -> bool {
-    let (namespace, name) = split_claim(claim);
-    ClaimRule::content_of(&site.claims, namespace, name) != Some(ClaimContent::Scratch)
-        && !site.data.as_ref().is_some_and(|data| data.excludes(claim))
+    !site.is_scratch(claim) && !site.excludes(claim)
 }
 
 /// Returns a snapshot for each bound PVC, or why some are impossible. A snapshot in `old` that has
@@ -35,9 +58,7 @@ pub fn plan(
     let mut all: Vec<SnapshotStatus> =
         old.iter().filter(|it| it.start_time.is_some()).cloned().collect();
     let mut problems = vec![];
-    let has_data =
-        |it: &&LiveClaim| matches!(it.claim["status"]["phase"].as_str(), Some("Bound" | "Lost"));
-    for live in claims.iter().filter(has_data) {
+    for live in claims.iter().filter(|it| it.has_data()) {
         match all.iter_mut().find(|it| it.claim == live.name) {
             Some(started) if live.claim["spec"]["volumeName"] == *started.volume => {}
             Some(started) => {
@@ -61,18 +82,11 @@ pub fn plan(
     ))
 }
 
-fn snapshot_of(live: &LiveClaim, classes: Option<&[Value]>) -> Result<SnapshotStatus, String> {
+pub fn snapshot_of(live: &LiveClaim, classes: Option<&[Value]>) -> Result<SnapshotStatus, String> {
     let LiveClaim { name, claim, volume } = live;
     let volume_name = claim["spec"]["volumeName"].as_str().unwrap_or_default();
-    if claim["status"]["phase"] == "Lost"
-        || volume["spec"]["claimRef"]["uid"] != claim["metadata"]["uid"]
-    {
-        return Err(format!(
-            "it has lost its volume {volume_name}; delete the PVC, then restore the Site"
-        ));
-    }
-    if !claim["metadata"]["deletionTimestamp"].is_null() {
-        return Err("it is being deleted; wait until it is gone, or restore the Site".to_owned());
+    if let Some(why) = live.problem() {
+        return Err(why);
     }
     let csi = &volume["spec"]["csi"];
     let (Some(driver), Some(handle)) = (csi["driver"].as_str(), csi["volumeHandle"].as_str())

@@ -3,6 +3,7 @@
 
 mod layout;
 mod program;
+pub(crate) mod restic;
 pub(crate) mod root;
 mod sbom;
 
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 
 use self::layout::{Layout, MANIFEST};
 use self::program::Program;
+use self::restic::Restic;
 use crate::cli::install::workload::{IMAGE, PORT, USER};
 use crate::cluster::objects::digest::digest_of;
 
@@ -27,6 +29,9 @@ pub struct Args {
     /// Binaries built by `cargo image`, one per architecture. Default: this binary.
     #[arg(value_name = "PROGRAM")]
     programs: Vec<PathBuf>,
+    /// Add restic, which copies volume data. It is built with Go, from pinned sources.
+    #[arg(long)]
+    with_restic: bool,
 }
 
 /// Writes the image to standard output.
@@ -36,12 +41,19 @@ pub fn main(args: &Args) -> Result<ExitCode> {
         bail!("the image is a tar archive; redirect it to a file: `reprieve image > reprieve.tar`");
     }
     let programs = programs(&args.programs)?;
+    let with_restic = args.with_restic && restic::has_go();
+    if args.with_restic && !with_restic {
+        eprintln!(
+            "warning: Go is not installed, so the image has no restic and cannot copy volume data"
+        );
+    }
     let mut layout = Layout::default();
     let mut manifests = vec![];
     let mut images = vec![];
     for program in &programs {
-        let image = add_image(&mut layout, program)?;
-        let sbom = add_sbom(&mut layout, program, &image);
+        let restic = with_restic.then(|| restic::build(program.architecture)).transpose()?;
+        let image = add_image(&mut layout, program, restic.as_ref())?;
+        let sbom = add_sbom(&mut layout, program, with_restic, &image);
         manifests.extend([image.clone(), sbom]);
         images.push(image);
     }
@@ -73,8 +85,8 @@ fn programs(paths: &[PathBuf]) -> Result<Vec<Program>> {
 }
 
 /// Adds the image for one architecture and returns its descriptor.
-fn add_image(layout: &mut Layout, program: &Program) -> Result<Value> {
-    let files = root::archive(&program.bytes)?;
+fn add_image(layout: &mut Layout, program: &Program, restic: Option<&Restic>) -> Result<Value> {
+    let files = root::archive(&program.bytes, restic)?;
     let config = json!({
         "architecture": program.architecture,
         "os": "linux",
@@ -100,8 +112,8 @@ fn add_image(layout: &mut Layout, program: &Program) -> Result<Value> {
 
 /// Adds the SBOM as a manifest whose subject is the image, where registries and scanners expect it.
 /// The index lists it too, so that it is copied with the image.
-fn add_sbom(layout: &mut Layout, program: &Program, image: &Value) -> Value {
-    let bill = layout.add_json(sbom::MEDIA_TYPE, &sbom::cyclonedx(&program.packages));
+fn add_sbom(layout: &mut Layout, program: &Program, with_restic: bool, image: &Value) -> Value {
+    let bill = layout.add_json(sbom::MEDIA_TYPE, &sbom::cyclonedx(&program.packages, with_restic));
     let subject = json!({
         "mediaType": image["mediaType"], "digest": image["digest"], "size": image["size"],
     });

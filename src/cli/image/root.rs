@@ -1,4 +1,4 @@
-//! Builds the image's root file system: the binary and the CA certificates.
+//! Builds the image's root file system: the binary, restic and the CA certificates.
 
 use std::io::{self, Write};
 
@@ -7,6 +7,8 @@ use pem::{EncodeConfig, LineEnding, Pem};
 use tar::{Builder, EntryType, Header};
 use webpki_root_certs::TLS_SERVER_ROOT_CERTS;
 
+use super::restic::Restic;
+
 pub const PROGRAM: &str = "reprieve";
 /// Under this name, the binary acts as the kubectl plugin.
 pub const PLUGIN: &str = "kubectl-reprieve";
@@ -14,7 +16,7 @@ pub const PLUGIN: &str = "kubectl-reprieve";
 const CERTIFICATES: &str = "etc/ssl/certs/ca-certificates.crt";
 
 /// Builds the layer. Files belong to root and have no timestamps, so the result is reproducible.
-pub fn archive(program: &[u8]) -> io::Result<Vec<u8>> {
+pub fn archive(program: &[u8], restic: Option<&Restic>) -> io::Result<Vec<u8>> {
     let mut files = Builder::new(vec![]);
     for (at, _) in CERTIFICATES.match_indices('/') {
         let mut header = header(0o755, 0);
@@ -26,6 +28,10 @@ pub fn archive(program: &[u8]) -> io::Result<Vec<u8>> {
     let mut link = header(0o755, 0);
     link.set_entry_type(EntryType::Link);
     files.append_link(&mut link, PLUGIN, PROGRAM)?;
+    if let Some(Restic { program, license }) = restic {
+        append(&mut files, "restic", 0o755, program)?;
+        append(&mut files, "restic.LICENSE", 0o644, license)?;
+    }
     files.into_inner()
 }
 

@@ -145,13 +145,15 @@ fn without_mutating() -> Vec<Value> {
 
 pub fn monthly_drill() -> api::RestoreDrill {
     let sample =
-        api::DrillSample { sites: 10, strategy: api::DrillStrategy::Oldest, backup_refs: None };
+        api::DrillSample { sites: 10, strategy: api::DrillStrategy::Oldest, ..Default::default() };
     let spec = api::RestoreDrillSpec {
         schedule: Some("0 4 1 * *".to_owned()),
         time_zone: Some("Etc/UTC".to_owned()),
         suspend: false,
         sample,
         timeout_seconds: 3600,
+        data: false,
+        keep_seconds: None,
     };
     let mut drill = api::RestoreDrill::new("monthly", spec);
     // Helm must never delete it. It may be a user's copy, and after an uninstall its finalizer would

@@ -10,6 +10,7 @@ use url::Url;
 use crate::api::RestoreDrill;
 use crate::cluster::runtime::leader_election::LeaseConfig;
 use crate::cluster::{DEFAULT_CONCURRENCY, chain};
+use crate::data::MoverSettings;
 use crate::drill;
 use crate::notify::PageSettings;
 use crate::store::{PageFiles, StoreArgs, StoreError};
@@ -77,6 +78,27 @@ pub struct Args {
         value_parser = clap::value_parser!(u16).range(1..=10_000)
     )]
     pub(super) max_snapshots: u16,
+
+    /// The image and resources of the Jobs that move volume data, as JSON. The Helm chart sets this
+    /// with `data.enabled`. If unset, no data is copied to or from the store.
+    #[arg(long, env = "REPRIEVE_MOVER_SETTINGS", value_name = "JSON", value_parser = MoverSettings::parse)]
+    pub(super) mover_settings: Option<Box<MoverSettings>>,
+
+    /// The number of volumes that are copied at the same time, from 1 to 1000. Restores go first, and
+    /// then Sites with a higher priority.
+    #[arg(
+        long,
+        env = "REPRIEVE_DATA_MOVERS",
+        value_name = "NUMBER",
+        default_value_t = 16,
+        value_parser = clap::value_parser!(u16).range(1..=1000)
+    )]
+    pub(super) data_movers: u16,
+
+    /// The restic program, with which the operator creates repositories. Default: restic beside the
+    /// operator's own program.
+    #[arg(long, env = "REPRIEVE_RESTIC", value_name = "PATH")]
+    pub(super) restic: Option<PathBuf>,
 
     /// A RestoreDrill, as JSON, to create if none has its name. The Helm chart sets this until its
     /// first upgrade.

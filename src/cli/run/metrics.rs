@@ -3,6 +3,7 @@
 
 use super::ownership::StoreMetrics;
 use crate::cluster::Metrics;
+use crate::data::metrics::DataMetrics;
 use crate::deletion::metrics::RequestMetrics;
 use crate::drill::metrics::DrillMetrics;
 use crate::hooks::HookMetrics;
@@ -19,6 +20,7 @@ pub fn all() -> Metrics {
     drop(metrics.of::<ProtectionMetrics>());
     drop(metrics.of::<DrillMetrics>());
     drop(metrics.of::<HookMetrics>());
+    drop(metrics.of::<DataMetrics>());
     drop(metrics.of::<MessageMetrics>());
     metrics
 }

@@ -8,6 +8,7 @@ mod keys_secret;
 pub(super) mod metrics;
 mod ownership;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,6 +28,7 @@ use crate::cluster::client::concurrency_limit::Limiter;
 use crate::cluster::client::fence::{Term, client_without_retries, fenced_client, limited_client};
 use crate::cluster::runtime::leader_election::{self, Attempt, Elector};
 use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown, spawn_all};
+use crate::data::{self, MoverSettings, Movers};
 use crate::notify::PageSettings;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
@@ -106,6 +108,9 @@ async fn run(args: &Args) -> Result<ExitCode> {
             takeover_after: Duration::from_secs(args.store_takeover_seconds),
             keys_secret: args.keys_secret.clone(),
             max_snapshots: args.max_snapshots,
+            mover: args.mover_settings.clone(),
+            data_movers: args.data_movers,
+            restic: args.restic.clone().unwrap_or_else(data::default_restic),
             initial_drill: args.initial_drill.clone(),
         },
         ready: ready.clone(),
@@ -140,6 +145,9 @@ struct Settings {
     takeover_after: Duration,
     keys_secret: Option<String>,
     max_snapshots: u16,
+    mover: Option<Box<MoverSettings>>,
+    data_movers: u16,
+    restic: PathBuf,
     initial_drill: Option<Box<RestoreDrill>>,
 }
 
@@ -279,7 +287,11 @@ impl Drop for ControllerTasks {
 }
 
 async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: Shutdown) {
-    let Settings { pages, takeover_after, keys_secret, max_snapshots, initial_drill } = settings;
+    let Settings { pages, takeover_after, keys_secret, max_snapshots, initial_drill, .. } =
+        settings;
+    let movers = settings.mover.map(|mover| {
+        Movers::new(ctx.clone(), store.clone(), *mover, settings.data_movers, settings.restic)
+    });
     let mut owner = ownership::Controller::new(&ctx, &store, takeover_after);
     let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
     spawn_all([
@@ -288,8 +300,10 @@ async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: S
         site::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         site::recreate::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         deletion::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        backup::run(ctx.clone(), store.clone(), max_snapshots, down.clone()).boxed(),
-        restore::run(ctx.clone(), store.clone(), down.clone()).boxed(),
+        backup::run(ctx.clone(), store.clone(), max_snapshots, movers.clone(), down.clone())
+            .boxed(),
+        restore::run(ctx.clone(), store.clone(), movers.clone(), down.clone()).boxed(),
+        data::cleanup::run(movers, down.clone()).boxed(),
         drill::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         drill::initial::create(ctx.clone(), initial_drill, down.clone()).boxed(),
         notify::run(ctx, store, pages, down).boxed(),

@@ -56,6 +56,8 @@ pub fn is_derived(live: &Value) -> bool {
             controller(live) == Some("CronJob") && instantiate != "manual"
                 || !labels[names::LABEL_HOOK].is_null()
         }
+        // The credentials of a hook that writes or loads a dump.
+        ("", "Secret") => name.starts_with("hook-") && !labels[names::LABEL_HOOK].is_null(),
         // Created for a Pod and named after it, as with generic ephemeral volumes.
         ("", "PersistentVolumeClaim") | ("resource.k8s.io", "ResourceClaim") => {
             controller(live) == Some("Pod")
@@ -73,11 +75,11 @@ pub fn is_derived(live: &Value) -> bool {
     }
 }
 
-/// Whether the object is a CronJob's or hook's Job, the Pod of a Job, or one of the operator's
+/// Whether the object is a CronJob's or hook's Job, a hook's Secret, the Pod of a Job, or one of the operator's
 /// VolumeSnapshots. These appear and disappear while the site is unchanged, and restores do not need them.
 pub fn is_ephemeral(live: &Value) -> bool {
     match (group_of(live), live["kind"].as_str().unwrap_or_default()) {
-        ("batch", "Job") | (GROUP, SNAPSHOT) => is_derived(live),
+        ("batch", "Job") | ("", "Secret") | (GROUP, SNAPSHOT) => is_derived(live),
         ("", "Pod") => controller(live) == Some("Job"),
         _ => false,
     }

@@ -15,3 +15,4 @@ pub mod pages;
 pub mod readiness;
 pub mod site_objects;
 pub(crate) mod unapproved_delete;
+pub(crate) mod untyped;

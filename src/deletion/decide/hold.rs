@@ -29,7 +29,7 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
         }
     }
     let backed_up = status.conditions.is_true(ConditionType::BackedUp);
-    effects.extend(retain_and_quarantine(input, backed_up, &mut events));
+    effects.extend(retain_and_quarantine(input, &status, &mut events));
     effects.extend(backups(input));
     let mut requeue = REQUEUE_IDLE;
     if backed_up && all_held && status.retention.is_none() && clocks_disagree(input).is_none() {

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::ResourceExt;
 
 use super::decision::Effect;
-use crate::api::{EntityPhase, Quarantine};
+use crate::api::{
+    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, EntityPhase, Quarantine,
+    Reason,
+};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::deletion::facts::SiteFacts;
@@ -27,9 +30,13 @@ const MAX_EDITS: usize = 500;
 /// workload.
 pub(super) fn retain_and_quarantine(
     input: &GateInput<'_>,
-    backed_up: bool,
+    status: &DeletionRequestStatus,
     events: &mut Vec<EventRecord>,
 ) -> Vec<Effect> {
+    // A PVC without a snapshot can be copied only after its workload has stopped.
+    let backed_up = status.conditions.get(ConditionType::BackedUp).is_some_and(|gate| {
+        gate.status == ConditionStatus::True || gate.reason == Reason::DataNotStored.as_str()
+    });
     let uid = input.facts.request_uid();
     let stops = effective_policies(input).iter().any(|p| p.quarantine == Quarantine::ScaleDown);
     let mut edits: BTreeMap<String, Edit> = BTreeMap::new();

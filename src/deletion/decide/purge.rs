@@ -14,8 +14,8 @@ use super::site_steps::next;
 use super::step::{Next, Step};
 use crate::api::format::counted;
 use crate::api::{
-    ConditionType, Conditions, DeletionPhase, DeletionRequestStatus, EntityPhase, Plan, PlanEntity,
-    Reason, RequestState, Time, Wave,
+    ConditionType, DeletionPhase, DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason,
+    RequestState, Time, Wave,
 };
 use crate::cluster::EventRecord;
 use crate::deletion::facts::entity::LiveEntity;
@@ -59,8 +59,7 @@ pub(super) fn purge(input: &GateInput<'_>, mut status: DeletionRequestStatus) ->
     };
     let mut events = vec![];
     // Maintain the hold on the remaining entities.
-    let backed_up = status.conditions.is_true(ConditionType::BackedUp);
-    let mut effects = retain_and_quarantine(input, backed_up, &mut events);
+    let mut effects = retain_and_quarantine(input, &status, &mut events);
     let mut stalled = None;
     let mut message = None;
     let mut wait = REQUEUE_BUSY;

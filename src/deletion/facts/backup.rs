@@ -59,15 +59,21 @@ pub(crate) fn backup_damage(site: &SiteFacts) -> Option<&str> {
 pub(crate) fn needs_new_backup(live: LiveEntity<'_>) -> bool {
     backup_is_outdated(live)
         || backup_damage(live.site()).is_some()
-        || backup_of(live.site()).is_some_and(lacks_snapshots)
+        || backup_of(live.site()).is_some_and(lacks_data)
+        || live.site().data_is_due
         || pending_final_snapshot(live).is_some_and(|(_, state)| state == Shutdown::Stopped)
 }
 
-/// Whether a Backup failed because of its snapshots. Unlike a hook, they can be tried again.
-fn lacks_snapshots(backup: &Backup) -> bool {
+/// Whether a Backup failed because of its snapshots or copies. Unlike a hook, they can be tried again.
+fn lacks_data(backup: &Backup) -> bool {
     let stalled = backup.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Stalled));
-    let reasons = [Reason::SnapshotFailed, Reason::SnapshotUnsupported].map(Reason::as_str);
-    stalled.is_some_and(|it| reasons.contains(&it.reason.as_str()))
+    let reasons = [
+        Reason::SnapshotFailed,
+        Reason::SnapshotUnsupported,
+        Reason::DataIncomplete,
+        Reason::DataUnsupported,
+    ];
+    stalled.is_some_and(|it| reasons.map(Reason::as_str).contains(&it.reason.as_str()))
 }
 
 /// Converts a Backup to its record in the plan. Returns `None` unless it is verified.

@@ -9,8 +9,8 @@ use kube::{Resource, ResourceExt};
 
 use super::{AppFacts, Facts, SiteFacts};
 use crate::api::{
-    App, AppliedObject, Deletion, DeletionPhase, NamespaceRef, PlanApp, PlanEntity, TargetKind,
-    Time, names,
+    App, AppliedObject, Deletion, DeletionPhase, DeletionPolicySpec, NamespaceRef, PlanApp,
+    PlanEntity, TargetKind, Time, names,
 };
 use crate::cluster::ObjectVersion;
 use crate::hold::workload::{HeldKind, HeldObject};
@@ -257,6 +257,13 @@ impl fmt::Display for PlanEntity {
 }
 
 impl Facts {
+    /// Returns the policy in the plan and the current policies.
+    pub(crate) fn all_policies(&self) -> impl Iterator<Item = &DeletionPolicySpec> {
+        let plan = self.request.status.as_ref().and_then(|status| status.plan.as_ref());
+        let planned = plan.and_then(|plan| plan.head.as_ref()).map(|head| &head.policy);
+        planned.into_iter().chain(self.policies.values().map(|policy| &policy.spec))
+    }
+
     pub fn live(&self, entity: &PlanEntity) -> Option<LiveEntity<'_>> {
         let live = match (entity.kind, entity.namespaces.first()) {
             (TargetKind::Site, _) => LiveEntity::Site(self.sites.get(&entity.name)?),

@@ -1,10 +1,10 @@
-//! Decides when a hold takes its final snapshots. The first backup of a hold precedes the quarantine,
-//! so its snapshots lack the last writes. Pure.
+//! Decides when a hold takes its final backup. The first backup of a hold precedes the quarantine, so
+//! its snapshots and copies lack the last writes. Pure.
 
 use std::collections::BTreeMap;
 
 use super::backup::backup_of;
-use super::{Shutdown, SiteFacts};
+use super::{Shutdown, SiteFacts, stored_data};
 use crate::api::{Consistency, Time};
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::disks::volumes::split_claim;
@@ -12,11 +12,15 @@ use crate::cluster::objects::disks::volumes::split_claim;
 /// How long to wait for a Pod that should be gone, for example on a failed node.
 const MAX_OVERDUE_SECONDS: i64 = 600;
 
-/// Returns the PVCs that were in use when the newest Backup took their snapshots.
+/// Returns the PVCs that were in use when the newest Backup took their snapshots or copies.
 pub(crate) fn claims_in_use(site: &SiteFacts) -> impl Iterator<Item = &str> {
     let status = backup_of(site).filter(|it| it.is_verified()).and_then(|it| it.status.as_ref());
     let all = status.into_iter().flat_map(|status| &status.snapshots);
-    all.filter(|it| it.consistency != Some(Consistency::Stopped)).map(|it| it.claim.as_str())
+    let copies = stored_data::copies(site).iter().filter(|copy| copy.volume.is_some());
+    let all = all
+        .map(|it| (&it.claim, it.consistency))
+        .chain(copies.map(|it| (&it.name, it.consistency)));
+    all.filter(|(_, state)| *state != Some(Consistency::Stopped)).map(|(claim, _)| claim.as_str())
 }
 
 /// Returns those PVCs whose Pods have stopped since, or are stopping.

@@ -12,6 +12,7 @@ pub mod matchers;
 mod planned;
 pub mod purge_ledger;
 pub mod request;
+pub mod stored_data;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -130,6 +131,8 @@ pub struct SiteFacts {
     pub claims: Vec<Claim>,
     /// The PVCs whose Pods have begun to stop since the newest Backup took their snapshots.
     pub shutdowns: BTreeMap<String, Shutdown>,
+    /// Whether the data must be copied again. See [`stored_data::is_due`].
+    pub data_is_due: bool,
     /// The custom resources that own data outside the cluster.
     pub external: Vec<ExternalObject>,
     /// Why that list may be incomplete.
@@ -168,6 +171,7 @@ impl SiteFacts {
             archive: ArchiveState::NotRead,
             claims: vec![],
             shutdowns: BTreeMap::new(),
+            data_is_due: false,
             external: vec![],
             external_read_error: None,
             held: vec![],

@@ -74,6 +74,8 @@ impl<'a> LiveEntity<'a> {
             bytes: 0,
             claims: count(self.claims().count()),
             unprotected: count(disks.iter().filter(|d| is_lost(d)).count()),
+            stored_claims: 0,
+            stored_bytes: 0,
             disks,
             external: vec![],
             external_count: 0,
@@ -91,6 +93,7 @@ impl<'a> LiveEntity<'a> {
             approved_digest: None,
         };
         self.record_external(&mut entity);
+        self.record_stored(&mut entity);
         let namespaces = site.namespaces.iter();
         let mut namespaces = namespaces
             .map(|n| NamespaceRef { name: n.name_any(), uid: n.uid().unwrap_or_default() });

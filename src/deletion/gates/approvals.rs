@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies};
-use crate::api::{Approval, DeletionRequestStatus, Reason, names};
+use crate::api::{Approval, DeletionRequestStatus, PlanEntity, Reason, names};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::matchers::anchored_regex;
 use crate::deletion::facts::request::{rejections, requester, requesters};
@@ -35,6 +35,7 @@ pub(super) fn approved(input: &GateInput<'_>) -> Verdict {
     let mut about = vec![summary::names(&input.plan.entities)];
     if input.state.is_dry_run() {
         about = vec![summary::tenants_and_retention(input.plan)];
+        about.extend(PlanEntity::describe_data(&input.plan.entities));
         about.extend(summary::warnings(&input.plan.entities));
     }
     let name = input.facts.request.name_any();

@@ -2,8 +2,8 @@
 
 use kube::ResourceExt;
 
-use super::drills;
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
+use super::{drills, stored_data};
 use crate::api::format::counted;
 use crate::api::{
     Backup, ConditionStatus, ConditionType, Conditions, PlanEntity, Reason, RequestState, Time,
@@ -123,13 +123,18 @@ pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
         if let Some((claim, state)) = pending_final_snapshot(live) {
             let message = match state {
                 Shutdown::Stopping => {
-                    format!("waiting for the Pods of PVC {claim} to stop before its final snapshot")
+                    format!("waiting for the Pods of PVC {claim} to stop before its final backup")
                 }
-                Shutdown::Stopped => format!("taking the final snapshot of PVC {claim}"),
+                Shutdown::Stopped => format!("taking the final backup of PVC {claim}"),
             };
             return Verdict::closed(Reason::WaitingForSnapshots, message);
         }
         match backup_of(live.site()) {
+            _ if live.site().data_is_due => {
+                missing.push(format!(
+                    "the data of {entity} is copied and checked again before the purge"
+                ));
+            }
             Some(backup) if is_verified(backup) => {
                 let keep = keep_until(input);
                 let mut both = initial_backup_of(live.site(), entity).into_iter().chain([backup]);
@@ -155,9 +160,11 @@ pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
             Reason::BackingUp,
             format!("{} of {} not backed up yet; {first}", missing.len(), counted(total, "entity")),
         ),
-        None => drills::missing(input).unwrap_or_else(|| {
-            Verdict::open(Reason::BackupsVerified, "every entity has a verified backup")
-        }),
+        None => {
+            stored_data::missing(input).or_else(|| drills::missing(input)).unwrap_or_else(|| {
+                Verdict::open(Reason::BackupsVerified, "every entity has a verified backup")
+            })
+        }
     }
 }
 

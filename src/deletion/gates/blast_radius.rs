@@ -4,6 +4,7 @@ use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities, policy_gone};
 use super::rate_limit;
+use super::stored_data;
 use crate::api::format::{counted, duration};
 use crate::api::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestState};
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
@@ -82,7 +83,8 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
         );
     }
     if spec.r#override.is_none()
-        && let Some(loss) = first_unretainable(input)
+        && let Some(loss) =
+            first_unretainable(input).or_else(|| stored_data::first_uncopyable(input))
     {
         let fix = advice(input, "set spec.override.justification");
         return Verdict::closed(
@@ -113,6 +115,7 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
         && first_unprotected(input).is_none()
         && first_cluster_dependency(input).is_none()
         && !may_lose_external(input)
+        && !stored_data::may_need_override(input)
     {
         return Verdict::closed(
             Reason::OverrideNotNeeded,

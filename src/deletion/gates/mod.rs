@@ -11,6 +11,7 @@ pub(crate) mod input;
 pub(crate) mod rate_limit;
 mod retention;
 mod scope;
+pub(crate) mod stored_data;
 pub(crate) mod token;
 
 use self::alerts::alerts_clear;

@@ -13,11 +13,11 @@ use super::cache::Cache;
 use super::workloads::{Sites, list_error, owners};
 use crate::cluster::client::request;
 use crate::cluster::objects::pages::{Freshness, list};
+use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Result};
 use crate::deletion::facts::api_backends::{
     ApiBackend, aggregated_api_backend, conversion_backend, webhook_backends,
 };
-use crate::hold::read::api_kind;
 
 const WEBHOOKS: [(&str, &str); 2] = [
     ("ValidatingWebhookConfiguration", "validatingwebhookconfigurations"),

@@ -38,7 +38,10 @@ use crate::cluster::{
 use crate::deletion::facts::request::{
     end_requested, next_entity, purging_entity, recorded_ending,
 };
-use crate::deletion::facts::{AppFacts, Facts, PolicyFacts, PriorPurge, SiteFacts, app_key};
+use crate::deletion::facts::{
+    AppFacts, Facts, PolicyFacts, PriorPurge, SiteFacts, app_key, stored_data,
+};
+use crate::deletion::gates;
 use crate::deletion::gates::alerts::observed_cancelling_alert;
 use crate::deletion::ledger::{purged, rate_limit};
 use crate::store::Store;
@@ -109,6 +112,11 @@ pub(crate) async fn observe(
         guard,
         ..Facts::of(request, ctx.now())
     };
+    let needs_data = gates::stored_data::required_before_purge(facts.all_policies());
+    let window_end = status.retention.as_ref().map(|window| window.end_time);
+    for site in facts.sites.values_mut() {
+        site.data_is_due = stored_data::is_due(site, needs_data, window_end, ctx.now());
+    }
     let plan = status.plan.as_ref();
     if !state.is_final() && !ends {
         facts.alerts = memory.sources.query_for_plan(ctx, plan, &facts.policies, false).await;

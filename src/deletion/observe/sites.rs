@@ -168,6 +168,7 @@ pub(super) async fn read_claims(ctx: &Context, sites: &mut Sites) -> Result<()> 
             owners: claim.owner_references().to_vec(),
             disk: disk(&claim, &volumes),
             snapshot: ClaimSnapshot::None,
+            is_block: claim.spec.as_ref().and_then(|it| it.volume_mode.as_deref()) == Some("Block"),
         };
         // Require `Bound`, because an unbound PVC may name another Site's volume.
         let status = claim.status.as_ref().and_then(|status| status.phase.as_deref());

@@ -45,6 +45,8 @@ fn leaf(entity: &PlanEntity) -> Value {
         bytes: _,
         claims: _,
         unprotected: _,
+        stored_claims: _,
+        stored_bytes: _,
         disks: _,
         external: _,
         external_count: _,

@@ -252,11 +252,12 @@ fn limit_external(entities: &mut [PlanEntity]) {
     entities.iter_mut().for_each(|entity| entity.external.truncate(limit));
 }
 
-/// Updates the external resources of an approved plan from the live objects.
+/// Updates the external resources and the stored data of an approved plan from the live objects.
 pub(crate) fn update_external(facts: &Facts, entities: &mut [PlanEntity]) {
     for entity in &mut *entities {
         if let Some(live) = facts.live(entity) {
             live.record_external(entity);
+            live.record_stored(entity);
         }
     }
     limit_external(entities);

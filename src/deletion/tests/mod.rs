@@ -12,3 +12,4 @@ mod properties_tests;
 mod random_tests;
 pub mod simulator;
 mod simulator_checks;
+mod stored_data_tests;

@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 37] {
+fn constants() -> [(&'static str, String); 39] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -25,6 +25,8 @@ fn constants() -> [(&'static str, String); 37] {
         text("$LABEL_SITE", names::LABEL_SITE),
         text("$LABEL_KEPT", names::LABEL_KEPT),
         text("$LABEL_SNAPSHOT_FOR", names::LABEL_SNAPSHOT_FOR),
+        text("$LABEL_MOVER", names::LABEL_MOVER),
+        text("$DATA_NAMESPACE", names::DATA_NAMESPACE),
         text("$LABEL_EXPIRED", names::LABEL_EXPIRED),
         text("$SNAPSHOT_PREFIX", names::SNAPSHOT_PREFIX),
         text("$LABEL_DRILL", names::LABEL_DRILL),

@@ -143,6 +143,29 @@ pub(super) fn kept_volumes() -> GuardPolicy {
                      request.resource.resource + ' ' + request.name + ' \
                      reprieve.dev/keep-disk=<reason>'",
             },
+            Check {
+                what: "Setting, changing or removing the label `reprieve.dev/mover` on a \
+                     PersistentVolume or VolumeSnapshotContent",
+                who: "the operator",
+                allow: "variables.isOperator || request.operation == 'DELETE'
+                    || variables.before[?'$LABEL_MOVER'] == variables.after[?'$LABEL_MOVER']",
+                message: "only the operator can change the label that marks a volume or snapshot as \
+                     temporary",
+                explain: "'the label $LABEL_MOVER of ' + variables.what + ' can be changed only by \
+                     the operator, which cleans up such objects' + variables.how",
+            },
+            Check {
+                what: "DELETE of a PersistentVolume by the operator's ServiceAccount",
+                who: "the operator, only for a mover's volume with the reclaim policy `Retain`; other \
+                     users, subject to RBAC",
+                allow: "!variables.isOperator || request.operation != 'DELETE' || !variables.isVolume
+                    || ('$LABEL_MOVER' in variables.before
+                        && dyn(oldObject).spec.?claimRef.?namespace.orValue('') == '$DATA_NAMESPACE'
+                        && dyn(oldObject).spec.persistentVolumeReclaimPolicy == 'Retain')",
+                message: "the operator can delete only the PersistentVolumes that it has created for movers",
+                explain: "'the operator can delete only the PersistentVolumes that it has created for \
+                     movers, and ' + variables.what + ' is not one of them' + variables.how",
+            },
         ],
     }
     .build()

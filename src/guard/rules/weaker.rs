@@ -18,6 +18,8 @@ pub(super) const WHEN_LOWER: &[&str] = &[
     "backup.keepSeconds",
     "backup.drillBeforePurge",
     "backup.snapshots",
+    "backup.storeData",
+    "backup.dataBeforePurge",
     "waves.pauseSeconds",
 ];
 
@@ -151,7 +153,8 @@ mod tests {
     #[test]
     fn policy_fields_declare_their_weaker_direction() {
         let mut spec = DeletionPolicySpec::built_in();
-        spec.backup.snapshots = true;
+        let backup = &mut spec.backup;
+        (backup.snapshots, backup.store_data, backup.data_before_purge) = (true, true, true);
         let spec = json!(spec);
         assert_eq!(spec["environment"], json!(Environment::Production));
         let known: Vec<_> = WHEN_LOWER.iter().chain(WHEN_HIGHER).collect();

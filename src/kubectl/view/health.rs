@@ -8,7 +8,7 @@ use super::reader::Reader;
 use crate::api::format::{counted, listed};
 use crate::api::{
     Backup, BackupStatus, ClaimContent, ClaimRule, Condition, ConditionStatus, ConditionType,
-    Conditions as _, DeletionPolicy, Protection, Reason, RestoreDrill, Site, Time, names,
+    Conditions as _, DeletionPolicy, Reason, RestoreDrill, Site, Time, names,
 };
 use crate::guard::{GuardKind, objects};
 
@@ -309,8 +309,7 @@ fn volume_protection(facts: &Facts) -> Finding {
         status.iter().flat_map(|status| &status.volumes).any(|volume| {
             let (namespace, name) = volume.claim.split_once('/').unwrap_or_default();
             let content = ClaimRule::content_of(&site.spec.claims, namespace, name);
-            volume.protection == Protection::None
-                && content.is_none_or(|it| it == ClaimContent::Data)
+            volume.is_unprotected() && content.is_none_or(|it| it == ClaimContent::Data)
         })
     };
     let names: Vec<String> =
@@ -318,8 +317,7 @@ fn volume_protection(facts: &Facts) -> Finding {
     if names.is_empty() {
         return match facts.sites.len() - newest.len() {
             0 => good(
-                "every volume in the newest Backups is retained or has a snapshot (the backup \
-                 store contains no volume data)",
+                "every volume in the newest Backups is retained, has a snapshot or is in the backup store",
             ),
             n => no_evidence(format!(
                 "whether volumes are protected: {} without a verified Backup object",
@@ -329,8 +327,8 @@ fn volume_protection(facts: &Facts) -> Finding {
     }
     bad(
         format!("volumes would be deleted with their PVCs in {}", listed(&names, MAX_LISTED)),
-        "Set the reclaim policy of the volumes to Retain, or set spec.data.snapshots on the Site, and \
-         take a new backup. See docs/snapshots.md",
+        "Set the reclaim policy of the volumes to Retain, or set spec.data.store or spec.data.snapshots \
+         on the Site, and take a new backup. See docs/volume-data.md",
     )
 }
 

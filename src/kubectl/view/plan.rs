@@ -40,6 +40,9 @@ pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
         text += &reader.table(&head, rows);
         text +=
             &format!("{}\n", summarize(&plan.totals.unwrap_or_default(), request.spec.target.kind));
+        if let Some(data) = PlanEntity::describe_data(&plan.entities) {
+            text += &format!("Volume data: {data}\n");
+        }
         for warning in warnings(&plan.entities).into_iter().chain(external(&plan.entities)) {
             text += &format!("! {warning}\n");
         }
@@ -184,11 +187,12 @@ mod tests {
         let reader = Reader::for_test("2026-12-21T12:00:00Z", None);
         let request = request("Site", plan);
         let text = super::plan(&request, &reader, false);
-        let expected: [&[&str]; 6] = [
+        let expected: [&[&str]; 7] = [
             &["ID", "TENANT", "SITE", "APPS", "OBJECTS", "DISKS", "LAST BACKUP"],
             &["site-1", "Acme Corp", "s-site-1", " 17 ", "2 retained", "3 hours"],
             &["site-2", r#""Globex\u{202e}""#, "s-site-2", "1 of 3 unprotected", "none"],
             &["2 Sites", "2 Apps", "34 objects", "2 namespaces"],
+            &["5 PVCs", "not in the backup store"],
             &["! ", "volumes", ": site-2"],
             &["! ", ": DaemonSet/n/agent"],
         ];

@@ -8,6 +8,9 @@
 //! | Service | Type ClusterIP, without its addresses and node ports |
 //! | RoleBinding | Subjects in the site's namespaces move to the scratch namespaces |
 //! | `afterRestore` hooks | Run only if they set `safeInDrills` |
+//! | With data: PVC | Kept if its data is in the store. The restore fills a new volume for it |
+//! | With data: NetworkPolicy | Skipped, because it would weaken the drill's isolation |
+//! | With data: `drillChecks` | Run after the `afterRestore` hooks |
 //! | Kinds that `rule` does not list, and cluster-scoped objects | Skipped |
 //!
 //! Skipped and changed objects are counted and reported in `notProved`.
@@ -16,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::api::{AfterRestoreHook, NotProved, names};
+use crate::api::{AfterRestoreHook, Hook, NotProved, names};
 use crate::cluster::objects::canonical::{TOKEN, canonical_form};
 use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::key::{ObjectKey, group_of};
@@ -31,6 +34,9 @@ const NO_PODS: &str = "scaled to zero, so Pod startup was not tested";
 const ANNOTATIONS: &str = "created without annotations, which could trigger other controllers";
 const UNSAFE_HOOK: &str = "not run, because safeInDrills is not set";
 const INVALID_HOOK: &str = "not run, because its definition is invalid";
+const NOT_STORED: &str = "skipped, because the backup has no copy of its data in the backup store";
+const NO_CHECK: &str = "restored, but not tested, because the Site had no drillChecks";
+const ISOLATION: &str = "not tested; it works only if the network plugin enforces NetworkPolicies";
 const OWNERS: &str = "created without references to owners outside the drill";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,8 +78,7 @@ fn rule(key: &ObjectKey) -> Rule {
         ("", "Pod") => LeaveOut("skipped, because it would run"),
         ("apps", "DaemonSet") => LeaveOut("skipped, because it would run on every node"),
         ("", "PersistentVolumeClaim") => LeaveOut(
-            "skipped, because it would bind or provision a volume; backups do not contain volume \
-             data",
+            "skipped, because it would provision a volume; to test volume data, set spec.data",
         ),
         ("networking.k8s.io", "Ingress")
         | ("gateway.networking.k8s.io" | "route.openshift.io", _) => {
@@ -97,6 +102,8 @@ pub struct DrillTransform {
     not_proved: BTreeMap<(String, &'static str), i64>,
     /// The hooks to run. Set once the Site has been read.
     hooks: Option<DrillHooks>,
+    /// The PVCs and dumps in the store. `None` if the drill does not include data.
+    stored: Option<BTreeSet<String>>,
 }
 
 impl DrillTransform {
@@ -110,7 +117,18 @@ impl DrillTransform {
             namespaces: BTreeSet::new(),
             not_proved: BTreeMap::new(),
             hooks: None,
+            stored: None,
         })
+    }
+
+    /// Makes the drill restore these PVCs and dumps.
+    pub fn include_data(&mut self, stored: BTreeSet<String>) {
+        self.stored = Some(stored);
+        self.not_proved.insert(("network isolation".to_owned(), ISOLATION), 1);
+    }
+
+    fn is_stored(&self, name: &str) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.contains(name))
     }
 
     pub fn not_proved(&self) -> Vec<NotProved> {
@@ -151,6 +169,15 @@ impl DrillTransform {
             _ if entry.state == ObjectState::Finished => Rule::LeaveOut(
                 "skipped, because it had finished and a restore would not run it again",
             ),
+            rule if self.stored.is_none() => rule,
+            _ if entry.key.is_pvc() => {
+                let namespace = entry.key.namespace.as_deref().unwrap_or_default();
+                let is_stored = self.is_stored(&format!("{namespace}/{}", entry.key.name));
+                if is_stored { Rule::Keep } else { Rule::LeaveOut(NOT_STORED) }
+            }
+            Rule::Keep if entry.key.kind == "NetworkPolicy" => {
+                Rule::LeaveOut("skipped, because it might allow traffic to leave the drill")
+            }
             rule => rule,
         };
         if let Rule::LeaveOut(why) = rule {
@@ -189,6 +216,12 @@ impl DrillTransform {
         for hook in all {
             let name = hook["name"].as_str().unwrap_or_default().to_owned();
             let why = match serde_json::from_value::<AfterRestoreHook>(hook) {
+                Ok(hook)
+                    if hook.safe_in_drills
+                        && hook.hook.dump.as_ref().is_some_and(|it| !self.is_stored(it)) =>
+                {
+                    "not run, because the drill does not include its dump"
+                }
                 Ok(hook) if hook.safe_in_drills => {
                     wanted.hooks.push(hook.hook);
                     continue;
@@ -197,6 +230,25 @@ impl DrillTransform {
                 Err(_) => INVALID_HOOK,
             };
             *self.not_proved.entry((format!("afterRestore hook {name}"), why)).or_default() += 1;
+        }
+        let checks = site["spec"]["hooks"]["drillChecks"].as_array().cloned().unwrap_or_default();
+        let stored = self.stored.as_ref().map_or(0, BTreeSet::len) as i64;
+        if checks.is_empty() && stored > 0 {
+            self.not_proved.insert(("data".to_owned(), NO_CHECK), stored);
+        }
+        for check in checks {
+            let what = format!("drill check {}", check["name"].as_str().unwrap_or_default());
+            match serde_json::from_value::<Hook>(check) {
+                // The prefix keeps a check apart from an `afterRestore` hook of the same name.
+                Ok(check) if stored > 0 => {
+                    wanted.hooks.push(Hook { name: format!("check-{}", check.name), ..check })
+                }
+                Ok(_) => drop(
+                    self.not_proved
+                        .insert((what, "not run, because the drill includes no data"), 1),
+                ),
+                Err(_) => drop(self.not_proved.insert((what, INVALID_HOOK), 1)),
+            }
         }
         self.hooks = Some(wanted);
     }

@@ -201,3 +201,28 @@ fn runs_only_hooks_that_are_safe_in_drills() {
         [line("broken", INVALID_HOOK), line("unsafe", UNSAFE_HOOK), line("unsaid", UNSAFE_HOOK)]
     );
 }
+
+#[test]
+fn a_drill_with_data_keeps_stored_pvcs_and_drops_what_could_weaken_its_isolation() {
+    let hook = |name: &str| json!({"name": name, "template": {"spec": {}}, "safeInDrills": true, "dump": name});
+    let hooks =
+        json!({"afterRestore": [hook("stored"), hook("missing")], "drillChecks": [hook("stored")]});
+    let site = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": "acme"}, "spec": {"hooks": hooks}});
+    let claim = object("v1", "PersistentVolumeClaim", json!({"volumeName": "production"}));
+    let policy = object("networking.k8s.io/v1", "NetworkPolicy", json!({"egress": [{}]}));
+    for (stored, has_claim, has_policy, expected) in [
+        (None, false, true, &[][..]),
+        (Some(&["stored"][..]), false, false, &["stored", "check-stored"]),
+        (Some(&["acme/x"]), true, false, &["check-stored"]),
+    ] {
+        let mut drill = transform("r-1", "acme");
+        if let Some(names) = stored {
+            drill.include_data(names.iter().map(ToString::to_string).collect());
+        }
+        drill.apply(entry(&site, "Ready"));
+        let hooks = drill.hooks().into_iter().flat_map(|wanted| wanted.hooks);
+        assert_eq!(hooks.map(|hook| hook.name).collect::<Vec<_>>(), expected, "{stored:?}");
+        assert_eq!(rewrite(&mut drill, &claim).is_some(), has_claim, "{stored:?}");
+        assert_eq!(rewrite(&mut drill, &policy).is_some(), has_policy, "{stored:?}");
+    }
+}

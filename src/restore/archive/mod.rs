@@ -4,6 +4,7 @@ pub mod claims;
 pub mod derived;
 pub mod drill_transform;
 pub mod index;
+pub mod isolation;
 mod item;
 mod notices;
 pub mod plan;

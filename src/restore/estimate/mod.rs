@@ -5,7 +5,7 @@
 //! time are each fitted as a line over the number of objects. In each trial, every site gets the
 //! line's value times the error of a random finished site. It also gets a random site's wait for
 //! workloads and, if it has `afterRestore` hooks, a random hook duration. The trial then simulates
-//! the queue.
+//! the queue. Volumes that are filled from the store have their own line and their own queue.
 //!
 //! Effects that all sites of a run share, such as a slow API server, do not average out. Neither do
 //! effects that the model omits. Each trial therefore has a common factor, centered on the ratio of
@@ -14,6 +14,7 @@
 //! vary more, they are narrowed.
 
 pub mod statistics;
+mod volumes;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,6 +23,8 @@ use std::time::Duration;
 use crate::api::{EstimateBasis, StageEstimate, Time};
 use fastrand::Rng;
 use statistics::{Line, Waits, normal};
+use volumes::{FillModel, MoverPool};
+pub use volumes::{FillSample, PendingFill, work_of};
 
 const TRIALS: u32 = 200;
 /// The combined weight of all earlier runs, in sites of this run. Once this many sites have
@@ -49,7 +52,7 @@ const MIN_CHANGE_SECONDS: f64 = 2.0;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Sample {
     pub objects: u64,
-    /// From the first created object to the last.
+    /// From the first created object to the last. See [`Sample::with_slot_time`].
     pub create: Duration,
     /// From then until everything that was ready in the backup was ready again. `None` if the
     /// restore did not wait.
@@ -61,6 +64,12 @@ pub struct Sample {
 }
 
 impl Sample {
+    /// Counts everything else that occupied a slot as creation: reading the archive, polling, repeated
+    /// read-backs and status writes. The queue is limited by that time, not by the stages alone.
+    pub fn with_slot_time(self, slot_time: Duration) -> Self {
+        Self { create: self.create.max(slot_time.saturating_sub(self.verify)), ..self }
+    }
+
     /// The time from the first object to the end.
     pub fn total(&self) -> Duration {
         self.create + self.ready.unwrap_or_default() + self.verify + self.hooks.unwrap_or_default()
@@ -72,6 +81,10 @@ impl Sample {
 pub struct Measurements {
     pub this_run: Vec<Sample>,
     pub earlier: Vec<Sample>,
+    pub fills_of_this_run: Vec<FillSample>,
+    pub earlier_fills: Vec<FillSample>,
+    /// The number of volumes that are filled in parallel.
+    pub movers: usize,
     /// For each finished run, the actual remaining time at the current progress, divided by
     /// [`End::model`].
     pub errors: Vec<f64>,
@@ -80,7 +93,7 @@ pub struct Measurements {
 }
 
 /// An unfinished site. Lists of these are in queue order.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Pending {
     pub objects: u64,
     pub stage: Stage,
@@ -89,6 +102,8 @@ pub struct Pending {
     pub stuck: Duration,
     /// Whether hooks run after verification.
     pub hooks: bool,
+    /// The volumes that must be filled before its workloads are created.
+    pub volumes: Vec<PendingFill>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -157,9 +172,19 @@ pub struct Estimate {
     pub stages: Vec<Vec<(Milestone, Remaining)>>,
     pub this_run: usize,
     pub earlier: usize,
+    /// The time that all durations count from. `None` means now.
+    pub made: Option<Time>,
 }
 
 impl Estimate {
+    /// Returns the ETA to publish for one of this estimate's durations. See [`Eta::of`].
+    pub fn eta(&self, left: Remaining, previous: Option<Eta>, now: Time) -> Eta {
+        let age = self.made.map_or(0, |made| now.seconds_since(made)).max(0).unsigned_abs();
+        let left_now =
+            |then: Duration| then.saturating_sub(Duration::from_secs(age)).max(MIN_REMAINING);
+        Eta::of(Remaining { p50: left_now(left.p50), p90: left_now(left.p90) }, previous, now)
+    }
+
     /// Returns the number of samples behind the estimate.
     pub fn basis(&self) -> EstimateBasis {
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
@@ -188,10 +213,12 @@ pub struct End {
 }
 
 /// Estimates the remaining time of the pending sites with `slots` sites in parallel. Returns `None`
-/// if there are no samples or no pending sites.
+/// if there are no pending sites, or no samples for their objects or their volumes.
 pub fn estimate(known: &Measurements, pending: &[Pending], slots: usize) -> Option<Estimate> {
     let basis = Basis::of(known)?;
-    if pending.is_empty() {
+    if pending.is_empty()
+        || basis.fills.is_none() && pending.iter().any(|it| !it.volumes.is_empty())
+    {
         return None;
     }
     let mut random = Rng::with_seed(0x5eed);
@@ -249,6 +276,7 @@ pub fn estimate(known: &Measurements, pending: &[Pending], slots: usize) -> Opti
         stages: per_site.iter().zip(pending).map(stages).collect(),
         this_run: known.this_run.len(),
         earlier: known.earlier.len(),
+        made: None,
     })
 }
 
@@ -272,11 +300,17 @@ fn run_trial(basis: &Basis, pending: &[Pending], slots: usize, random: &mut Rng)
     let started = |site: &Pending| site.stage != Stage::Queued;
     let (running, queued): (Vec<_>, Vec<_>) =
         pending.iter().enumerate().partition(|(_, site)| started(site));
+    let mut movers = basis.fills.as_ref().map(|model| MoverPool::new(model, basis.movers));
+    let mut fill = |site: &Pending, is_running: bool, start: f64, random: &mut Rng| {
+        let volumes = site.volumes.iter().filter(|it| it.elapsed.is_some() == is_running);
+        volumes.filter_map(|it| Some(movers.as_mut()?.add(it, start, random))).fold(start, f64::max)
+    };
+    let begun: Vec<f64> = pending.iter().map(|site| fill(site, true, 0.0, random)).collect();
     for (index, site) in running.into_iter().chain(queued) {
         let SecondsLeft { create, waiting, verify, hooks } = basis.draw(site, random);
         let soonest = if free.len() < slots { 0 } else { free.pop().map_or(0, |Reverse(at)| at) };
         let start = soonest as f64 / 1e6;
-        let created = start + create;
+        let created = fill(site, false, start, random).max(begun[index]) + create;
         let ready = created + waiting;
         timelines[index] = Some(Timeline {
             started: start as f32,
@@ -284,7 +318,7 @@ fn run_trial(basis: &Basis, pending: &[Pending], slots: usize, random: &mut Rng)
             ready: ready as f32,
             done: (ready + verify + hooks) as f32,
         });
-        // A site does not occupy a slot while it waits for workloads or hooks.
+        // A site does not occupy a slot while it waits for volumes, workloads or hooks.
         free.push(Reverse(((start + create + verify) * 1e6) as u64));
     }
     timelines.into_iter().flatten().collect()
@@ -318,17 +352,24 @@ struct Basis {
     waits: Waits,
     ready_timeout: Option<f64>,
     hooks: Waits,
+    fills: Option<FillModel>,
+    movers: usize,
+}
+
+/// Returns the samples of this run and of earlier ones, each with its weight.
+fn weighted<'a, T>(this_run: &'a [T], earlier: &'a [T]) -> Vec<(&'a T, f64)> {
+    let weight = if this_run.is_empty() {
+        1.0
+    } else {
+        (EARLIER_RUNS_WEIGHT / earlier.len() as f64).min(1.0)
+    };
+    this_run.iter().map(|it| (it, 1.0)).chain(earlier.iter().map(|it| (it, weight))).collect()
 }
 
 impl Basis {
     /// Returns `None` if there are no samples.
     fn of(known: &Measurements) -> Option<Self> {
-        let earlier = match (known.this_run.is_empty(), known.earlier.len()) {
-            (true, _) => 1.0,
-            (false, many) => (EARLIER_RUNS_WEIGHT / many as f64).min(1.0),
-        };
-        let all: Vec<(&Sample, f64)> = known.this_run.iter().map(|sample| (sample, 1.0)).collect();
-        let all = [all, known.earlier.iter().map(|sample| (sample, earlier)).collect()].concat();
+        let all = weighted(&known.this_run, &known.earlier);
         if all.is_empty() {
             return None;
         }
@@ -359,7 +400,17 @@ impl Basis {
         };
         let (waits, hooks) = (waits(|sample| sample.ready), waits(|sample| sample.hooks));
         let timeout = known.ready_timeout.map(|timeout| timeout.as_secs_f64());
-        Some(Self { create, verify, drawn, waits, ready_timeout: timeout, hooks })
+        let fills = FillModel::of(&weighted(&known.fills_of_this_run, &known.earlier_fills));
+        Some(Self {
+            create,
+            verify,
+            drawn,
+            waits,
+            ready_timeout: timeout,
+            hooks,
+            fills,
+            movers: known.movers,
+        })
     }
 
     /// Whether the wait for workloads has been measured or does not apply.

@@ -21,7 +21,7 @@ fn queued(objects: u64) -> Pending {
 }
 
 fn at(objects: u64, stage: Stage) -> Pending {
-    Pending { objects, stage, stuck: Duration::ZERO, hooks: false }
+    Pending { objects, stage, stuck: Duration::ZERO, hooks: false, volumes: vec![] }
 }
 
 fn known(this_run: Vec<Sample>) -> Measurements {
@@ -214,7 +214,7 @@ fn adds_hook_time_only_to_sites_with_hooks() {
         // A hook that exceeds all samples is expected to run as long again.
         (with(at(10, Stage::RunningHooks(secs(90.0)))), 90.0),
     ] {
-        let p50 = all(&known, &[site], 1).p50.as_secs_f64();
+        let p50 = all(&known, std::slice::from_ref(&site), 1).p50.as_secs_f64();
         assert!((p50 - expected).abs() < expected * 0.03, "{site:?}: {p50}");
     }
     let end = end(&known, &[with(queued(10)), queued(10)], 1);
@@ -222,6 +222,44 @@ fn adds_hook_time_only_to_sites_with_hooks() {
     // Running hooks always have some time left.
     let late = all(&known, &[with(at(10, Stage::RunningHooks(secs(59.9))))], 1);
     assert!(late.p50 >= MIN_REMAINING, "{late:?}");
+}
+
+#[test]
+fn volumes_take_time_by_their_bytes_and_files_and_share_the_movers() {
+    let fill = |bytes, files, elapsed| PendingFill { work: work_of(bytes, files), elapsed };
+    let with = |volumes: Vec<PendingFill>| Pending { volumes, ..queued(10) };
+    let mut known = Measurements { movers: 2, ..known(vec![sample(10, 0.0, 0.0, 0.0)]) };
+    let (gib, sites) = (1 << 30, |count| vec![with(vec![fill(1 << 30, 1, None)]); count]);
+    assert_eq!(estimate(&known, &sites(1), 4), None, "no volume was measured");
+    // Ten seconds, and twenty for each GiB.
+    let took = |gibs: i64| FillSample {
+        work: work_of(gibs * gib, 1),
+        duration: secs(10.0 + 20.0 * gibs as f64),
+    };
+    known.earlier_fills = vec![took(1), took(3)];
+    for (pending, expected) in [
+        (sites(2), 30.0),
+        (sites(6), 90.0),
+        (vec![with(vec![fill(10 * gib, 1, None)])], 210.0),
+        (vec![with(vec![fill(0, 389_120, None)])], 210.0),
+        (vec![with(vec![fill(gib, 1, None); 3])], 60.0),
+        (vec![with(vec![fill(gib, 1, Some(secs(20.0)))])], 10.0),
+    ] {
+        let p50 = all(&known, &pending, 4).p50.as_secs_f64();
+        assert!((p50 - expected).abs() < expected * 0.03, "{pending:?}: {p50}");
+    }
+}
+
+#[test]
+fn an_estimate_counts_down_until_the_next_one() {
+    let made: Time = serde_json::from_str("\"2026-11-23T07:00:00Z\"").unwrap();
+    let estimate = estimate(&known(vec![sample(10, 1.0, 0.0, 0.0)]), &[queued(10)], 1).unwrap();
+    let estimate = Estimate { made: Some(made), ..estimate };
+    let left = Remaining { p50: secs(30.0), p90: secs(40.0) };
+    for (after, expected) in [(0, (30, 40)), (20, (30, 40)), (38, (43, 43))] {
+        let eta = estimate.eta(left, None, made.plus_seconds(after));
+        assert_eq!((eta.expected.seconds_since(made), eta.no_later.seconds_since(made)), expected);
+    }
 }
 
 #[test]
@@ -276,7 +314,7 @@ fn takes_the_spread_from_past_errors() {
     let took = (0..30).map(|_| (0.8 * normal(random.f64())).exp());
     let unlike = known(took.map(|seconds| sample(10, seconds, 0.0, 0.0)).collect());
     let width = |errors: Vec<f64>| {
-        let all = all(&Measurements { errors, ..unlike.clone() }, &[queued(100); 3], 3);
+        let all = all(&Measurements { errors, ..unlike.clone() }, &vec![queued(100); 3], 3);
         all.p90.as_secs_f64() / all.p50.as_secs_f64()
     };
     let (first, alike) = (width(vec![]), width([1.05, 0.95].repeat(10)));

@@ -8,6 +8,7 @@ use kube::Client;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::fills::Fills;
 use super::outcome::{WriteError, WriteResponse};
 use super::recorded::Recorded;
 use super::reserved_volumes::ReservedVolumes;
@@ -53,6 +54,12 @@ impl<'a> ObjectWriter<'a> {
             reserved: ReservedVolumes::default(),
             recorded: None,
         }
+    }
+
+    /// Makes the writer record the volumes that it fills, for the site's later attempts.
+    pub fn with_fills(mut self, fills: &Fills) -> Self {
+        self.recorded.iter_mut().for_each(|recorded| recorded.fills = fills.clone());
+        self
     }
 }
 

@@ -5,6 +5,7 @@ pub mod client;
 mod create;
 pub mod diff;
 mod existing;
+pub mod fills;
 pub mod outcome;
 pub mod owners;
 pub mod pending_claims;
@@ -14,6 +15,7 @@ mod reserved_volumes;
 pub mod revisions;
 pub mod snapshot_contents;
 pub mod snapshots;
+mod stored;
 pub mod two_phase;
 pub mod volumes;
 
@@ -22,10 +24,10 @@ pub use diff::is_unfinished;
 pub use diff::{Cause, Difference, check_unchanged, created_by_us, differences, is_default_object};
 pub use outcome::{LiveObject, WriteError, WriteOutcome, Written};
 pub use owners::OwnerPatch;
+pub use recorded::Recorded;
 pub use reserved_volumes::ReservedVolumes;
 pub use snapshot_contents::Contents;
 pub use volumes::{awaited_volume, describe_replaced_volume};
 
 #[cfg(test)]
 mod tests;
-pub use recorded::Recorded;

@@ -57,7 +57,8 @@ impl ObjectWriter<'_> {
                 if let Some(why) = warnings.about(&key.name, *volume) {
                     return Some(format!(
                         "PVC {namespace}/{}: {why}; if its volume no longer exists, cancel the \
-                         Restore, delete the workload and the PVC, and restore with --from=snapshot",
+                         Restore, delete the workload and the PVC, and restore with --from=snapshot \
+                         or --from=store",
                         key.name
                     ));
                 }

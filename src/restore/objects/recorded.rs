@@ -1,5 +1,5 @@
 //! Gets the data of a PVC back from what its catalogue entry records: the PersistentVolume, which a
-//! new cluster creates again, and the snapshot.
+//! new cluster creates again, the snapshot, and the copy in the store.
 
 use std::collections::BTreeMap;
 
@@ -9,34 +9,48 @@ use kube::Api;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
+use super::fills::Fills;
 use super::outcome::WriteError;
 use super::reserved_volumes::ReservedVolumes;
 use crate::api::{DataSource, Reason, RestoreData};
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::{Context, EventRecord, create_if_absent};
+use crate::data::Movers;
+use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::storage_classes;
 use crate::restore::job::Job;
 use crate::snapshots::api::check_storage_class;
 use crate::snapshots::objects::{Owner, provision_from};
 use crate::snapshots::staging::{Availability, stage};
-use crate::store::{CataloguedSnapshot, OtherCluster, Storage, Store, StoreError};
+use crate::store::{CataloguedData, CataloguedSnapshot, OtherCluster, Storage, Store, StoreError};
 
 /// The outcome of trying one source: a description, or the reason why it cannot be used.
 pub type Tried = Result<String, String>;
 
 pub struct Recorded<'a> {
-    ctx: &'a Context,
-    store: &'a Store,
-    job: &'a Job,
-    owner: Owner,
+    pub(super) ctx: &'a Context,
+    pub(super) store: &'a Store,
+    pub(super) job: &'a Job,
+    pub(super) owner: Owner,
+    pub(super) movers: Option<&'a Movers>,
+    pub fills: Fills,
     options: &'a RestoreData,
     /// The records of the job's backups, newest first. Most restores never read them.
     records: OnceCell<Vec<Record>>,
 }
 
+/// The copy of a PVC in the store.
+pub struct Stored<'a> {
+    pub data: &'a CataloguedData,
+    /// The size of the volume that was copied. It can exceed what the PVC requests.
+    pub capacity: &'a Value,
+}
+
 struct Record {
     storage: Storage,
     volumes: BTreeMap<String, Value>,
+    data: Vec<CataloguedData>,
 }
 
 /// What is known about the cluster in which a backup was taken.
@@ -82,8 +96,57 @@ impl<'a> Recorded<'a> {
         job: &'a Job,
         owner: Owner,
         options: &'a RestoreData,
+        movers: Option<&'a Movers>,
     ) -> Self {
-        Self { ctx, store, job, owner, options, records: OnceCell::new() }
+        Self {
+            ctx,
+            store,
+            job,
+            owner,
+            movers,
+            fills: Fills::default(),
+            options,
+            records: OnceCell::new(),
+        }
+    }
+
+    /// Returns the name under which the job restores a PVC of the backup. A drill moves it.
+    pub(super) fn restored_name(&self, claim: &str) -> String {
+        let (namespace, name) = split_claim(claim);
+        let scratch = DrillTransform::of(self.job, &self.owner.uid).map(|it| it.scratch(namespace));
+        format!("{}/{name}", scratch.as_deref().unwrap_or(namespace))
+    }
+
+    /// Returns the newest copy of a PVC's volume in the store. With it comes the backup's own snapshot if
+    /// that is not older, because a snapshot is restored faster.
+    pub(super) async fn stored(
+        &self,
+        claim: &str,
+        volume: Option<&str>,
+    ) -> Result<Option<(Stored<'_>, Option<&CataloguedSnapshot>)>, WriteError> {
+        let mut snapshot = None;
+        for record in self.records().await? {
+            let has_volume = record
+                .volumes
+                .get(claim)
+                .is_some_and(|it| it["metadata"]["name"].as_str() == volume);
+            let own = record
+                .storage
+                .snapshot_of(claim)
+                .filter(|it| has_volume && it.backup_uid.is_some());
+            snapshot = snapshot.or(own);
+            let is_its = |it: &&CataloguedData| {
+                it.volume.is_some()
+                    && it.volume.as_deref() == volume
+                    && self.restored_name(&it.name) == claim
+            };
+            if let Some(data) = record.data.iter().find(is_its) {
+                let capacity = &record.volumes.get(&data.name).unwrap_or(&Value::Null)["spec"]["capacity"]
+                    ["storage"];
+                return Ok(Some((Stored { data, capacity }, snapshot)));
+            }
+        }
+        Ok(None)
     }
 
     pub fn source(&self) -> DataSource {
@@ -98,7 +161,12 @@ impl<'a> Recorded<'a> {
             {
                 let Some(entry) = self.store.entry_of(&backup.location).await? else { continue };
                 let volumes = self.store.volumes_of(&entry).await?;
-                all.extend(entry.storage.map(|storage| Record { storage: *storage, volumes }));
+                let data = entry.data;
+                all.extend(entry.storage.map(|storage| Record {
+                    storage: *storage,
+                    volumes,
+                    data,
+                }));
             }
             Ok(all)
         };

@@ -1,5 +1,6 @@
 //! Finds the data for a PVC whose PersistentVolume is not available. The sources, in order: a volume
-//! that a user has reserved, the recorded volume, the backup's own snapshot, and a user's snapshot.
+//! that a user has reserved, the recorded volume, the backup's own snapshot, its copy in the store, and
+//! a user's snapshot.
 
 use serde_json::{Value, json};
 
@@ -27,7 +28,7 @@ impl ObjectWriter<'_> {
         let claim = format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name);
         let mut gone = gone.to_owned();
         let reserved = match self.source() {
-            DataSource::Snapshot => None,
+            DataSource::Snapshot | DataSource::Store => None,
             _ => self.reserved.find(self.client, key).await?,
         };
         if let (None, Some((name, true)), Some(recorded)) = (&reserved, old, &self.recorded) {
@@ -48,9 +49,15 @@ impl ObjectWriter<'_> {
                 Ok(format!("{gone}. The PVC gets the volume {volume}, which was reserved for it"))
             }
             None if self.source() == DataSource::Volume => {
-                Err(format!("{gone}. Snapshots are not used, because spec.data.from is Volume"))
+                Err(format!("{gone}. No other source is used, because spec.data.from is Volume"))
             }
-            None => self.use_any_snapshot(key, (&claim, old), gone, snapshots, body).await?,
+            None => match self.use_store(desired, (&claim, old), body).await? {
+                Some(notice) => Ok(format!("{gone}. {notice}")),
+                None if self.source() == DataSource::Store => {
+                    Err(format!("{gone}. The backup has no copy of its data in the backup store"))
+                }
+                None => self.use_any_snapshot(key, (&claim, old), gone, snapshots, body).await?,
+            },
         };
         match found {
             Ok(notice) => {
@@ -72,6 +79,38 @@ impl ObjectWriter<'_> {
                 Err(WriteError::Failed(Reason::DiskMissing, why))
             }
         }
+    }
+
+    /// Uses the PVC's copy in the store, or the snapshot that it was made from. Returns `None` if there is
+    /// no copy.
+    async fn use_store(
+        &self,
+        desired: &DesiredObject<'_>,
+        (claim, old): (&str, Option<&str>),
+        body: &mut Value,
+    ) -> Result<Option<String>, WriteError> {
+        let Some(recorded) =
+            self.recorded.as_ref().filter(|_| self.source() != DataSource::Snapshot)
+        else {
+            return Ok(None);
+        };
+        let Some((stored, snapshot)) = recorded.stored(claim, old).await? else { return Ok(None) };
+        if let Some(snapshot) = snapshot
+            && self.source() == DataSource::Best
+            && !recorded.fills.contains(claim)
+        {
+            match recorded.use_snapshot(snapshot, body).await {
+                Ok(Ok(notice)) => return Ok(Some(notice)),
+                Ok(Err(_)) | Err(WriteError::Failed(..)) => {}
+                Err(WriteError::Retry(reason, why)) => {
+                    return Err(WriteError::Retry(
+                        reason,
+                        format!("{why}; to skip it, add --from=store"),
+                    ));
+                }
+            }
+        }
+        recorded.fill(desired, claim, &stored, body).await.map(Some)
     }
 
     async fn use_any_snapshot(

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::{Api, Client, ResourceExt};
 use tokio::sync::Mutex;
 
+use crate::api::names;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, Pages, Result};
 
@@ -36,7 +37,9 @@ fn reserved_for(volume: &PersistentVolume) -> Option<ObjectKey> {
         claim.namespace.as_deref(),
         claim.name.as_deref()?,
     );
-    volume.metadata.deletion_timestamp.is_none().then_some(key)
+    // A volume that a mover has filled belongs to its Restore, and may be from another backup.
+    let is_filled = volume.labels().contains_key(names::LABEL_MOVER);
+    (volume.metadata.deletion_timestamp.is_none() && !is_filled).then_some(key)
 }
 
 impl ReservedVolumes {

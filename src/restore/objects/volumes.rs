@@ -108,9 +108,9 @@ impl ObjectWriter<'_> {
             }
             return Ok(None);
         };
-        if self.source() == DataSource::Snapshot {
+        if let from @ (DataSource::Snapshot | DataSource::Store) = self.source() {
             let gone = format!(
-                "the Restore does not use the volume {name}, because spec.data.from is Snapshot"
+                "the Restore does not use the volume {name}, because spec.data.from is {from:?}"
             );
             *notice =
                 self.replace_volume(desired, Some((name, false)), &gone, snapshots, body).await?;

@@ -148,6 +148,9 @@ fn plan_volume(
         manifest: manifest.to_string(),
     };
     let from = data_source(&facts.restore);
+    if from == DataSource::Store {
+        return Err("a rollback cannot use the backup store; see docs/volume-data.md".to_owned());
+    }
     let snapshot = source.entry.storage.as_ref().and_then(|storage| storage.snapshot_of(claim));
     if let Some(snapshot) =
         snapshot.filter(|_| wanted.volume.is_none() && from != DataSource::Volume)

@@ -9,31 +9,33 @@ use super::progress::{SiteProgress, SitesProgress, WAIT_TIMEOUT};
 use crate::api::{Reason, Restore, StageEstimate, Time};
 use crate::cluster::Metrics;
 use crate::restore::estimate::{
-    Estimate, Eta, Measurements, Milestone, Pending, Remaining, Sample, SiteEstimate, Stage,
-    estimate,
+    Estimate, Eta, FillSample, Measurements, Milestone, Pending, PendingFill, Remaining, Sample,
+    SiteEstimate, Stage, estimate,
 };
 use crate::restore::job::Job;
 use crate::restore::metrics::RestoreMetrics;
 use crate::restore::site::stage::{SiteStage, Stages};
 use crate::store::timings::FORMAT;
-use crate::store::{CheckedEstimate, RunTimings, SiteTiming, Store};
+use crate::store::{CheckedEstimate, FillTiming, RunTimings, SiteTiming, Store};
 
 /// How many earlier Restores to read, and how many drills.
 const MAX_RUNS: usize = 20;
+/// Without earlier runs, one in this many sites must finish before there is an estimate.
+const FIRST_SHARE: usize = 10;
 const MAX_STORED_SITES: usize = 200;
 /// The minimum interval between estimates.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// Wait this multiple of the time that the last estimate took, because estimating thousands of
 /// sites is slow.
 const THROTTLE_FACTOR: u32 = 100;
-/// The maximum interval between estimates. The remaining time does not count down in between.
+/// The maximum interval between estimates.
 const MAX_INTERVAL: Duration = Duration::from_secs(20);
 /// The minimum interval between ETA updates of one Site.
 const ETA_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of Sites that get a new ETA per round, because each is an API write.
 const MAX_ETA_UPDATES: usize = 3;
 /// The percentages of restored objects at which the estimate is saved for comparison.
-const CHECKPOINTS: [u8; 3] = [10, 50, 90];
+const CHECKPOINTS: [u8; 4] = [0, 10, 50, 90];
 /// Shorter durations say nothing about the accuracy of estimates.
 const MIN_CHECKED_DURATION: Duration = Duration::from_secs(6);
 
@@ -65,8 +67,8 @@ struct Checkpoint {
 
 impl Forecast {
     /// Loads the timings of earlier runs. If the backup store is unavailable, the forecast uses
-    /// only this run instead of waiting.
-    pub async fn load(store: &Store, drill: bool) -> Self {
+    /// only this run instead of waiting. `movers` is zero if the Restore fills no volumes.
+    pub async fn load(store: &Store, drill: bool, movers: usize) -> Self {
         let mut runs = vec![];
         for drills in [false, true] {
             match store.last_timings(drills, MAX_RUNS).await {
@@ -79,7 +81,9 @@ impl Forecast {
                 Err(error) => tracing::warn!(%error, "cannot read the timings of earlier restores"),
             }
         }
-        Self::from(&runs, drill)
+        let mut forecast = Self::from(&runs, drill);
+        forecast.measurements.movers = movers;
+        forecast
     }
 
     fn from(runs: &[RunTimings], drill: bool) -> Self {
@@ -105,10 +109,15 @@ impl Forecast {
                 estimate.actual_milliseconds as f64 / estimate.model_milliseconds.max(1) as f64;
             (estimate.at_percent, ratio)
         };
+        let fill = |it: &FillTiming| FillSample {
+            work: it.work,
+            duration: Duration::from_millis(it.milliseconds),
+        };
         Self {
             drill,
             measurements: Measurements {
                 earlier: runs.iter().flat_map(sites).collect(),
+                earlier_fills: runs.iter().flat_map(|run| &run.fills).map(fill).collect(),
                 ready_timeout: (!drill).then_some(WAIT_TIMEOUT),
                 ..Measurements::default()
             },
@@ -152,12 +161,31 @@ impl Forecast {
         // Sites without a queue position come last.
         let place = |site: &SiteProgress| site.prepared.as_ref().and_then(|p| p.place);
         open.sort_by_key(|(_, site)| (place(site).is_none(), place(site)));
-        let pending: Vec<Pending> =
-            open.iter().map(|(job, site)| pending(job, site, stages.get(&job.name))).collect();
+        // Until a site is prepared, nothing is known about its volumes.
+        if self.measurements.movers > 0 && sites.values().all(|site| site.prepared.is_none()) {
+            return;
+        }
+        let will_fill = !sites.values().any(has_found_its_volumes);
+        let pending: Vec<Pending> = open
+            .iter()
+            .map(|(job, site)| pending(job, site, stages.get(&job.name), will_fill))
+            .collect();
+        self.measurements.fills_of_this_run = fills(sites);
         let percent = percent(jobs, sites);
         self.measurements.this_run = sites.values().filter_map(|m| m.durations).collect();
+        // Without earlier runs, the first few sites would give a hopeful estimate: the quick ones finish
+        // first, and on a cluster that is still idle.
+        let is_similar = |it: &Sample| self.drill || it.ready.is_some();
+        let finished = self.measurements.this_run.len();
+        if !self.measurements.earlier.iter().any(is_similar)
+            && finished * FIRST_SHARE < finished + pending.len()
+        {
+            self.measurements.this_run.clear();
+        }
         self.measurements.errors = self.errors_at(percent);
-        self.latest = estimate(&self.measurements, &pending, slots).map(Arc::new);
+        let made = Some(chrono::Utc::now().into());
+        self.latest = estimate(&self.measurements, &pending, slots)
+            .map(|it| Arc::new(Estimate { made, ..it }));
         self.names = open.into_iter().map(|(job, _)| job.name.clone()).collect();
         self.indices = self.names.iter().cloned().zip(0..).collect();
         self.save_checkpoint(percent);
@@ -203,7 +231,7 @@ impl Forecast {
                 let of_stage = match *stage {
                     // The last stage ends at the ETA, so both must show the same time.
                     Milestone::Verify => eta,
-                    _ => Eta::of(*left, None, now),
+                    _ => latest.eta(*left, None, now),
                 };
                 StageEstimate {
                     stage: stage.as_str().to_owned(),
@@ -222,7 +250,7 @@ impl Forecast {
             let sites = self.names.iter().map(String::as_str).zip(&end.sites);
             sites.filter_map(|(name, left)| Some((name, (*left)?))).collect()
         });
-        let eta = |site: &&str| Some(Eta::of(*left.get(site)?, None, now));
+        let eta = |site: &&str| Some(self.latest.as_ref()?.eta(*left.get(site)?, None, now));
         let etas: Vec<Option<Eta>> = sites.iter().map(eta).collect();
         for (site, eta) in sites.iter().zip(&etas) {
             if let Some(eta) = eta {
@@ -235,7 +263,8 @@ impl Forecast {
     /// Returns the Sites whose ETA needs an update: first those whose ETA has passed, then in queue
     /// order. Skips sites that have finished since the latest estimate.
     pub fn changed_etas(&mut self, sites: &SitesProgress, now: Time) -> Vec<(String, Eta)> {
-        let Some(end) = self.latest.as_ref().and_then(|latest| latest.end.as_ref()) else {
+        let Some((latest, end)) = self.latest.as_ref().and_then(|it| Some((it, it.end.as_ref()?)))
+        else {
             return vec![];
         };
         let ended = |name| sites.get(name).is_some_and(|site: &SiteProgress| site.ended.is_some());
@@ -245,7 +274,7 @@ impl Forecast {
             let published = self.published_etas.get(name);
             let passed = published.is_some_and(|(eta, _)| eta.expected <= now);
             let recent = published.is_some_and(|(_, at)| at.elapsed() < ETA_INTERVAL) && !passed;
-            let eta = Eta::of(left, published.map(|(eta, _)| *eta), now);
+            let eta = latest.eta(left, published.map(|(eta, _)| *eta), now);
             if !recent && published.is_none_or(|(old, _)| *old != eta) {
                 all.push((passed, name.clone(), eta));
             }
@@ -273,6 +302,10 @@ impl Forecast {
             return None;
         }
         durations.sort_by_key(|(name, _)| *name);
+        let fills = fills(sites);
+        let fills = fills.iter().step_by(fills.len().div_ceil(MAX_STORED_SITES).max(1));
+        let fills =
+            fills.map(|it| FillTiming { work: it.work, milliseconds: milliseconds(it.duration) });
         let step = durations.len().div_ceil(MAX_STORED_SITES);
         let sites = durations.into_iter().step_by(step).map(|(_, sample)| SiteTiming {
             objects: sample.objects,
@@ -306,6 +339,7 @@ impl Forecast {
             start_time: restore.status.as_ref().and_then(|status| status.start_time)?,
             parallelism: restore.spec.parallelism,
             sites: sites.collect(),
+            fills: fills.collect(),
             estimates,
         })
     }
@@ -331,7 +365,20 @@ fn percent(jobs: &[Job], sites: &SitesProgress) -> i64 {
     if total > 0 { done * 100 / total } else { 0 }
 }
 
-fn pending(job: &Job, site: &SiteProgress, stage: Option<SiteStage>) -> Pending {
+fn fills(sites: &SitesProgress) -> Vec<FillSample> {
+    sites.values().flat_map(|site| site.attempt.fills.samples()).collect()
+}
+
+/// Whether a site with data in the store got its volumes in another way. The sites that have not
+/// started are then expected to do the same.
+fn has_found_its_volumes(site: &SiteProgress) -> bool {
+    let has_data = site.prepared.as_ref().is_some_and(|prepared| !prepared.volumes.is_empty());
+    has_data
+        && site.attempt.fills.is_empty()
+        && (site.attempt.created.is_some() || site.durations.is_some())
+}
+
+fn pending(job: &Job, site: &SiteProgress, stage: Option<SiteStage>, will_fill: bool) -> Pending {
     let (done, total) = site.objects();
     let count = |n: i64| u64::try_from(n).unwrap_or(0);
     let objects = count(if total > 0 { total } else { job.backup.objects });
@@ -349,13 +396,19 @@ fn pending(job: &Job, site: &SiteProgress, stage: Option<SiteStage>) -> Pending 
             let waited = since.map_or(Duration::ZERO, |since| since.elapsed());
             (Stage::WaitingForReady(waited), Duration::ZERO)
         }
+        (_, Some(Reason::FillingVolumes), _) => (Stage::Creating(count(done)), Duration::ZERO),
         (_, Some(_), _) => (Stage::Creating(count(done)), started),
         (_, None, Some(SiteStage::Verifying)) => (Stage::Verifying, Duration::ZERO),
         _ => (Stage::Creating(count(done)), Duration::ZERO),
     };
     let hooks = site.prepared.as_ref().is_some_and(|prepared| prepared.hooks)
         || matches!(stage, Stage::RunningHooks(_));
-    Pending { objects, stage, stuck, hooks }
+    let mut volumes = site.attempt.fills.pending();
+    if will_fill && site.attempt.fills.is_empty() && site.attempt.created.is_none() {
+        let expected = site.prepared.iter().flat_map(|prepared| &prepared.volumes);
+        volumes.extend(expected.map(|work| PendingFill { work: *work, elapsed: None }));
+    }
+    Pending { objects, stage, stuck, hooks, volumes }
 }
 
 #[cfg(test)]

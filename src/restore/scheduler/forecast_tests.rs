@@ -39,6 +39,8 @@ fn run(seconds: u64, drill: bool) -> RunTimings {
         "sites": [{ "objects": 10, "createMilliseconds": seconds * 1000,
                     "readyMilliseconds": 0, "verifyMilliseconds": 0 }],
         "estimates": [
+            { "atPercent": 0, "earlierSites": 30, "modelMilliseconds": 100_000, "expectedMilliseconds": 110_000, "noLaterMilliseconds": 150_000,
+              "actualMilliseconds": 120_000 },
             { "atPercent": 10, "earlierSites": 30, "modelMilliseconds": 100_000, "expectedMilliseconds": 110_000, "noLaterMilliseconds": 150_000,
               "actualMilliseconds": 120_000 },
             { "atPercent": 90, "earlierSites": 30, "modelMilliseconds": 10_000, "expectedMilliseconds": 10_000, "noLaterMilliseconds": 15_000,
@@ -68,7 +70,7 @@ fn starts_from_earlier_runs_and_adapts_to_this_one() {
     assert_eq!(nothing.latest(), None);
 
     let mut forecast = Forecast::from(&[run(20, false)], false);
-    assert_eq!(forecast.errors_at(0), [1.2]);
+    assert_eq!(forecast.errors_at(10), [1.2]);
     assert_eq!(forecast.errors_at(80), [9.0]);
     let drills = Forecast::from(&[run(20, true)], false);
     assert!(drills.errors.is_empty(), "drill errors must not apply to restores: {drills:?}");
@@ -86,6 +88,23 @@ fn starts_from_earlier_runs_and_adapts_to_this_one() {
     forecast.force_refresh(&jobs, &sites, &stages, 1);
     let now = p50(&forecast).unwrap();
     assert!((45..=200).contains(&now), "two sites of 20 s or 100 s each: {now}");
+}
+
+/// The first sites to finish are the quick ones, so they are no basis for the others.
+#[test]
+fn the_first_restore_has_no_estimate_until_a_tenth_of_its_sites_have_finished() {
+    let jobs: Vec<Job> = (0..30).map(|number| job(&number.to_string(), 10)).collect();
+    let (mut sites, mut forecast) = (SitesProgress::new(), Forecast::from(&[], false));
+    for (number, has_estimate) in [(0, false), (1, false), (2, true)] {
+        let done = SiteProgress {
+            durations: Some(took(1)),
+            ended: Some(Err(vec![])),
+            ..SiteProgress::default()
+        };
+        sites.insert(number.to_string(), done);
+        forecast.force_refresh(&jobs, &sites, &Stages::default(), 1);
+        assert_eq!(p50(&forecast).is_some(), has_estimate, "{number}");
+    }
 }
 
 /// After a restart, only the result of a verified site is known.
@@ -143,6 +162,7 @@ fn stores_estimates_with_the_actual_duration() {
         total: 10,
         fresh: false,
         hooks: false,
+        volumes: vec![],
         index: None,
         place: Some((1, 2)),
     });

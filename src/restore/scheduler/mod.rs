@@ -40,6 +40,7 @@ struct FinishedAttempt<'a> {
     notices: Vec<RestoreFailure>,
     progress: AttemptProgress,
     waiting_since: Option<(Reason, Instant)>,
+    took: Duration,
 }
 
 impl Scheduler<'_> {
@@ -94,6 +95,7 @@ impl Scheduler<'_> {
                 let mut waiting_since = site.waiting_since;
                 let (cancellable, context) = (self.cancellable, self.context);
                 running.push(async move {
+                    let began = Instant::now();
                     let (attempt, notices) =
                         cancellable.attempt(job, &prepared, &mut progress, &done).await;
                     let attempt = attempt.map_err(|interrupted| {
@@ -107,7 +109,8 @@ impl Scheduler<'_> {
                         let refused = refused.unwrap_or_default();
                         context.record_missing_events(job, verified, &notices, refused).await;
                     }
-                    FinishedAttempt { place, job, settled, notices, progress, waiting_since }
+                    let took = began.elapsed();
+                    FinishedAttempt { place, job, settled, notices, progress, waiting_since, took }
                 });
             }
             if running.is_empty() {
@@ -151,7 +154,8 @@ impl Scheduler<'_> {
 
     /// Stores the outcome of an attempt, and queues the site again if it is waiting.
     fn record_attempt(&mut self, queue: &mut Queue, finished: FinishedAttempt<'_>) {
-        let FinishedAttempt { place, job, settled, notices, progress, waiting_since } = finished;
+        let FinishedAttempt { place, job, settled, notices, progress, waiting_since, took } =
+            finished;
         if matches!(settled, Err(Interrupted::Waiting(..))) {
             queue.requeue(place, &job.name);
         } else {
@@ -160,6 +164,9 @@ impl Scheduler<'_> {
         }
         let site = self.sites.entry(job.name.clone()).or_default();
         site.attempt = progress;
+        // The time before a site's volumes are filled counts as part of that.
+        site.slot_time =
+            if site.attempt.started.is_some() { site.slot_time + took } else { Duration::ZERO };
         // When many sites wait, drop the index to bound memory. The next attempt reads it again.
         if queue.aside().len() > MAX_CACHED_INDICES {
             site.attempt.index = None;
@@ -170,10 +177,11 @@ impl Scheduler<'_> {
         }
         site.record(settled);
         if site.ended.is_some() {
-            site.durations = site.attempt.durations;
+            site.durations = site.attempt.durations.map(|it| it.with_slot_time(site.slot_time));
             let created = site.attempt.created.take();
             site.refused = created.map(|created| created.refused).unwrap_or_default();
-            site.attempt = AttemptProgress::default();
+            site.attempt =
+                AttemptProgress { fills: site.attempt.fills.clone(), ..AttemptProgress::default() };
         }
         // Even a failed attempt may have created objects.
         if let Some(prepared) = &mut site.prepared {

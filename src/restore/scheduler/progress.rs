@@ -20,6 +20,9 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 
 const HOOK_PAUSE: Duration = Duration::from_secs(3);
 
+/// Most polls of a site that waits for its volumes make no request.
+const FILL_PAUSE: Duration = Duration::from_millis(500);
+
 const RECENTLY_CREATED: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -41,6 +44,8 @@ pub struct SiteProgress {
     pub refused: Vec<RestoreFailure>,
     pub ended: Option<Result<VerifiedSite, Vec<RestoreFailure>>>,
     pub started: Option<Instant>,
+    /// How long all of its attempts have occupied a slot.
+    pub slot_time: Duration,
     /// The stage durations, once the site is verified.
     pub durations: Option<Sample>,
     pub reported_stage: Option<SiteStage>,
@@ -90,7 +95,11 @@ impl SiteProgress {
                 let pause = self.next_attempt.map_or(PAUSE.0, |(_, pause)| pause);
                 // Poll hooks more often, because a poll is one small read and the site is out of
                 // service meanwhile.
-                let max_pause = if reason == Reason::HookRunning { HOOK_PAUSE } else { PAUSE.1 };
+                let max_pause = match reason {
+                    Reason::HookRunning => HOOK_PAUSE,
+                    Reason::FillingVolumes => FILL_PAUSE,
+                    _ => PAUSE.1,
+                };
                 let pause = pause.min(max_pause);
                 self.next_attempt = Some((Instant::now() + pause, (pause * 3 / 2).min(max_pause)));
                 self.waiting = Some((reason, why));

@@ -80,6 +80,7 @@ mod tests {
                 total: 1,
                 fresh: true,
                 hooks: false,
+                volumes: vec![],
                 index: None,
                 place: Some((place, 9)),
             };

@@ -109,7 +109,9 @@ impl RestoreContext {
         restrict_to_app(job, app, plan)?;
         let kinds = self.kinds_for(plan).await?;
         let since = json!(live.meta().creation_timestamp);
-        let writer = self.writer(job, &kinds, since.as_str().unwrap_or_default());
+        let writer = self
+            .writer(job, &kinds, since.as_str().unwrap_or_default())
+            .with_fills(&progress.fills);
         skip_existing_pvcs(&writer, plan).await?;
         owners::resolve_external(&writer, plan).await?;
         if progress.created.is_none() {

@@ -12,6 +12,7 @@ use crate::restore::archive::{Index, Plan};
 use crate::restore::estimate::Sample;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::LiveObject;
+use crate::restore::objects::fills::Fills;
 use crate::store::StoreError;
 
 /// The outcome of one attempt. A verified site matches its backup, and its workloads are ready.
@@ -79,6 +80,7 @@ pub struct AttemptProgress {
     /// The verification result and its notices. Set when only the hooks remain.
     pub verified: Option<(VerifiedSite, Vec<RestoreFailure>)>,
     pub hooks_started: Option<Instant>,
+    pub fills: Fills,
 }
 
 impl AttemptProgress {
@@ -179,6 +181,8 @@ pub struct Prepared {
     /// Whether the Site was just created. Otherwise some of its objects may exist.
     pub fresh: bool,
     pub hooks: bool,
+    /// The work for each volume that may have to be filled from the backup store, largest first.
+    pub volumes: Vec<u64>,
     /// The index of the archive, if preparation read it. The first attempt reuses it.
     pub index: Option<Arc<Index>>,
     /// The queue position and the length of the queue.
@@ -189,7 +193,16 @@ impl Prepared {
     /// Returns the state for an existing Site without hooks.
     pub fn new(priority: i32, since: Time, plan: &Plan) -> Self {
         let (total, index) = (plan.total(), Some(plan.index.clone()));
-        Self { priority, since, total, fresh: false, hooks: false, index, place: None }
+        Self {
+            priority,
+            since,
+            total,
+            fresh: false,
+            hooks: false,
+            volumes: vec![],
+            index,
+            place: None,
+        }
     }
 }
 

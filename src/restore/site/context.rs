@@ -15,11 +15,12 @@ use crate::api::{OnConflict, Reason, Restore, RestoreData, Site, Time, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result, request_verification};
+use crate::data::Movers;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
 use crate::restore::job::{Earlier, Job, JobScope, failure};
 use crate::restore::objects::{Contents, ObjectWriter, Recorded, ReservedVolumes};
 use crate::snapshots::objects::Owner;
-use crate::store::{RawEntry, Store};
+use crate::store::{CataloguedData, RawEntry, Store};
 
 /// How long API discovery results are reused within a Restore.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
@@ -47,6 +48,7 @@ pub struct RestoreContext {
     pub run_hooks: bool,
     pub reserved: ReservedVolumes,
     pub data: RestoreData,
+    pub movers: Option<Movers>,
 }
 
 impl RestoreContext {
@@ -63,7 +65,7 @@ impl RestoreContext {
         job: &'a Job,
         earlier: &[Earlier],
     ) -> Result<JobReader<'a>, Interrupted> {
-        JobReader::open(&self.store, job, earlier, &self.uid, &self.data.storage_classes).await
+        JobReader::open(&self.store, job, earlier, &self.uid, &self.data).await
     }
 
     /// Whether the Restore selects single objects. The Site then stays in service and is not
@@ -232,6 +234,11 @@ impl RestoreContext {
         }))
     }
 
+    /// Reads which PVCs and dumps the job's backup has in the store.
+    pub async fn stored_data(&self, job: &Job) -> Result<Vec<CataloguedData>, Interrupted> {
+        reader::stored_data(&self.store, job).await
+    }
+
     pub fn sites(&self) -> Api<Site> {
         Api::all(self.cluster.client.clone())
     }
@@ -247,7 +254,8 @@ impl RestoreContext {
         writer.contents = self.contents.clone();
         writer.reserved = self.reserved.clone();
         let owner = Owner::restore(restore, &self.uid);
-        writer.recorded = Some(Recorded::new(&self.cluster, &self.store, job, owner, &self.data));
+        let (ctx, movers) = (&self.cluster, self.movers.as_ref());
+        writer.recorded = Some(Recorded::new(ctx, &self.store, job, owner, &self.data, movers));
         writer
     }
 

@@ -5,12 +5,16 @@
 use std::sync::atomic::AtomicI64;
 use std::time::{Duration, Instant};
 
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::Api;
+
 use super::attempt::{AttemptProgress, Interrupted, Preparation, Prepared};
 use super::context::RestoreContext;
 use super::stage::SiteStage;
 use super::{create, verify};
-use crate::api::{Reason, Restore, SiteDrill, VerifiedSite};
-use crate::restore::archive::Plan;
+use crate::api::{DataSource, Reason, Restore, SiteDrill, VerifiedSite};
+use crate::cluster::create_if_absent;
+use crate::restore::archive::{Plan, isolation};
 use crate::restore::job::{DrillHooks, Job};
 use crate::restore::objects::owners;
 
@@ -45,7 +49,7 @@ impl RestoreContext {
         without_site(plan);
         let kinds = self.kinds_for(plan).await?;
         let since = self.created.to_string();
-        let writer = self.writer(job, &kinds, &since);
+        let writer = self.writer(job, &kinds, &since).with_fills(&progress.fills);
         // A scratch namespace cannot have existed before.
         for namespace in plan.namespaces() {
             writer.record_new_namespace(&namespace);
@@ -67,16 +71,18 @@ impl RestoreContext {
         if progress.created.is_none() {
             self.stages.set(&job.name, SiteStage::Creating);
             let seen = verify::find_existing(&writer, plan).await?;
-            let created =
-                create::create(self, &writer, job, plan, Some(&seen), done, false).await?;
-            progress.created = Some(created);
+            let created = create::create(self, &writer, job, plan, Some(&seen), done, false).await;
+            // Also after a failure, because a user may keep the namespaces and start Pods in them.
+            self.isolate(plan).await?;
+            progress.created = Some(created?);
             self.stages.set(&job.name, SiteStage::Verifying);
         }
         let verifying = Instant::now();
         let created = progress.created.clone().unwrap_or_default();
         let verified = verify::verify(self, &writer, job, plan, &created).await?.ready()?;
-        // Every Service in a drill gets new addresses, so these notices are noise.
-        plan.notices.retain(|notice| notice.reason != Reason::Reassigned.as_str());
+        // Every Service in a drill gets new addresses and every PVC a new volume, so these notices are noise.
+        let noise = [Reason::Reassigned, Reason::DiskMissing].map(Reason::as_str);
+        plan.notices.retain(|notice| !noise.contains(&notice.reason.as_str()));
         progress.measure(verified.objects, verifying.elapsed(), false);
         let milliseconds = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
         let verified = VerifiedSite {
@@ -96,6 +102,20 @@ impl RestoreContext {
             None => None,
         };
         self.end_drill(job, drill_uid, plan, verified, ledger, progress).await
+    }
+
+    /// Isolates the scratch namespaces of a drill with data, before any Pod runs in them.
+    async fn isolate(&self, plan: &Plan) -> Result<(), Interrupted> {
+        let namespaces = plan.namespaces();
+        for namespace in namespaces.iter().filter(|_| self.data.from == Some(DataSource::Store)) {
+            let api: Api<NetworkPolicy> = Api::namespaced(self.cluster.client.clone(), namespace);
+            match create_if_absent(&api, &isolation::policy(&namespaces)).await {
+                // The namespace could not be created, which the attempt reports.
+                Err(error) if error.status().is_some_and(|status| status.code == 404) => {}
+                result => drop(result?),
+            }
+        }
+        Ok(())
     }
 
     /// Runs the hooks that are safe in drills, and adds what the drill did not test to the result.

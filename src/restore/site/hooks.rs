@@ -15,9 +15,12 @@ use crate::api::{
     names,
 };
 use crate::cluster::{ObjectVersion, patch_status_if_unchanged};
+use crate::data::dumps;
+use crate::hooks::dump::{Dump, Task};
 use crate::hooks::{self, Run, describe_hook, step, upsert_record};
 use crate::restore::archive::Plan;
 use crate::restore::job::{DrillHooks, Job, failure};
+use crate::store::Repository;
 
 enum HookOwner {
     Site(Box<Site>),
@@ -51,6 +54,14 @@ impl RestoreContext {
         progress: &mut AttemptProgress,
     ) -> Result<VerifiedSite, Interrupted> {
         let hooks = self.hooks_of(&live);
+        let all = live.hooks().after_restore.into_iter().map(|it| it.hook);
+        for skipped in all.filter(|hook| self.run_hooks && !hooks.contains(hook)) {
+            let (name, dump) = (skipped.name, skipped.dump.unwrap_or_default());
+            let why = format!(
+                "hook {name} did not load the dump {dump}; to load it, restore with --load-dumps"
+            );
+            plan.notices.push(failure(&job.name, None, Reason::DumpNotLoaded, why));
+        }
         if hooks.is_empty() {
             let has_missing =
                 live.status.as_ref().is_some_and(|status| !status.missing_volumes.is_empty());
@@ -104,7 +115,7 @@ impl RestoreContext {
         site.hooks()
             .after_restore
             .into_iter()
-            .filter(|_| self.run_hooks)
+            .filter(|of| self.run_hooks && (of.hook.dump.is_none() || self.data.load_dumps))
             .map(|of| of.hook)
             .collect()
     }
@@ -205,9 +216,16 @@ impl RestoreContext {
             owner: wanted.owner,
             subject: &of,
             hooks: wanted.hooks,
+            dump: None,
         };
         loop {
-            match step(&run, &recorded.hooks, self.cluster.now()).await? {
+            let dump = match run.next_dump(&recorded.hooks) {
+                Some((hook, name)) => Some(self.dump_access(job, hook, name).await?),
+                None => None,
+            };
+            match step(&Run { dump: dump.as_ref(), ..run }, &recorded.hooks, self.cluster.now())
+                .await?
+            {
                 hooks::Progress::Record(record, event) => {
                     upsert_record(&mut recorded.hooks, record.clone());
                     self.write_hooks(job, ledger, recorded).await?;
@@ -237,6 +255,21 @@ impl RestoreContext {
                 }
             }
         }
+    }
+
+    /// Returns what a hook needs to receive the dump with this name.
+    async fn dump_access(
+        &self,
+        job: &Job,
+        hook: &Hook,
+        name: &str,
+    ) -> Result<Result<Dump, String>, Interrupted> {
+        let Some(dump) = self.stored_data(job).await?.into_iter().find(|it| it.name == name) else {
+            return Ok(Err(format!("the backup {} has no dump {name}", job.backup.name)));
+        };
+        let (repository, task) =
+            (Repository::new(&job.site.id, &dump.generation), Task::Load { id: dump.content.id });
+        Ok(dumps::access(self.movers.as_ref(), &repository, hook, task).await?)
     }
 
     async fn write_hooks(

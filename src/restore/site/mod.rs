@@ -48,6 +48,12 @@ impl RestoreContext {
         progress: &mut AttemptProgress,
         done: &AtomicI64,
     ) -> (Attempt, Vec<RestoreFailure>) {
+        progress.fills.set_rank(prepared.priority, prepared.place.map_or(0, |(place, _)| place));
+        if let Some(movers) = &self.movers
+            && let Ok(Some(why)) = progress.fills.unchanged(movers).await
+        {
+            return (Err(Interrupted::Waiting(Reason::FillingVolumes, why)), vec![]);
+        }
         let plan = match progress.index.clone() {
             Some(index) => self.plan_of(job, index),
             None => self.plan(job).await,
@@ -64,6 +70,13 @@ impl RestoreContext {
                 self.attempt_drill(job, drill_uid, progress, done, &mut plan).await
             }
         };
+        progress.fills.set_message(None);
+        if let Err(Interrupted::Waiting(Reason::FillingVolumes, why)) = &attempt {
+            self.stages.set(&job.name, SiteStage::FillingVolumes);
+            progress.fills.set_message(Some(why.clone()));
+            // The volumes have their own timings, so the time for the objects starts again.
+            progress.started = None;
+        }
         // After a failed hook, the PVCs that it should have filled are still empty.
         if let Err(Interrupted::Failed(failures)) = &attempt
             && !matches!(job.scope, JobScope::Drill { .. })
@@ -135,7 +148,7 @@ impl RestoreContext {
             self.add_newer_apps(job, &live, plan).await?;
             since = self.created.to_string();
         }
-        let writer = self.writer(job, &kinds, &since);
+        let writer = self.writer(job, &kinds, &since).with_fills(&progress.fills);
         owners::resolve_external(&writer, plan).await?;
         if progress.created.is_none() {
             self.stages.set(&job.name, SiteStage::Creating);

@@ -9,10 +9,11 @@ use super::attempt::{Interrupted, Preparation, Prepared, Seen};
 use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
 use super::verify;
-use crate::api::{RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
+use crate::api::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, EntityRef, Pages, Result, lookup};
 use crate::restore::archive::{Item, Plan};
+use crate::restore::estimate::work_of;
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::WriteError;
 
@@ -59,11 +60,29 @@ impl RestoreContext {
         live: Option<Site>,
         existing: &ExistingSites,
     ) -> Result<Preparation, Interrupted> {
-        match &job.scope {
-            JobScope::Site => self.prepare_site(job, live, existing).await,
-            JobScope::App(app) => self.prepare_app(job, app).await,
-            JobScope::Drill { .. } => self.prepare_drill(job).await,
+        let mut preparation = match &job.scope {
+            JobScope::Site => self.prepare_site(job, live, existing).await?,
+            JobScope::App(app) => self.prepare_app(job, app).await?,
+            JobScope::Drill { .. } => self.prepare_drill(job).await?,
+        };
+        if let Preparation::Ready(prepared) = &mut preparation
+            && self.may_fill(job)
+        {
+            // This is only for the estimate. The attempt reports an entry that cannot be read.
+            let stored = self.stored_data(job).await.unwrap_or_default();
+            let volumes = stored.iter().filter(|it| it.volume.is_some());
+            prepared.volumes =
+                volumes.map(|it| work_of(it.content.bytes, it.content.files)).collect();
+            prepared.volumes.sort_by(|a, b| b.cmp(a));
         }
+        Ok(preparation)
+    }
+
+    /// Whether the job may have to fill volumes from the backup store.
+    pub fn may_fill(&self, job: &Job) -> bool {
+        let from = self.data.from.unwrap_or_default();
+        self.movers.is_some()
+            && (from == DataSource::Store || from == DataSource::Best && self.marks(job))
     }
 
     /// Fails if a missing or empty site was purged by a DeletionRequest, unless the Restore
@@ -129,7 +148,10 @@ impl RestoreContext {
                 ));
                 self.check_recorded(job, &live, &plan).await?;
             }
+            let loads_dumps =
+                !self.whole_store && self.hooks_of(&live).iter().any(|it| it.dump.is_some());
             if intact
+                && !loads_dumps
                 && !self.lacks_objects(job, &live, &mut plan).await?
                 && let Some(verified) = self.evaluate_volumes(job, &live, &plan).await?
             {
@@ -209,6 +231,7 @@ impl RestoreContext {
             total: record.objects_total,
             fresh: false,
             hooks: self.has_hooks(live),
+            volumes: vec![],
             index: None,
             place: record.place.zip(record.places),
         })

@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::attempt::Interrupted;
-use crate::api::{NotProved, PlanBackup, Time};
+use crate::api::{DataSource, NotProved, PlanBackup, RestoreData, Time};
 use crate::cluster::objects::key::ObjectKey;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::storage_classes;
 use crate::restore::job::{DrillHooks, Earlier, Job};
-use crate::store::{ArchiveReader, Expected, Identity, RawEntry, Store, StoreError};
+use crate::store::{
+    ArchiveReader, CataloguedData, Expected, Identity, RawEntry, Store, StoreError,
+};
 
 pub struct JobReader<'a> {
     store: &'a Store,
@@ -39,21 +41,35 @@ pub async fn verify(store: &Store, earlier: &Earlier) -> Result<(), StoreError> 
     Ok(())
 }
 
+pub async fn stored_data(store: &Store, job: &Job) -> Result<Vec<CataloguedData>, Interrupted> {
+    let entry = store.entry_of(&job.backup.location).await;
+    Ok(entry
+        .map_err(|error| Interrupted::unreadable(job, &error))?
+        .map(|it| it.data)
+        .unwrap_or_default())
+}
+
 impl<'a> JobReader<'a> {
     pub async fn open(
         store: &'a Store,
         job: &'a Job,
         earlier: &[Earlier],
         restore_uid: &str,
-        classes: &'a BTreeMap<String, String>,
+        data: &'a RestoreData,
     ) -> Result<Self, Interrupted> {
+        let mut drill = DrillTransform::of(job, restore_uid);
+        if let Some(drill) = drill.as_mut().filter(|_| data.from == Some(DataSource::Store)) {
+            drill.include_data(
+                stored_data(store, job).await?.into_iter().map(|it| it.name).collect(),
+            );
+        }
         let archive = open(store, &job.site, &job.backup).await;
         Ok(Self {
             store,
             archive: archive.map_err(|error| Interrupted::unreadable(job, &error))?,
             job,
-            drill: DrillTransform::of(job, restore_uid),
-            classes,
+            drill,
+            classes: &data.storage_classes,
             earlier: earlier.iter().rev().cloned().collect(),
             seen: HashSet::new(),
         })

@@ -10,6 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 pub enum SiteStage {
     Queued,
     Creating,
+    FillingVolumes,
     Verifying,
     WaitingForReady,
     RunningHooks,
@@ -21,6 +22,7 @@ impl SiteStage {
         match self {
             Self::Queued => "Queued",
             Self::Creating => "Creating",
+            Self::FillingVolumes => "FillingVolumes",
             Self::Verifying => "Verifying",
             Self::WaitingForReady => "WaitingForReady",
             Self::RunningHooks => "RunningHooks",

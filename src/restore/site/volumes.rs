@@ -96,7 +96,9 @@ pub async fn check_existing(
 
 impl RestoreContext {
     pub fn claim_policy(&self, job: &Job, site: &Site) -> ClaimPolicy {
-        ClaimPolicy::new(site, self.run_hooks && job.is_site(), self.accept_data_loss)
+        // A hook that is skipped, because it loads a dump, fills nothing.
+        let runs_all = self.hooks_of(site).len() == site.hooks().after_restore.len();
+        ClaimPolicy::new(site, runs_all && job.is_site(), self.accept_data_loss)
     }
 
     async fn read_claim(&self, claim: &str) -> Result<Option<Value>, Interrupted> {

@@ -35,6 +35,7 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         keys_digest: None,
         summary: None,
         storage: None,
+        data: vec![],
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -4,6 +4,7 @@
 mod build;
 mod go;
 pub(super) mod installed;
+mod restic;
 
 use std::env;
 use std::ffi::OsString;
@@ -106,6 +107,14 @@ pub fn cache_folder() -> Result<PathBuf> {
     let home = || env::var_os("HOME").map(|home| Path::new(&home).join(".cache"));
     let base = xdg.or_else(home).context("neither XDG_CACHE_HOME nor HOME is set")?;
     Ok(base.join("reprieve"))
+}
+
+/// Returns the path of the restic that the image contains. The first call takes minutes.
+///
+/// # Errors
+/// Fails if Go cannot build it.
+pub fn restic() -> Result<PathBuf> {
+    restic::build_once(&cache_folder()?)
 }
 
 /// Returns the reason why no sandbox can start on this machine, if there is one. Tests print it

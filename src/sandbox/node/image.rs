@@ -12,6 +12,7 @@ use tar::{Builder, EntryType, Header};
 
 use crate::cli::image::root::{append, certificates};
 use crate::cluster::objects::digest::digest_of;
+use crate::sandbox::binaries::restic;
 use crate::sandbox::process::output;
 
 const BUSYBOX: &str = "debian/bin/busybox";
@@ -53,6 +54,7 @@ pub fn operator(reprieve: &Path, to: &Path) -> Result<()> {
     let mut layer = Layer::new();
     layer.add(reprieve, Path::new("reprieve"))?;
     layer.add_libraries(reprieve)?;
+    layer.add(&restic()?, Path::new("restic"))?;
     append(&mut layer.tar, "etc/ssl/certs/ca-certificates.crt", 0o644, certificates().as_bytes())?;
     let config = json!({ "Entrypoint": ["/reprieve"], "Cmd": ["run"], "User": "65532" });
     layer.write("reprieve:sandbox", &config, to)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
 use crate::api::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
@@ -16,8 +17,11 @@ pub const REFERENCE_FORMAT: &str = "reprieve.dev/catalogue/v2";
 /// The format of an entry with snapshots that the backup took. A version that does not know this
 /// format would restore the PVCs without them, and would leave them behind on expiry.
 pub const SNAPSHOT_FORMAT: &str = "reprieve.dev/catalogue/v3";
+/// The format of an entry with data in the store. A version that does not know this format would
+/// restore the PVCs without it.
+pub const DATA_FORMAT: &str = "reprieve.dev/catalogue/v4";
 /// The formats that this version can read.
-pub const SUPPORTED_FORMATS: [&str; 3] = [FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT];
+pub const SUPPORTED_FORMATS: [&str; 4] = [FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT, DATA_FORMAT];
 
 /// Describes a verified backup without relying on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +64,9 @@ pub struct CatalogueEntry {
     /// Where the data of the PVCs is. Unset without bound PVCs, and in entries from older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Box<Storage>>,
+    /// The PVCs and dumps whose data is in the store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<CataloguedData>,
 }
 
 /// The part of a backup's content by which a later backup notices a loss.

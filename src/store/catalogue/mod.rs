@@ -1,6 +1,7 @@
 //! The catalogue: a small entry next to each archive, so that the backups of all sites can be
 //! listed from the store alone.
 
+pub(super) mod data;
 pub(super) mod entry;
 pub(super) mod retention;
 mod sealed;
@@ -15,7 +16,7 @@ use object_store::path::Path;
 use serde_json::Value;
 
 use self::entry::{CatalogueEntry, SUPPORTED_FORMATS};
-pub use self::entry::{FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT};
+pub use self::entry::{DATA_FORMAT, FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT};
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::error::{Damage, StoreError};

@@ -39,7 +39,11 @@ fn statement(location: &str, document: &Value) -> Vec<u8> {
 
 impl Store {
     /// Writes a document unless one exists at this location. Returns the stored document.
-    async fn put_once<T>(&self, location: &str, document: &T) -> Result<T, StoreError>
+    pub(in crate::store) async fn put_once<T>(
+        &self,
+        location: &str,
+        document: &T,
+    ) -> Result<T, StoreError>
     where
         T: Serialize + DeserializeOwned,
     {

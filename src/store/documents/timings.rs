@@ -23,6 +23,9 @@ pub struct RunTimings {
     pub parallelism: i32,
     /// All verified sites, or an evenly drawn sample of them.
     pub sites: Vec<SiteTiming>,
+    /// The volumes that were filled from the store, or an evenly drawn sample of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fills: Vec<FillTiming>,
     /// Estimates from several points of the run, with the actual durations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub estimates: Vec<CheckedEstimate>,
@@ -41,6 +44,13 @@ pub struct SiteTiming {
     /// The further time until the hooks succeeded. Unset if no hook ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hooks_milliseconds: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FillTiming {
+    /// The size in MiB, plus one for every 38 files.
+    pub work: u64,
+    pub milliseconds: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +107,7 @@ mod tests {
             start_time: serde_json::from_value(json!(start)).unwrap(),
             parallelism: 16,
             sites: vec![],
+            fills: vec![],
             estimates: vec![],
         }
     }

@@ -675,8 +675,14 @@ async fn restores_a_lost_site_unchanged() {
         let (context, store, stop_signal) = (context.clone(), store.clone(), stop_signal.clone());
         tokio::spawn(async move {
             tokio::join!(
-                reprieve::backup::run(context.clone(), store.clone(), 32, stop_signal.clone()),
-                reprieve::restore::run(context, store, stop_signal),
+                reprieve::backup::run(
+                    context.clone(),
+                    store.clone(),
+                    32,
+                    None,
+                    stop_signal.clone()
+                ),
+                reprieve::restore::run(context, store, None, stop_signal),
             );
         })
     };
@@ -691,8 +697,14 @@ async fn restores_a_lost_site_unchanged() {
             (Context::new(operator.clone()), store.clone(), stop_signal.clone());
         tokio::spawn(async move {
             tokio::join!(
-                reprieve::backup::run(context.clone(), store.clone(), 32, stop_signal.clone()),
-                reprieve::restore::run(context, store, stop_signal),
+                reprieve::backup::run(
+                    context.clone(),
+                    store.clone(),
+                    32,
+                    None,
+                    stop_signal.clone()
+                ),
+                reprieve::restore::run(context, store, None, stop_signal),
             );
         })
     };

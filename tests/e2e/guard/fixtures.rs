@@ -176,6 +176,11 @@ pub async fn create_fixtures(c: &Cluster) {
     .await;
     create(VOLUMES, volume("t-kept", json!({names::LABEL_KEPT: "t-site"}))).await;
     create(VOLUMES, volume("t-free", json!({}))).await;
+    for (name, namespace) in [("t-alias", names::DATA_NAMESPACE), ("t-filled", "t-site")] {
+        let mut volume = volume(name, json!({names::LABEL_MOVER: "u"}));
+        volume["spec"]["claimRef"] = json!({"namespace": namespace, "name": name});
+        create(VOLUMES, volume).await;
+    }
     create(
         CONTENTS,
         content("t-kept", json!({names::LABEL_KEPT: "t-site", names::LABEL_SNAPSHOT_FOR: "u"})),

@@ -24,6 +24,7 @@ pub fn rows(rows: &mut Vec<Row>) {
     let deletion = json!({"spec": {"deletionPolicy": "Delete"}});
     retention_rows(rows, "snapshot content", CONTENTS, ("deletion policy", &deletion));
     own_snapshot_rows(rows);
+    mover_rows(rows);
     // The writes of the snapshot controller must be allowed.
     let bound = json!({"metadata": {"finalizers": ["example.com/bound"]}, "spec": {
         "volumeSnapshotRef": {"uid": "u"},
@@ -54,7 +55,8 @@ fn retention_rows(
     let label = |value: Value| json!({"metadata": {"labels": {names::LABEL_KEPT: value}}});
     let operator_only =
         |action: String, form, path: &str| row(p, &action, form, path).allowed_for(&o);
-    rows.push(operator_only(format!("DELETE retained {what}"), RequestType::Delete, &kept));
+    let delete = operator_only(format!("DELETE retained {what}"), RequestType::Delete, &kept);
+    rows.push(if path == VOLUMES { delete.allowed_for(&[]) } else { delete });
     let off = label(Value::Null);
     rows.push(
         operator_only(
@@ -120,10 +122,27 @@ fn retention_rows(
             .body(policy_off.clone())
             .allowed_for(&ALL_IDENTITIES),
     );
-    if path == VOLUMES {
+    let mover = json!({"metadata": {"labels": {names::LABEL_MOVER: "u"}}});
+    rows.push(
+        operator_only(format!("mark another {what} as a mover's"), RequestType::Merge, &free)
+            .body(mover),
+    );
+}
+
+fn all_but_the_operator() -> Vec<Identity> {
+    ALL_IDENTITIES.into_iter().filter(|it| *it != Identity::Operator).collect()
+}
+
+/// The operator deletes no volume except the alias through which a mover reads.
+fn mover_rows(rows: &mut Vec<Row>) {
+    for (what, name, allowed) in [
+        ("another volume", "t-free", all_but_the_operator()),
+        ("a volume that was filled for a tenant", "t-filled", all_but_the_operator()),
+        ("a mover's alias", "t-alias", ALL_IDENTITIES.to_vec()),
+    ] {
+        let (action, path) = (format!("DELETE {what}"), format!("{VOLUMES}/{name}"));
         rows.push(
-            row(p, "DELETE another volume", RequestType::Delete, &free)
-                .allowed_for(&ALL_IDENTITIES),
+            row(policy::KEPT_VOLUMES, &action, RequestType::Delete, &path).allowed_for(&allowed),
         );
     }
 }
@@ -131,8 +150,7 @@ fn retention_rows(
 /// The operator deletes only its own snapshots, and nobody else can make a snapshot look like one.
 fn own_snapshot_rows(rows: &mut Vec<Row>) {
     let (p, operator) = (policy::SNAPSHOTS, [Identity::Operator]);
-    let others: Vec<Identity> =
-        ALL_IDENTITIES.into_iter().filter(|it| *it != Identity::Operator).collect();
+    let others = all_but_the_operator();
     for (what, path) in [("snapshot", SNAPSHOTS), ("snapshot content", CONTENTS)] {
         let (own, free) = (format!("{path}/t-own"), format!("{path}/t-free"));
         rows.push(

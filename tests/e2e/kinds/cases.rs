@@ -18,10 +18,14 @@ pub fn base(kind: &str) -> Value {
                 "beforeBackup": [hook("dump")],
                 "afterSnapshot": [hook("unlock")],
                 "afterRestore": [after],
+                "drillChecks": [hook("check")],
             },
             "restoreStatus": [{"group": "example.com", "kind": "Database", "restore": false}],
             "claims": [{"name": "cache-*", "namespace": "acme", "content": "Scratch"}],
-            "data": {"snapshots": true, "snapshotTimeoutSeconds": 600, "exclude": ["acme/shared-*"]},
+            "data": {
+                "snapshots": true, "snapshotTimeoutSeconds": 600, "exclude": ["acme/shared-*"],
+                "store": true, "withoutSnapshot": "Live", "copyTimeoutSeconds": 600,
+            },
         }),
         "App" => json!({
             "id": "app-1",
@@ -52,7 +56,7 @@ pub fn base(kind: &str) -> Value {
                 "approvals": 2, "overrideApprovals": 3, "expiresAfterSeconds": 86400,
                 "approverPattern": "[a-z]+@example[.]com",
             },
-            "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400, "snapshots": true},
+            "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400, "snapshots": true, "storeData": true, "dataBeforePurge": true},
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},
@@ -83,7 +87,7 @@ pub fn base(kind: &str) -> Value {
             "includePurged": false,
             "acceptDataLoss": false,
             "runHooks": true,
-            "data": {"from": "Best", "storageClasses": {"gp2": "standard"}},
+            "data": {"from": "Best", "storageClasses": {"gp2": "standard"}, "loadDumps": true},
             "cancel": false,
         }),
         "RestoreDrill" => json!({
@@ -92,6 +96,8 @@ pub fn base(kind: &str) -> Value {
             "suspend": false,
             "sample": {"sites": 10, "strategy": "Oldest", "backupRefs": [{"name": "acme-1"}]},
             "timeoutSeconds": 3600,
+            "data": true,
+            "keepSeconds": 3600,
         }),
         "Notifier" => json!({
             "audience": "Operators",
@@ -128,6 +134,7 @@ fn hook(name: &str) -> Value {
         },
         "timeoutSeconds": 60,
         "onError": "Continue",
+        "dump": "shop.sql",
     })
 }
 
@@ -148,6 +155,10 @@ pub fn full(kind: &str) -> Value {
         object["spec"]["exclude"] = json!([selector()]);
         object["spec"]["rollback"] =
             json!({"claims": [{"claim": "acme/data", "volume": "pv-1"}], "confirm": "sha256:0"});
+    }
+    if kind == "RestoreDrill" {
+        object["spec"]["sample"]["ids"] = json!(["site-1"]);
+        object["spec"]["sample"]["atTime"] = json!("2030-01-02T00:00:00Z");
     }
     if kind == "DeletionPolicy" {
         object["spec"]["externalKinds"][0]["field"] = json!("spec.deletionPolicy");
@@ -447,6 +458,20 @@ pub fn rules() -> Vec<Case> {
             &["data is immutable"],
             json!({"/spec/parallelism": 1}),
             json!({"/spec/data/storageClasses": {"gp2": "other"}}),
+        ),
+        update(
+            "Restore",
+            ".spec",
+            &["data is immutable"],
+            json!({"/spec/parallelism": 2}),
+            json!({"/spec/data/loadDumps": false}),
+        ),
+        create(
+            "RestoreDrill",
+            ".spec.sample",
+            &["atTime requires ids"],
+            json!({"/spec/sample": {"ids": ["site-1"], "atTime": "2030-01-02T00:00:00Z"}}),
+            json!({"/spec/sample": {"atTime": "2030-01-02T00:00:00Z"}}),
         ),
         update(
             "Restore",

@@ -43,6 +43,10 @@ fn examples() -> BTreeMap<String, Example> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
     let mut examples = BTreeMap::new();
     for entry in fs::read_dir(dir).expect("the examples directory") {
+        // The tests on a real node run the hooks in the subdirectory.
+        if entry.as_ref().is_ok_and(|entry| entry.path().is_dir()) {
+            continue;
+        }
         let path = entry.expect("a directory entry").path();
         let file = path.display();
         let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{file}: {error}"));

@@ -70,6 +70,20 @@ spec:
       a retained volume or snapshot
     messageExpression: "'the annotation reprieve.dev/former of ' + variables.what + ' can be changed only by the operator, which uses it to restore the original policy. To retain the object indefinitely: kubectl annotate ' + request.resource.resource + ' ' + request.name + ' reprieve.dev/keep-disk=<reason>'"
     reason: Forbidden
+  - expression: >-
+      variables.isOperator || request.operation == 'DELETE' ||
+      variables.before[?'reprieve.dev/mover'] == variables.after[?'reprieve.dev/mover']
+    message: >-
+      only the operator can change the label that marks a volume or snapshot as
+      temporary
+    messageExpression: "'the label reprieve.dev/mover of ' + variables.what + ' can be changed only by the operator, which cleans up such objects' + variables.how"
+    reason: Forbidden
+  - expression: "!variables.isOperator || request.operation != 'DELETE' || !variables.isVolume || ('reprieve.dev/mover' in variables.before && dyn(oldObject).spec.?claimRef.?namespace.orValue('') == 'reprieve-data' && dyn(oldObject).spec.persistentVolumeReclaimPolicy == 'Retain')"
+    message: >-
+      the operator can delete only the PersistentVolumes that it has created for
+      movers
+    messageExpression: "'the operator can delete only the PersistentVolumes that it has created for movers, and ' + variables.what + ' is not one of them' + variables.how"
+    reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use kube::Client;
-use kube::discovery::ApiResource;
 use serde_json::Value;
 
 use crate::api::names;
 use crate::cluster::client::error::is_not_found;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::{
-    API_VERSION, CONTENT, ClaimSnapshot, Content, GROUP, SNAPSHOT, is_reserved_name, of_claim,
+    API_VERSION, CONTENT, ClaimSnapshot, Content, SNAPSHOT, is_reserved_name, of_claim,
 };
 use crate::cluster::objects::pages::{CollectError, ListScope, list_scope};
+use crate::cluster::objects::untyped::api_kind;
 
 /// Returns the snapshot state of each PVC (namespace, name), in the same order. It lists the
 /// contents once, and the snapshots once per namespace.
@@ -40,14 +40,7 @@ pub async fn of_claims(
 }
 
 pub fn kind(name: &str, plural: &str, namespaced: bool) -> Kind {
-    let resource = ApiResource {
-        group: GROUP.to_owned(),
-        version: API_VERSION.rsplit('/').next().unwrap_or_default().to_owned(),
-        api_version: API_VERSION.to_owned(),
-        kind: name.to_owned(),
-        plural: plural.to_owned(),
-    };
-    Kind { resource, namespaced }
+    api_kind(API_VERSION, name, plural, namespaced)
 }
 
 pub fn content_kind() -> Kind {

@@ -44,6 +44,7 @@ async fn served(server: &Server) -> (kube::Client, Kinds) {
 fn context(client: &kube::Client) -> (RestoreContext, Job) {
     let context = RestoreContext {
         accept_data_loss: false,
+        movers: None,
         run_hooks: true,
         reserved: Default::default(),
         cluster: Context::new(client.clone()),

@@ -83,6 +83,7 @@ fn catalogue_entry(backup: &str, written: &Written) -> CatalogueEntry {
         backup: backup.into(),
         site: site(),
         tenant: None,
+        data: vec![],
         purpose: BackupPurpose::Manual,
         time: header(backup).time,
         location: written.location.clone(),

@@ -1,0 +1,129 @@
+{{- if and (.Values.data).enabled .Values.data.gateway }}
+{{- $gateway := .Values.data.gateway }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: reprieve-gateway
+  namespace: {{ .Release.Namespace }}
+  {{- with $gateway.serviceAccountAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+# The gateway does not use the Kubernetes API.
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: reprieve-gateway
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "reprieve.gateway.selector" . | nindent 4 }}
+spec:
+  replicas: {{ $gateway.replicaCount }}
+  selector:
+    matchLabels:
+      {{- include "reprieve.gateway.selector" . | nindent 6 }}
+  template:
+    metadata:
+      annotations:
+        # Restarts the Pods when the settings change.
+        reprieve.dev/settings: {{ include "reprieve.settings" . | sha256sum }}
+      labels:
+        {{- include "reprieve.gateway.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      serviceAccountName: reprieve-gateway
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      securityContext:
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "reprieve.gateway.selector" . | nindent 14 }}
+      containers:
+        - name: gateway
+          image: {{ include "reprieve.image" . }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [gateway]
+          envFrom:
+            - configMapRef:
+                name: reprieve
+            - secretRef:
+                name: {{ $gateway.secretName | default .Values.store.secretName }}
+                optional: {{ not $gateway.secretName }}
+          env:
+            # Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
+            - name: MALLOC_MMAP_THRESHOLD_
+              value: "1048576"
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - name: http
+              containerPort: 8080
+          livenessProbe:
+            httpGet:
+              path: /livez
+              port: http
+            timeoutSeconds: 10
+          readinessProbe:
+            httpGet:
+              path: /livez
+              port: http
+            periodSeconds: 2
+            timeoutSeconds: 10
+          resources:
+            {{- toYaml $gateway.resources | nindent 12 }}
+          securityContext:
+            {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - name: ticket-key
+              mountPath: /etc/reprieve/gateway
+              readOnly: true
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        # The operator creates this Secret.
+        - name: ticket-key
+          secret:
+            secretName: reprieve-gateway
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: reprieve-gateway
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "reprieve.gateway.selector" . | nindent 4 }}
+spec:
+  selector:
+    {{- include "reprieve.gateway.selector" . | nindent 4 }}
+  ports:
+    - name: http
+      port: 8080
+      targetPort: http
+{{- end }}

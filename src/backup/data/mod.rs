@@ -1,0 +1,216 @@
+//! Copies the PVCs and dumps of a Backup to the backup store.
+//!
+//! Every copy is in the Backup's status before its mover starts, and the mover's name derives from the
+//! Backup's UID. Movers keep running while the operator is down, and it finds them again.
+
+mod copier;
+pub mod decide;
+pub mod health;
+mod placement;
+mod plan;
+
+use kube::{Api, ResourceExt};
+
+use self::copier::{Copier, unavailable};
+use self::decide::data_of;
+use super::claims::Claim;
+use super::decision::Decision;
+use super::facts::Facts;
+use super::snapshots;
+use crate::api::{
+    Backup, BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
+};
+use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::cluster::{Context, Result, request_verification, write_status};
+use crate::data::generations::Need;
+use crate::data::metrics::DataMetrics;
+use crate::data::{Movers, cleanup, dumps};
+use crate::hooks::dump::{Dump, Task};
+use crate::store::{CataloguedData, CataloguedSnapshot, Mark, Repository, Store};
+
+#[derive(Clone, Copy)]
+pub struct Data<'a> {
+    pub ctx: &'a Context,
+    pub store: &'a Store,
+    pub movers: Option<&'a Movers>,
+}
+
+/// The outcome of one step of the copies.
+pub enum Copied {
+    All(Vec<CataloguedData>),
+    /// The Backup waits or has failed.
+    Not(Box<Decision>),
+    /// The archive has other PVCs than the copies, so it must be written again.
+    OtherClaims,
+}
+
+fn repository(facts: &Facts) -> Repository {
+    let id = facts.site.as_ref().map_or("", |site| &site.spec.id);
+    Repository::new(id, data_of(facts).and_then(|it| it.generation.as_deref()).unwrap_or_default())
+}
+
+impl Data<'_> {
+    /// Records what the Backup copies, once movers are free. Returns `None` when the hooks may start.
+    pub async fn prepare(self, facts: &mut Facts) -> Result<Option<Decision>> {
+        let (now, has_started) =
+            (self.ctx.now(), facts.backup.status.as_ref().is_some_and(BackupStatus::has_started));
+        let new = decide::wanted(facts).filter(|_| data_of(facts).is_none() && !has_started);
+        let Some(movers) = self.movers else {
+            let why = format!("cannot copy the Site's data, because {}", dumps::NOT_INSTALLED);
+            let is_needed = new.is_some() || data_of(facts).is_some();
+            return Ok(is_needed.then(|| decide::failed(facts, Reason::DataUnsupported, &why, now)));
+        };
+        let Some(data) = new else { return Ok(None) };
+        if movers.waiting().await > 0 {
+            return Ok(Some(decide::queued(facts, movers.limit(), now)));
+        }
+        self.record(movers, facts, data).await.map(|()| None)
+    }
+
+    /// Writes the data to the status, with a generation as soon as something needs one.
+    async fn record(self, movers: &Movers, facts: &mut Facts, mut data: BackupData) -> Result<()> {
+        let is_needed =
+            decide::has_dumps(facts) || data.copies.iter().any(|it| it.state == CopyState::Pending);
+        if let Some(site) = facts.site.as_ref().filter(|_| is_needed && data.generation.is_none()) {
+            let (backup, keep) =
+                (&facts.backup, site.spec.backup.as_ref().map(|it| it.keep_seconds));
+            let group = backup.labels().get(names::LABEL_REQUEST_UID).cloned().or(backup.uid());
+            let need = Need::new(
+                keep,
+                backup.spec.keep_until_time,
+                &group.unwrap_or_default(),
+                self.ctx.now(),
+            );
+            data.generation = Some(movers.generation(&site.spec.id, &need).await?);
+        }
+        if data_of(facts) == Some(&data) {
+            return Ok(());
+        }
+        let (api, status) = (
+            Api::<Backup>::all(self.ctx.client.clone()),
+            decide::with_data(facts, data, self.ctx.now()),
+        );
+        if let Some(written) =
+            write_status(&api, &facts.backup, facts.backup.status.as_ref(), &status, true).await?
+        {
+            facts.backup = written;
+        }
+        Ok(())
+    }
+
+    /// Returns what a `beforeBackup` hook needs to write the dump with this name.
+    pub async fn dump_access(
+        self,
+        facts: &Facts,
+        hook: &Hook,
+        name: &str,
+    ) -> Result<Result<Dump, String>> {
+        let tag = dumps::tag(&facts.backup.uid().unwrap_or_default(), name);
+        dumps::access(self.movers, &repository(facts), hook, Task::Store { tag }).await
+    }
+
+    /// Advances the copies of the archive's `claims`. `snapshots` are those of the Backup, all ready.
+    pub async fn copy(
+        self,
+        facts: &mut Facts,
+        claims: &[Claim],
+        snapshots: &[CataloguedSnapshot],
+    ) -> Result<Copied> {
+        let (Some(mut data), Some(movers), Some(site)) =
+            (data_of(facts).cloned(), self.movers, facts.site.clone())
+        else {
+            return Ok(Copied::All(vec![]));
+        };
+        let not = |decision| Ok(Copied::Not(Box::new(decision)));
+        let (ctx, store) = (self.ctx, self.store);
+        if data.copies.is_empty() || !decide::cover(facts, claims) {
+            let (live, classes) = match data.volumes {
+                true => snapshots::observe::claims(ctx, facts).await?,
+                false => (vec![], None),
+            };
+            // A PVC that was bound after the snapshots were planned gets its snapshot first.
+            if snapshots::are_missing(facts, &live, classes.as_deref()) {
+                return Ok(Copied::OtherClaims);
+            }
+            let users =
+                ClaimUsers::read(&ctx.client, &facts.owned.iter().cloned().collect()).await?;
+            data.copies = plan::plan(facts, &live, classes.as_deref(), &users);
+            self.record(movers, facts, data).await?;
+            data = data_of(facts).cloned().unwrap_or_default();
+            let is_volume =
+                data.copies.iter().any(|it| it.state == CopyState::Failed && it.volume.is_some());
+            let reason = if is_volume { Reason::DataUnsupported } else { Reason::DataIncomplete };
+            if let Some(failure) = decide::failure(facts, reason, ctx.now()) {
+                return not(failure);
+            }
+            if !decide::cover(facts, claims) {
+                return Ok(Copied::OtherClaims);
+            }
+        }
+        let before = facts.clone();
+        let (earlier, users) = Default::default();
+        let repository = repository(facts);
+        let copier = Copier {
+            ctx,
+            store,
+            movers,
+            facts: &before,
+            site: &site,
+            repository,
+            snapshots,
+            earlier,
+            users,
+        };
+        let (mut finished, mut is_damaged) = (vec![], false);
+        for copy in data.copies.iter_mut().filter(|it| it.state == CopyState::Pending) {
+            is_damaged |= copier.advance(copy).await?;
+            finished.extend((copy.state == CopyState::Stored).then(|| copier.transfer(copy)));
+        }
+        self.record(movers, facts, data.clone()).await?;
+        // The status has the results now. If this fails, the end of the Backup cleans up.
+        for transfer in finished {
+            let _ = cleanup::release(ctx, &transfer, true).await;
+        }
+        if is_damaged {
+            request_verification(&ctx.client, &facts.backup.name_any()).await;
+        }
+        if let Some(failure) = decide::failure(facts, Reason::DataIncomplete, ctx.now()) {
+            return not(failure);
+        }
+        if data.copies.iter().any(|it| it.state == CopyState::Pending) {
+            return not(decide::waiting(facts, ctx.now()));
+        }
+        match copier.catalogued(&data.copies).await? {
+            Ok(all) => Ok(Copied::All(all)),
+            Err(why) => not(decide::failed(facts, Reason::DataIncomplete, &why, ctx.now())),
+        }
+    }
+
+    /// Completes the data of a Backup that is ending. A generation that no backup refers to is retired.
+    pub async fn conclude(self, status: &mut BackupStatus) -> Result<()> {
+        decide::conclude(status, self.ctx.now());
+        let data = status.data.clone().unwrap_or_default();
+        let count = |state| data.copies.iter().filter(|it| it.state == state).count();
+        let is_verified = status.conditions.is_true(ConditionType::Verified);
+        let id = status.site.as_ref().and_then(|site| site.id.as_ref());
+        if let Some((id, generation)) = id.zip(data.generation.as_ref())
+            && (!is_verified || count(CopyState::Stored) == 0)
+        {
+            let entries = self.store.backups_of(id).await.map_err(unavailable)?;
+            if !entries.iter().flat_map(|entry| &entry.data).any(|it| it.generation == *generation)
+            {
+                let repository = Repository::new(id, generation);
+                self.store
+                    .mark_generation(&repository, Mark::Retired)
+                    .await
+                    .map_err(unavailable)?;
+            }
+        }
+        let metrics = self.ctx.metrics.of::<DataMetrics>();
+        let not_stored = status.volumes.iter().filter(|it| it.stored_time.is_none()).count();
+        metrics.count(count(CopyState::Stored), count(CopyState::Failed), not_stored);
+        let contents = data.copies.iter().filter_map(|it| it.content.as_ref());
+        metrics.uploaded.inc_by(contents.map(|it| it.uploaded_bytes.unsigned_abs()).sum());
+        Ok(())
+    }
+}

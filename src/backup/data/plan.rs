@@ -1,0 +1,190 @@
+//! Decides how each PVC and dump gets to the backup store. Pure.
+
+use crate::api::{
+    BackupPurpose, Consistency, CopyState, DataCopy, HookState, SnapshotStatus, WithoutSnapshot,
+};
+use crate::backup::facts::Facts;
+use crate::backup::snapshots::plan::{LiveClaim, snapshot_of};
+use crate::cluster::objects::disks::users::ClaimUsers;
+
+/// Returns a copy for each PVC with data and each dump. Those in the status stay as they are. A copy
+/// that is impossible is `Failed`, except in a backup for a DeletionRequest: its workloads stop only
+/// after the first backup, so that one must succeed without the PVCs that they use.
+pub fn plan(
+    facts: &Facts,
+    claims: &[LiveClaim],
+    classes: Option<&[serde_json::Value]>,
+    users: &ClaimUsers,
+) -> Vec<DataCopy> {
+    let status = facts.backup.status.clone().unwrap_or_default();
+    let mut all = status.data.map(|data| data.copies).unwrap_or_default();
+    let is_first = all.is_empty();
+    for live in claims.iter().filter(|it| it.has_data()) {
+        let volume = live.claim["spec"]["volumeName"].as_str().map(str::to_owned);
+        if let Some(old) = all.iter_mut().find(|it| it.name == live.name) {
+            if old.volume != volume {
+                fail(old, "the PVC was bound to another volume during the backup");
+            }
+            continue;
+        }
+        let is_its =
+            |it: &&SnapshotStatus| it.claim == live.name && Some(&it.volume) == volume.as_ref();
+        let snapshot = status.snapshots.iter().find(is_its);
+        let is_unused = users.is_unused(&live.name);
+        let mut copy = DataCopy {
+            name: live.name.clone(),
+            volume,
+            consistency: is_unused.then_some(Consistency::Stopped),
+            ..DataCopy::default()
+        };
+        match problem(facts, live, snapshot.is_some() || is_unused, classes) {
+            Some(why) if facts.backup.spec.purpose == BackupPurpose::BeforeDeletion => {
+                (copy.state, copy.message) = (CopyState::Skipped, Some(why));
+            }
+            Some(why) => fail(&mut copy, &why),
+            None => match snapshot {
+                Some(snapshot) => {
+                    (copy.consistency, copy.time) = (snapshot.consistency, snapshot.start_time)
+                }
+                None => copy.consistency = copy.consistency.or(Some(Consistency::Live)),
+            },
+        }
+        all.push(copy);
+    }
+    let hooks = facts.site.iter().flat_map(|site| site.hooks().before_backup).filter(|_| is_first);
+    for (hook, name) in hooks.filter_map(|hook| Some((hook.name, hook.dump?))) {
+        let record = status.hooks.iter().find(|record| record.name == hook);
+        let mut copy =
+            DataCopy { name, time: record.and_then(|it| it.start_time), ..DataCopy::default() };
+        match record.map(|record| record.state) {
+            _ if all.iter().any(|it| it.name == copy.name) => {
+                fail(&mut copy, "two hooks write it; give each dump its own name");
+            }
+            Some(HookState::Succeeded) => {}
+            Some(HookState::Skipped) => {
+                (copy.state, copy.message) =
+                    (CopyState::Skipped, Some(format!("hook {hook} was skipped")));
+            }
+            // `onError: Continue` does not make up for a missing dump.
+            _ => fail(&mut copy, &format!("hook {hook} did not succeed; see status.hooks")),
+        }
+        all.push(copy);
+    }
+    all
+}
+
+pub fn fail(copy: &mut DataCopy, why: &str) {
+    (copy.state, copy.message) = (CopyState::Failed, Some(why.to_owned()));
+}
+
+/// Returns why a PVC cannot be copied. `is_quiet` means that nothing writes to what the mover reads.
+fn problem(
+    facts: &Facts,
+    live: &LiveClaim,
+    is_quiet: bool,
+    classes: Option<&[serde_json::Value]>,
+) -> Option<String> {
+    if let Some(why) = live.problem() {
+        return Some(why);
+    }
+    if live.is_block() {
+        return Some("it is a raw block volume, which cannot be copied; list it in the Site's spec.data.exclude".to_owned());
+    }
+    let data = facts.site.as_ref().and_then(|site| site.spec.data.as_ref());
+    if is_quiet || data.is_some_and(|data| data.without_snapshot == Some(WithoutSnapshot::Live)) {
+        return None;
+    }
+    let why = snapshot_of(live, classes).err().unwrap_or_else(|| "it is new".to_owned());
+    Some(format!(
+        "it is in use and has no snapshot: {why}. To read it while it is being written, which is not \
+         safe for a database, set the Site's spec.data.withoutSnapshot to Live"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::api::Consistency::{Live, Snapshot, Stopped};
+    use crate::api::CopyState::{Failed, Pending, Skipped};
+    use crate::backup::decide::tests::facts;
+    use crate::cluster::objects::disks::users::ClaimUser;
+    use crate::cluster::objects::hold_record::merge;
+
+    /// Plans for a PVC that is in use and has no snapshot, with these changes.
+    fn planned(changes: Value) -> Vec<DataCopy> {
+        let mut it = json!({
+            "claim": {"metadata": {"uid": "u"}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}},
+            "volume": {"spec": {"claimRef": {"uid": "u"}}},
+            "site": {"metadata": {"name": "acme"}, "spec": {"id": "s", "tenant": {"name": "t"}}},
+            "status": {}, "purpose": "Manual", "inUse": true,
+        });
+        merge(&mut it, changes);
+        let mut facts = facts(json!({"name": "acme"}), None);
+        facts.site = serde_json::from_value(it["site"].take()).unwrap();
+        facts.backup.status = serde_json::from_value(it["status"].take()).unwrap();
+        facts.backup.spec.purpose = serde_json::from_value(it["purpose"].take()).unwrap();
+        let name = "acme/data".to_owned();
+        let pod = crate::cluster::ObjectVersion::of(&facts.backup);
+        let user =
+            ClaimUser { pod, finished: it["inUse"] == false, deleted: None, controller: None };
+        let users = ClaimUsers([(name.clone(), vec![user])].into());
+        plan(
+            &facts,
+            &[LiveClaim { name, claim: it["claim"].take(), volume: it["volume"].take() }],
+            None,
+            &users,
+        )
+    }
+
+    #[test]
+    fn a_volume_in_use_is_never_read_unless_the_site_asks_for_that() {
+        let snapshot = |volume| json!({"snapshots": [{"claim": "acme/data", "volume": volume, "volumeHandle": "h", "className": "c", "state": "Ready", "consistency": "Snapshot"}]});
+        let live = json!({"spec": {"data": {"withoutSnapshot": "Live"}}});
+        let block = json!({"spec": {"volumeMode": "Block"}});
+        for (changes, expected, fact) in [
+            (json!({}), (Failed, None), "withoutSnapshot"),
+            (json!({"status": snapshot("other")}), (Failed, None), "not a CSI volume"),
+            (json!({"purpose": "BeforeDeletion"}), (Skipped, None), "in use"),
+            (json!({"status": snapshot("pv")}), (Pending, Some(Snapshot)), ""),
+            (json!({"inUse": false}), (Pending, Some(Stopped)), ""),
+            (json!({"site": live}), (Pending, Some(Live)), ""),
+            (json!({"site": live, "inUse": false}), (Pending, Some(Stopped)), ""),
+            (json!({"claim": block, "status": snapshot("pv")}), (Failed, None), "raw block"),
+            // Otherwise the hold would wait for a final backup of it for ever.
+            (
+                json!({"claim": block, "inUse": false, "purpose": "BeforeDeletion"}),
+                (Skipped, Some(Stopped)),
+                "raw block",
+            ),
+            (
+                json!({"claim": {"status": {"phase": "Lost"}}, "site": live}),
+                (Failed, None),
+                "lost its volume",
+            ),
+        ] {
+            let [copy] = &planned(changes.clone())[..] else { panic!("{changes}") };
+            assert_eq!((copy.state, copy.consistency), expected, "{changes}");
+            assert!(copy.message.clone().unwrap_or_default().contains(fact), "{copy:?}");
+        }
+        assert_eq!(planned(json!({"claim": {"status": {"phase": "Pending"}}})), []);
+    }
+
+    #[test]
+    fn a_dump_needs_its_hook_to_succeed() {
+        let hook = |name| json!({"name": name, "dump": "db.sql", "onError": "Continue", "template": {"spec": {}}});
+        let states = |hooks: Value, state: &str| -> Vec<CopyState> {
+            let records = json!([{"name": "a", "state": state}, {"name": "b", "state": state}]);
+            let site = json!({"spec": {"hooks": {"beforeBackup": hooks}}});
+            let all = planned(json!({"site": site, "status": {"hooks": records}}));
+            all.iter().filter(|it| it.volume.is_none()).map(|it| it.state).collect()
+        };
+        for (state, expected) in
+            [("Succeeded", Pending), ("Skipped", Skipped), ("Failed", Failed), ("Lost", Failed)]
+        {
+            assert_eq!(states(json!([hook("a")]), state), [expected]);
+        }
+        assert_eq!(states(json!([hook("a"), hook("b")]), "Succeeded"), [Pending, Failed]);
+    }
+}

@@ -1,0 +1,146 @@
+//! Selects the generation that a backup adds to, and starts a new one when necessary.
+
+use std::path::Path;
+use std::{fs, io};
+
+use bytes::Bytes;
+use tokio::process::Command;
+
+use super::movers::{Movers, random_hex};
+use crate::api::Time;
+use crate::cluster::runtime::schedule::hash;
+use crate::cluster::{Error, Result};
+use crate::store::{DataKey, Generation, Mark, Repository, StoreError};
+
+const DAY: i64 = 86_400;
+
+/// Which generation a backup needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Need {
+    /// How long a generation takes backups, in seconds.
+    length: i64,
+    reserved_for: Option<String>,
+}
+
+impl Need {
+    /// `keep_seconds` is how long the Site keeps its backups. A backup that stays longer than those gets
+    /// a generation of its own, named by `group`. It would otherwise keep all of their data.
+    pub fn new(
+        keep_seconds: Option<i64>,
+        keep_until: Option<Time>,
+        group: &str,
+        now: Time,
+    ) -> Self {
+        let length = keep_seconds.unwrap_or_default().clamp(7 * DAY, 365 * DAY);
+        let usual = keep_seconds.unwrap_or_default().max(length) + DAY;
+        let stays_longer = keep_until.is_some_and(|until| until.seconds_since(now) > usual);
+        Self { length, reserved_for: stays_longer.then(|| group.to_owned()) }
+    }
+
+    /// Whether a generation with this key is still young enough. Each ends up to a quarter early, so
+    /// that the sites of a fleet do not all start a full backup on the same day.
+    fn accepts(&self, generation: &str, key: &DataKey, now: Time) -> bool {
+        let length = self.length - (hash(generation) % (self.length as u64 / 4)) as i64;
+        key.reserved_for == self.reserved_for && (0..length).contains(&now.seconds_since(key.time))
+    }
+}
+
+fn failed(error: StoreError) -> Error {
+    Error::other("open the repository for volume data", error)
+}
+
+impl Movers {
+    pub async fn generation(&self, site_id: &str, need: &Need) -> Result<String> {
+        let (store, now) = (&self.store, self.ctx.now());
+        let all = store.generations(Some(site_id)).await.map_err(failed)?;
+        for Generation { repository, .. } in all.into_iter().rev().filter(|it| it.marks.is_empty())
+        {
+            let key = match store.data_key(&repository).await {
+                Err(error) if error.is_transient() => return Err(failed(error)),
+                key => key.ok().flatten(),
+            };
+            // New signing or encryption keys start a new generation, with a new password.
+            let is_usable = |key: &DataKey| {
+                key.keys_digest == store.keys_digest()
+                    && need.accepts(&repository.generation, key, now)
+            };
+            if !key.as_ref().is_some_and(is_usable) {
+                continue;
+            }
+            if store.is_initialized(&repository).await.map_err(failed)? {
+                return Ok(repository.generation);
+            }
+            store.mark_generation(&repository, Mark::Retired).await.map_err(failed)?;
+        }
+        let name = format!("{}-{}", now.utc().format("%Y%m%dt%H%M%Sz"), random_hex(6)?);
+        let key = DataKey::new(store, random_hex(32)?, now, need.reserved_for.clone());
+        let files = self.initialize(&name, &key.password).await.map_err(|error| {
+            Error::other(
+                "create a restic repository",
+                format!("{error}; the operator needs the image of cargo image and a writable /tmp"),
+            )
+        })?;
+        store
+            .create_generation(&Repository::new(site_id, &name), &key, files)
+            .await
+            .map_err(failed)?;
+        Ok(name)
+    }
+
+    /// Lets restic create an empty repository in a temporary directory, and returns its files. No mover
+    /// therefore needs the right to write a repository's configuration or keys.
+    async fn initialize(&self, name: &str, password: &str) -> io::Result<Vec<(String, Bytes)>> {
+        let (restic, directory) = (self.restic.lock().await, std::env::temp_dir().join(name));
+        let mut init = Command::new(&*restic);
+        init.args(["init", "--no-cache", "--repo"]).arg(&directory).kill_on_drop(true);
+        let output = init.env_clear().env("RESTIC_PASSWORD", password).output().await?;
+        let files = match output.status.success() {
+            true => read_repository(&directory),
+            false => {
+                Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+            }
+        };
+        let _ = fs::remove_dir_all(directory);
+        files
+    }
+}
+
+fn read_repository(directory: &Path) -> io::Result<Vec<(String, Bytes)>> {
+    let mut names = vec!["config".to_owned()];
+    for key in fs::read_dir(directory.join("keys"))? {
+        names.push(format!("keys/{}", key?.file_name().to_string_lossy()));
+    }
+    names
+        .into_iter()
+        .map(|name| Ok((name.clone(), fs::read(directory.join(name))?.into())))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::fixtures::memory;
+
+    #[test]
+    fn a_generation_takes_ordinary_backups_for_about_their_retention_time() {
+        let start: Time = serde_json::from_str("\"2026-01-01T00:00:00Z\"").unwrap();
+        let day = |days| start.plus_seconds(days * DAY);
+        let shared = DataKey::new(&memory(), String::new(), start, None);
+        for (keep_days, young, old) in [(1, 5, 7), (40, 29, 40), (3650, 270, 365)] {
+            let accepts = |days| {
+                let need =
+                    Need::new(Some(keep_days * DAY), Some(day(days + keep_days)), "b", day(days));
+                need.accepts("g", &shared, day(days))
+            };
+            assert_eq!([-1, 0, young, old].map(accepts), [false, true, true, false], "{keep_days}");
+        }
+        let long = |group| Need::new(Some(7 * DAY), Some(day(30)), group, start);
+        let reserved = DataKey::new(&memory(), String::new(), start, long("request").reserved_for);
+        assert!(long("request").accepts("g", &reserved, start));
+        assert!(
+            !long("request").accepts("g", &shared, start)
+                && !long("other").accepts("g", &reserved, start)
+        );
+        assert!(!Need::new(None, None, "request", start).accepts("g", &reserved, start));
+    }
+}

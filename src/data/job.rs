@@ -1,0 +1,256 @@
+//! Builds the Job of a mover, and interprets a live one. Pure.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::mover::VOLUME;
+use super::queue::Rank;
+use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
+use crate::api::format::duration;
+use crate::api::{HookState, names};
+use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::hold_record::merge;
+use crate::hooks::job::{pod_problem, read};
+use crate::snapshots::objects::Owner;
+use crate::store::{Placement, Repository};
+
+/// The prefix of the names of a transfer's objects.
+pub const PREFIX: &str = "reprieve-mover-";
+/// Says which PVC or dump an object is for.
+const SUBJECT: &str = "reprieve.dev/data-of";
+/// A mover gets this many further attempts after a transient failure.
+const RETRIES: u32 = 2;
+
+/// The settings of the movers' Pods, which the Helm chart provides.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct MoverSettings {
+    pub image: String,
+    pub image_pull_policy: Option<String>,
+    #[serde(default)]
+    image_pull_secrets: Value,
+    #[serde(default)]
+    resources: Value,
+    #[serde(default)]
+    tolerations: Vec<Value>,
+    priority_class_name: Option<String>,
+}
+
+impl MoverSettings {
+    pub fn parse(text: &str) -> Result<Box<Self>, String> {
+        serde_json::from_str(text).map_err(|error| {
+            format!(r#"expected JSON such as {{"image":"reprieve:1.0"}}: {error}"#)
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Reads a volume and adds to the repository.
+    Backup,
+    /// Reads the repository and writes to a volume.
+    Restore,
+    /// Reads the repository, without a volume.
+    Check,
+}
+
+/// One volume or dump on its way to or from the store.
+#[derive(Clone, Debug)]
+pub struct Transfer {
+    pub owner: Owner,
+    /// The tenant's PVC as `namespace/name`, or the name of a dump.
+    pub subject: String,
+    pub repository: Repository,
+    pub direction: Direction,
+    pub timeout_seconds: i64,
+    pub rank: Rank,
+}
+
+impl Transfer {
+    /// The name of the Job, its Secret and its PVC. It is the same after a restart.
+    pub fn name(&self) -> String {
+        let digest = digest_of(format!("{}/{}", self.owner.uid, self.subject).as_bytes());
+        format!("{PREFIX}{}", &digest["sha256:".len()..][..24])
+    }
+
+    /// Builds one of the transfer's objects, with these fields.
+    pub(super) fn object(&self, api_version: &str, kind: &str, mut fields: Value) -> Value {
+        let mut metadata = self.owner.marks(names::LABEL_MOVER);
+        metadata["name"] = json!(self.name());
+        metadata["annotations"][SUBJECT] = json!(self.subject);
+        if kind != "PersistentVolume" {
+            metadata["namespace"] = json!(names::DATA_NAMESPACE);
+        }
+        merge(
+            &mut fields,
+            json!({ "apiVersion": api_version, "kind": kind, "metadata": metadata }),
+        );
+        fields
+    }
+
+    /// Builds the Job. A PVC that is `shared` with the tenant is attached read-only. A clone is not,
+    /// because the kubelet then could not give it the Pod's SELinux label.
+    pub(super) fn job(
+        &self,
+        settings: &MoverSettings,
+        args: &[String],
+        placement: &Placement,
+        shared: bool,
+    ) -> Value {
+        let name = self.name();
+        let capabilities: &[&str] = match self.direction {
+            Direction::Backup => &["DAC_OVERRIDE"],
+            Direction::Restore => &["DAC_OVERRIDE", "CHOWN", "FOWNER", "FSETID", "MKNOD"],
+            Direction::Check => &[],
+        };
+        let mut mounts = vec![json!({ "name": "tmp", "mountPath": "/tmp" })];
+        let mut volumes = vec![json!({ "name": "tmp", "emptyDir": {} })];
+        if self.direction != Direction::Check {
+            let read_only = self.direction == Direction::Backup;
+            mounts.push(
+                json!({ "name": VOLUME, "mountPath": format!("/{VOLUME}"), "readOnly": read_only }),
+            );
+            let claim = json!({ "claimName": name, "readOnly": shared });
+            volumes.push(json!({ "name": VOLUME, "persistentVolumeClaim": claim }));
+        }
+        let labels = json!({ "app.kubernetes.io/name": "reprieve-mover" });
+        let container = json!({
+            "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
+            "args": (["move".to_owned()].iter().chain(args).collect::<Vec<_>>()),
+            "envFrom": [{ "secretRef": { "name": name } }],
+            "env": [{ "name": "RESTIC_CACHE_DIR", "value": "/tmp/cache" }],
+            "resources": settings.resources,
+            "volumeMounts": mounts,
+            "securityContext": {
+                "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
+                "capabilities": { "drop": ["ALL"], "add": capabilities },
+            },
+        });
+        let pod = json!({
+            "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
+            "automountServiceAccountToken": false, "enableServiceLinks": false,
+            // No `fsGroup`, which would change the owners and modes of the tenant's files.
+            "securityContext": { "runAsUser": 0, "runAsGroup": 0, "seccompProfile": { "type": "RuntimeDefault" } },
+            "imagePullSecrets": settings.image_pull_secrets,
+            "priorityClassName": settings.priority_class_name,
+            "nodeSelector": placement.node_selector,
+            "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": placement.node_affinity } },
+            "tolerations": ([&settings.tolerations[..], &placement.tolerations].concat()),
+            "topologySpreadConstraints": [{
+                "maxSkew": 1, "topologyKey": "kubernetes.io/hostname",
+                "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": { "matchLabels": labels },
+            }],
+            "containers": [container], "volumes": volumes,
+        });
+        let spec = json!({
+            "backoffLimit": RETRIES, "activeDeadlineSeconds": self.timeout_seconds,
+            "podFailurePolicy": { "rules": [
+                { "action": "FailJob", "onExitCodes": { "operator": "In", "values": [EXIT_PERMANENT] } },
+                { "action": "Ignore", "onPodConditions": [{ "type": "DisruptionTarget", "status": "True" }] },
+            ] },
+            "template": { "metadata": { "labels": labels }, "spec": pod },
+        });
+        self.object("batch/v1", "Job", json!({ "spec": spec }))
+    }
+}
+
+/// A Job and its Pods, oldest first.
+#[derive(Clone, Debug, Default)]
+pub struct LiveMover {
+    pub job: Value,
+    pub pods: Vec<Value>,
+}
+
+fn termination(pod: &Value) -> &Value {
+    &pod["status"]["containerStatuses"][0]["state"]["terminated"]
+}
+
+impl LiveMover {
+    pub fn has_ended(&self) -> bool {
+        read(&self.job).end.is_some()
+    }
+
+    /// Whether no Pod has reached its container yet.
+    pub fn is_pending(&self) -> bool {
+        self.pods.iter().all(|pod| pod["status"]["phase"] == "Pending")
+    }
+
+    fn reports(&self) -> impl DoubleEndedIterator<Item = Report> {
+        self.pods
+            .iter()
+            .filter_map(|pod| serde_json::from_str(termination(pod)["message"].as_str()?).ok())
+    }
+
+    /// Returns why the last attempt has failed, or why the current one does not start.
+    pub fn problem(&self) -> Option<Failure> {
+        let pod = self.pods.iter().rfind(|pod| pod["status"]["phase"] != "Running")?;
+        let reported = termination(pod)["message"].as_str().map(serde_json::from_str);
+        if let Some(Ok(Report::Failed(failure))) = reported {
+            return Some(failure);
+        }
+        let why = match termination(pod)["reason"].as_str() {
+            Some("OOMKilled") => {
+                "the mover ran out of memory; raise the chart value data.mover.resources".to_owned()
+            }
+            _ => pod_problem(std::slice::from_ref(pod))?,
+        };
+        Some(Failure::new(Cause::Transient, why))
+    }
+
+    /// Returns the result of a Job that has ended. If its Pod was deleted after it had succeeded, the
+    /// result has no content.
+    pub fn result(&self) -> Option<Report> {
+        let end = read(&self.job).end?;
+        let failed = |why: String| Report::Failed(Failure::new(Cause::Transient, why));
+        Some(match end.state() {
+            HookState::Succeeded => {
+                self.reports().rfind(|it| matches!(it, Report::Copied(_))).unwrap_or(Report::Done)
+            }
+            HookState::TimedOut => {
+                let seconds =
+                    self.job["spec"]["activeDeadlineSeconds"].as_i64().unwrap_or_default();
+                failed(format!("the mover did not finish within {}", duration(seconds)))
+            }
+            _ => self.problem().map_or_else(|| failed(end.message), Report::Failed),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::CopyContent;
+
+    fn mover(condition: (&str, &str), attempts: &[(i32, Value)]) -> LiveMover {
+        let condition = json!({"type": condition.0, "reason": condition.1, "status": "True"});
+        let pod = |(code, report): &(i32, Value)| {
+            let state = json!({"terminated": {"exitCode": code, "message": report.to_string()}});
+            json!({"status": {"phase": "Failed", "containerStatuses": [{"name": "mover", "state": state}]}})
+        };
+        let job =
+            json!({"spec": {"activeDeadlineSeconds": 60}, "status": {"conditions": [condition]}});
+        LiveMover { job, pods: attempts.iter().map(pod).collect() }
+    }
+
+    #[test]
+    fn only_a_complete_job_has_succeeded() {
+        let copied = Report::Copied(CopyContent::default());
+        let damage = Report::Failed(Failure::new(Cause::Damage, "damaged"));
+        let (good, bad, killed) = ((0, json!(copied)), (3, json!(damage)), (137, json!(null)));
+        let (complete, failed) = (("Complete", ""), ("Failed", "BackoffLimitExceeded"));
+        assert_eq!(mover(complete, &[killed.clone(), good.clone()]).result(), Some(copied));
+        assert_eq!(mover(failed, &[killed.clone(), bad]).result(), Some(damage));
+        assert_eq!(mover(("Suspended", ""), std::slice::from_ref(&good)).result(), None);
+        assert_eq!(mover(complete, &[]).result(), Some(Report::Done));
+        for (mover, fact) in [
+            (mover(failed, &[killed]), "code 137"),
+            (mover(("Failed", "DeadlineExceeded"), &[good]), "within 1 minute"),
+        ] {
+            let Some(Report::Failed(failure)) = mover.result() else { panic!("{mover:?}") };
+            assert!(
+                failure.message.contains(fact) && failure.cause != Cause::Damage,
+                "{failure:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Moves volume data between PVCs and the backup store.
+//!
+//! Stock restic moves the bytes, in Jobs called movers. A mover has the password of one repository and
+//! a [`ticket`] for it, and reaches the store only through the [`gateway`]. The program in its Pod is
+//! [`mover`]. The operator starts movers through [`Movers`], and [`cleanup`] removes what they leave.
+
+pub mod cleanup;
+pub mod dumps;
+pub mod gateway;
+pub mod generations;
+mod job;
+pub mod metrics;
+pub mod mover;
+mod movers;
+mod queue;
+pub mod report;
+pub mod ticket;
+pub mod volumes;
+
+pub use job::{Direction, MoverSettings, Transfer};
+pub use mover::restic::beside_this_program as default_restic;
+pub use movers::{Movers, Progress};
+pub use queue::Rank;

@@ -1,0 +1,108 @@
+//! Describes the files of a volume without restic. A copy is compared with this description, and so is
+//! a restored volume.
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::path::Path;
+
+use sha2::{Digest as _, Sha256};
+
+/// A new file system has this directory, whether or not the copied one had it.
+const LOST_AND_FOUND: &str = "lost+found";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Inventory {
+    pub files: i64,
+    pub bytes: i64,
+    /// The sum of one hash for each entry, so that the order of a directory does not matter.
+    shape: u128,
+    /// The same for the times of the last change, which a restore cannot reproduce.
+    changes: u128,
+}
+
+impl Inventory {
+    pub fn of(volume: &Path) -> io::Result<Self> {
+        let mut inventory = Self::default();
+        inventory.add(volume, volume, &fs::metadata(volume)?)?;
+        let mut directories = vec![volume.to_owned()];
+        while let Some(directory) = directories.pop() {
+            for entry in fs::read_dir(directory)? {
+                let entry = entry?;
+                let (path, metadata) = (entry.path(), entry.metadata()?);
+                inventory.add(volume, &path, &metadata)?;
+                directories.extend(metadata.is_dir().then_some(path));
+            }
+        }
+        Ok(inventory)
+    }
+
+    /// Covers the name, type, owner and mode of every entry, file sizes, and link targets. Catalogue
+    /// entries contain it, so it must stay the same across releases.
+    pub fn digest(&self) -> String {
+        format!("{:032x}", self.shape)
+    }
+
+    fn add(&mut self, volume: &Path, path: &Path, metadata: &Metadata) -> io::Result<()> {
+        let name = &path.as_os_str().as_bytes()[volume.as_os_str().len()..];
+        let is_system = metadata.is_dir() && name.get(1..) == Some(LOST_AND_FOUND.as_bytes());
+        // restic does not store sockets.
+        if metadata.file_type().is_socket() || is_system {
+            return Ok(());
+        }
+        let mut hash = Sha256::new_with_prefix(name);
+        hash.update([0]);
+        let size = if metadata.is_file() { metadata.len() } else { 0 };
+        if metadata.is_symlink() {
+            hash.update(fs::read_link(path)?.as_os_str().as_bytes());
+        } else {
+            hash.update(metadata.mode().to_be_bytes());
+        }
+        hash.update(metadata.uid().to_be_bytes());
+        hash.update(metadata.gid().to_be_bytes());
+        hash.update(size.to_be_bytes());
+        let hash = u128::from_be_bytes(*hash.finalize().first_chunk().expect("32 bytes"));
+        let changed = metadata.ctime() as u128 * 1_000_000_000 + metadata.ctime_nsec() as u128;
+        self.shape = self.shape.wrapping_add(hash);
+        self.changes = self.changes.wrapping_add(changed.wrapping_mul(hash | 1));
+        self.files += i64::from(metadata.is_file());
+        self.bytes = self.bytes.saturating_add_unsigned(size);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    use super::*;
+
+    fn volume(change: impl Fn(&Path) -> io::Result<()>) -> Inventory {
+        let volume = tempfile::tempdir().unwrap();
+        let at = |name| volume.path().join(name);
+        fs::create_dir(at("dir")).unwrap();
+        fs::write(at("dir/file"), "text").unwrap();
+        symlink("dir/file", at("link")).unwrap();
+        change(volume.path()).unwrap();
+        Inventory::of(volume.path()).unwrap()
+    }
+
+    #[test]
+    fn the_digest_depends_on_the_files_and_not_on_the_file_system() {
+        let plain = volume(|_| Ok(()));
+        assert_eq!((plain.files, plain.bytes), (1, 4));
+        assert_eq!(volume(|it| fs::create_dir(it.join(LOST_AND_FOUND))).digest(), plain.digest());
+        let mode = |path| fs::set_permissions(path, fs::Permissions::from_mode(0o2711));
+        for changed in [
+            volume(|it| fs::write(it.join("dir/file"), "longer")),
+            volume(|it| fs::write(it.join("empty"), "")),
+            volume(|it| fs::rename(it.join("dir/file"), it.join("dir/other"))),
+            volume(|it| fs::remove_file(it.join("link")).and(symlink("dir", it.join("link")))),
+            volume(|it| mode(it.join("dir/file"))),
+            volume(|it| mode(it.to_owned())),
+        ] {
+            assert_ne!(changed.digest(), plain.digest());
+        }
+    }
+}

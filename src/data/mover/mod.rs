@@ -1,0 +1,209 @@
+//! `reprieve move`: the program in a mover's Pod. It runs restic, checks the result independently, and
+//! writes a [`Report`] as the Pod's termination message.
+//!
+//! restic gets its repository, password and ticket from the environment.
+
+mod inventory;
+pub(super) mod restic;
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use serde_json::{Value, json};
+
+use self::inventory::Inventory;
+use self::restic::{Restic, WRONG_VOLUME, beside_this_program, unreadable};
+use super::gateway::request::is_id;
+use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
+use crate::api::CopyContent;
+
+/// The directory of a volume, in a Pod and in a restic snapshot. A backup of `.` would lose the owner
+/// and the mode of the volume's root.
+pub const VOLUME: &str = "data";
+/// A regular check reads one of this many parts of the earlier data.
+pub const PARTS: u32 = 30;
+
+/// Arguments of `reprieve move`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    task: Task,
+    /// The directory that contains the volume, as `data`.
+    #[arg(long, global = true, value_name = "PATH", default_value = "/")]
+    root: PathBuf,
+    /// The restic program. Default: restic beside this program.
+    #[arg(long, global = true, value_name = "PATH")]
+    restic: Option<PathBuf>,
+    /// The file for the result.
+    #[arg(long, global = true, value_name = "PATH", default_value = "/dev/termination-log")]
+    report: PathBuf,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Task {
+    /// Copy the volume to the repository, and check the copy.
+    Backup {
+        /// Skip the files that have not changed since this restic snapshot.
+        #[arg(long, value_name = "ID")]
+        parent: Option<String>,
+        /// Read only this part of the stored data again, from 1 to 30. Default: all of it.
+        #[arg(long, value_name = "NUMBER")]
+        part: Option<u32>,
+        /// Accept that the volume changes while it is read.
+        #[arg(long)]
+        live: bool,
+    },
+    /// Fill the volume from a restic snapshot, and check it.
+    Restore {
+        id: String,
+        /// The digest that the files of the volume must have.
+        #[arg(long, value_name = "DIGEST")]
+        inventory: Option<String>,
+    },
+    /// Find the dump with this tag, and read all of it back.
+    CheckDump { tag: String, name: String },
+    /// Write the dump in a restic snapshot to a directory.
+    FetchDump { id: String, name: String, directory: PathBuf },
+    /// Copy restic to a directory, for a hook that writes a dump.
+    Install { directory: PathBuf },
+}
+
+pub fn main(args: &Args) -> ExitCode {
+    let program = args.restic.clone().unwrap_or_else(beside_this_program);
+    let restic = Restic { program, directory: args.root.clone() };
+    let result = match &args.task {
+        Task::Backup { parent, part, live } => back_up(&restic, parent.as_deref(), *part, *live),
+        Task::Restore { id, inventory } => restore(&restic, id, inventory.as_deref()),
+        Task::CheckDump { tag, name } => check_dump(&restic, tag, name),
+        Task::FetchDump { id, name, directory } => fetch_dump(&restic, id, name, directory),
+        Task::Install { directory } => install(&restic.program, directory),
+    };
+    let report = result.unwrap_or_else(Report::Failed);
+    let text = json!(report).to_string();
+    eprintln!("{text}");
+    if let Err(error) = fs::write(&args.report, text) {
+        eprintln!("cannot write {}: {error}", args.report.display());
+        return ExitCode::FAILURE;
+    }
+    match report {
+        Report::Failed(Failure { cause: Cause::Transient, .. }) => ExitCode::FAILURE,
+        Report::Failed(_) => ExitCode::from(EXIT_PERMANENT),
+        Report::Copied(_) | Report::Done => ExitCode::SUCCESS,
+    }
+}
+
+fn permanent(message: impl Into<String>) -> Failure {
+    Failure::new(Cause::Permanent, message)
+}
+
+fn back_up(
+    restic: &Restic,
+    parent: Option<&str>,
+    part: Option<u32>,
+    live: bool,
+) -> Result<Report, Failure> {
+    let volume = restic.directory.join(VOLUME);
+    let inventory = || (!live).then(|| Inventory::of(&volume)).transpose();
+    let before = inventory().map_err(|error| unreadable(&error))?;
+    // Name the parent, because restic would otherwise trust a snapshot that a dump hook has added.
+    let parent = parent.map_or("--force".to_owned(), |id| format!("--parent={id}"));
+    let printed = restic.run(&["backup", "--no-scan", "--host=reprieve", &parent, VOLUME])?;
+    let summary = printed.iter().rfind(|it| it["message_type"] == "summary");
+    let mut content = content_of(summary.map(|it| (&it["snapshot_id"], it)))?;
+    // The check mostly waits for the key derivation and the store, so both can run at once.
+    let (checked, after) = std::thread::scope(|threads| {
+        let after = threads.spawn(inventory);
+        (check(restic, &content.id, part), after.join().expect("listing files does not panic"))
+    });
+    checked?;
+    if let Some(before) = before {
+        if after.ok().flatten() != Some(before) {
+            let why =
+                "the volume was written to while it was being read; stop the Pods that use it";
+            return Err(Failure::new(Cause::Transient, why));
+        }
+        if content.files != before.files {
+            let (copied, all) = (content.files, before.files);
+            return Err(permanent(format!(
+                "restic copied {copied} files, but the volume has {all}"
+            )));
+        }
+        content.inventory = Some(before.digest());
+    }
+    Ok(Report::Copied(content))
+}
+
+/// Reads the ID and the summary of a restic snapshot.
+fn content_of(snapshot: Option<(&Value, &Value)>) -> Result<CopyContent, Failure> {
+    let content = || {
+        let (id, summary) = snapshot?;
+        Some(CopyContent {
+            id: id.as_str().filter(|id| is_id(id))?.to_owned(),
+            bytes: summary["total_bytes_processed"].as_i64()?,
+            files: summary["total_files_processed"].as_i64()?,
+            uploaded_bytes: summary["data_added_packed"].as_i64().unwrap_or_default(),
+            inventory: None,
+        })
+    };
+    content().ok_or_else(|| permanent("restic did not write a snapshot"))
+}
+
+/// Checks that the store has everything that a snapshot refers to, and reads all of it or one part.
+/// restic does not use the cache of the backup for this.
+fn check(restic: &Restic, id: &str, part: Option<u32>) -> Result<(), Failure> {
+    let subset = |part| format!("--read-data-subset={part}/{PARTS}");
+    let read = part.map_or("--read-data".to_owned(), subset);
+    restic.run(&["check", "--no-lock", &read, id]).map(drop)
+}
+
+fn restore(restic: &Restic, id: &str, inventory: Option<&str>) -> Result<Report, Failure> {
+    let xattrs = ["--include-xattr=user.*", "--include-xattr=system.posix_acl_*"];
+    let options = ["restore", "--no-lock", "--sparse", "--verify", "--target=.", id];
+    restic.run(&[&options[..], &xattrs].concat())?;
+    let volume = restic.directory.join(VOLUME);
+    let flush = || io::Result::Ok(rustix::fs::syncfs(File::open(&volume)?)?);
+    flush().map_err(|error| permanent(format!("cannot write to the volume: {}", error.kind())))?;
+    // restic ignores a failed `chown` unless it is root, and it leaves other files alone.
+    if let Some(expected) = inventory
+        && Inventory::of(&volume).map_err(|error| unreadable(&error))?.digest() != expected
+    {
+        return Err(permanent(WRONG_VOLUME));
+    }
+    Ok(Report::Done)
+}
+
+/// A tenant's Pod wrote the dump, so only what the repository contains counts.
+fn check_dump(restic: &Restic, tag: &str, name: &str) -> Result<Report, Failure> {
+    let printed = restic.run(&["snapshots", "--no-lock", "--tag", tag])?;
+    let newest = printed.last().and_then(Value::as_array).and_then(|all| all.last());
+    let content = content_of(newest.map(|it| (&it["id"], &it["summary"])))?;
+    check(restic, &content.id, None)?;
+    let path = format!("/{name}");
+    let listed = restic.run(&["ls", "--no-lock", &content.id, &path])?;
+    let file = listed.iter().find(|it| it["path"] == *path && it["type"] == "file");
+    let bytes = file.and_then(|it| it["size"].as_i64()).filter(|bytes| *bytes > 0);
+    let bytes = bytes.ok_or_else(|| permanent("the dump is empty"))?;
+    Ok(Report::Copied(CopyContent { bytes, files: 1, ..content }))
+}
+
+fn fetch_dump(restic: &Restic, id: &str, name: &str, directory: &Path) -> Result<Report, Failure> {
+    let file = directory.join(name);
+    let (target, path) = (format!("--target={}", file.display()), format!("/{name}"));
+    restic.run(&["dump", "--no-lock", "--no-cache", &target, id, &path])?;
+    share(&file, 0o644)
+}
+
+fn install(restic: &Path, directory: &Path) -> Result<Report, Failure> {
+    let copy = directory.join("restic");
+    fs::copy(restic, &copy).map_err(|error| permanent(format!("cannot copy restic: {error}")))?;
+    share(&copy, 0o755)
+}
+
+/// Opens a file to the other containers of the Pod, which may run as other users.
+fn share(file: &Path, mode: u32) -> Result<Report, Failure> {
+    let changed = fs::set_permissions(file, fs::Permissions::from_mode(mode));
+    changed.map(|()| Report::Done).map_err(|error| permanent(error.to_string()))
+}

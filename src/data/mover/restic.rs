@@ -1,0 +1,126 @@
+//! Runs restic, and turns its failures into causes that name no file.
+
+use std::ffi::OsStr;
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+
+use crate::data::report::{Cause, Failure};
+
+const UNAVAILABLE: &str = "the gateway or the backup store is unavailable; see kubectl logs \
+    deployment/reprieve-gateway -n reprieve-system";
+const DAMAGED: &str = "the data in the backup store is damaged or missing";
+pub const WRONG_VOLUME: &str = "the names, owners, modes or attributes on the new volume differ from the \
+    backup; use a StorageClass whose volumes start empty and can keep them (--storage-class)";
+const UNREADABLE: &str = "a file on the volume cannot be read";
+
+/// Texts in restic's errors, and what they mean. The first row that matches any line wins. An outage
+/// comes before damage, because restic also reports a file that it cannot download as damaged.
+const CAUSES: [(&[&str], Cause, &str); 8] = [
+    (
+        &["no space left on device", "disk quota exceeded"],
+        Cause::Permanent,
+        "the volume is full; restore with a StorageClass that has more room (--storage-class)",
+    ),
+    (&["operation not permitted", "operation not supported"], Cause::Permanent, WRONG_VOLUME),
+    (
+        &["401 Unauthorized", "(401)"],
+        Cause::Transient,
+        "the gateway rejected the ticket, which may have expired",
+    ),
+    (&["403 Forbidden", "(403)"], Cause::Permanent, "the gateway is read-only"),
+    (
+        &["(507)"],
+        Cause::Permanent,
+        "the gateway refused a file, because it is too large or the backup store changed it",
+    ),
+    (
+        &["(502)", "(503)", "(408)", "dial tcp", "connection reset", "client.Do"],
+        Cause::Transient,
+        UNAVAILABLE,
+    ),
+    (
+        &[
+            "ciphertext verification failed",
+            "repository contains errors",
+            "invalid data returned",
+            "wrong password",
+            "repository does not exist",
+            "not found in repository",
+            "> does not exist",
+            "(416)",
+        ],
+        Cause::Damage,
+        DAMAGED,
+    ),
+    (&["at least one source file could not be read"], Cause::Permanent, UNREADABLE),
+];
+
+pub struct Restic {
+    pub program: PathBuf,
+    /// The working directory.
+    pub directory: PathBuf,
+}
+
+/// Returns the path of restic in the image, which is beside this program.
+pub fn beside_this_program() -> PathBuf {
+    std::env::current_exe().unwrap_or_default().with_file_name("restic")
+}
+
+pub fn unreadable(error: &std::io::Error) -> Failure {
+    Failure::new(Cause::Permanent, format!("{UNREADABLE}: {}", error.kind()))
+}
+
+impl Restic {
+    /// Runs restic with `--json`, and returns the values that it prints. Only the exit code 0 counts,
+    /// because restic also writes a snapshot when it could not read every file.
+    pub fn run(&self, args: &[impl AsRef<OsStr>]) -> Result<Vec<Value>, Failure> {
+        let mut restic = Command::new(&self.program);
+        restic.args(["--json", "--quiet"]).args(args).current_dir(&self.directory);
+        // Each clone of a volume is another device, which would otherwise change every directory.
+        restic.env("RESTIC_FEATURES", "device-id-for-hardlinks");
+        restic.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut restic = restic.spawn().map_err(|error| cannot_run(&self.program, &error))?;
+        let (stdout, stderr) = restic.stdout.take().zip(restic.stderr.take()).expect("two pipes");
+        let (values, cause) = std::thread::scope(|threads| {
+            let errors = threads.spawn(|| {
+                let lines = BufReader::new(stderr).split(b'\n').map_while(Result::ok);
+                let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
+                lines.inspect(|line| eprintln!("{line}")).filter_map(|line| cause_of(&line)).min()
+            });
+            let lines = BufReader::new(stdout).split(b'\n').map_while(Result::ok);
+            let values: Vec<Value> =
+                lines.filter_map(|it| serde_json::from_slice(&it).ok()).collect();
+            (values, errors.join().expect("reading lines does not panic"))
+        });
+        let status = restic.wait().map_err(|error| cannot_run(&self.program, &error))?;
+        match cause.map(|row| CAUSES[row]) {
+            _ if status.success() => Ok(values),
+            Some((_, cause, message)) => Err(Failure::new(cause, message)),
+            None => Err(Failure::new(Cause::Transient, format!("restic ended with {status}"))),
+        }
+    }
+}
+
+fn cannot_run(program: &Path, error: &std::io::Error) -> Failure {
+    let why =
+        format!("cannot run {}: {error}; build the image with cargo image", program.display());
+    Failure::new(Cause::Permanent, why)
+}
+
+/// Returns the row of [`CAUSES`] for a line of restic's errors.
+fn cause_of(line: &str) -> Option<usize> {
+    // Decode the JSON, in which Go escapes `<` and `>`.
+    let value: Value = serde_json::from_str(line).unwrap_or_default();
+    let message = value["message"].as_str().or(value["error"]["message"].as_str());
+    // The message of a backup's error is about a source file, whose name a tenant chooses.
+    if value["message_type"] == "error"
+        && matches!(value["during"].as_str(), Some("archival" | "scan"))
+    {
+        return None;
+    }
+    let text = message.unwrap_or(line);
+    CAUSES.iter().position(|(texts, ..)| texts.iter().any(|it| text.contains(it)))
+}

@@ -1,0 +1,285 @@
+//! Starts movers within their limit, and reports their progress.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, LogParams};
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::job::{Direction, LiveMover, MoverSettings, Transfer};
+use super::metrics::DataMetrics;
+use super::queue::{MAX_START, Queue};
+use super::report::{Cause, Failure, Report, hex};
+use super::ticket::{Access, KEY_BYTES, TicketKey};
+use crate::api::{Time, names};
+use crate::cluster::objects::disks::snapshot_lists::select;
+use crate::cluster::objects::disks::warnings::volume_warnings;
+use crate::cluster::objects::untyped::{self, api_kind};
+use crate::cluster::{Context, Error, Result};
+use crate::store::{Placement, Repository, Store};
+
+/// How long callers share one list of the Jobs and their Pods.
+const MAX_AGE: Duration = Duration::from_secs(1);
+/// How long a Pod may be pending before its events are read.
+const USUAL_START_SECONDS: i64 = 20;
+/// A ticket outlasts its Job by this time, because clocks differ.
+const TICKET_MARGIN_SECONDS: i64 = 120;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// The transfer has no Job, and must wait for a free mover.
+    Queued,
+    /// The transfer has no Job, and may start now.
+    Turn,
+    /// Holds the problem that delays the Job, if there is one.
+    Running(Option<String>),
+    Ended(Report),
+}
+
+/// The movers of all Backups and Restores.
+#[derive(Clone)]
+pub struct Movers {
+    pub(super) ctx: Context,
+    pub(super) store: Store,
+    pub(super) settings: Arc<MoverSettings>,
+    /// The restic program with which the operator creates repositories, one at a time.
+    pub(super) restic: Arc<Mutex<PathBuf>>,
+    limit: usize,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    queue: Queue,
+    live: HashMap<String, LiveMover>,
+    listed: Option<Instant>,
+}
+
+pub(super) fn random_hex(bytes: usize) -> Result<String> {
+    let mut random = vec![0; bytes];
+    let filled = aws_lc_rs::rand::fill(&mut random);
+    filled.map_err(|_| Error::other("generate a key", "the random number generator failed"))?;
+    Ok(hex(&random))
+}
+
+/// Lists the objects of a kind in the movers' namespace.
+pub(super) async fn list(
+    ctx: &Context,
+    api_version: &str,
+    kind: &str,
+    labels: &str,
+) -> Result<Vec<Value>> {
+    let plural = format!("{}s", kind.to_lowercase());
+    let namespace = (kind != "PersistentVolume").then_some(names::DATA_NAMESPACE);
+    let kind = api_kind(api_version, kind, &plural, namespace.is_some());
+    let listed = select(&ctx.client, kind, namespace, labels).await;
+    Ok(listed.map_err(|error| Error::other(format!("list {plural}"), error))?.unwrap_or_default())
+}
+
+impl Movers {
+    pub fn new(
+        ctx: Context,
+        store: Store,
+        settings: MoverSettings,
+        limit: u16,
+        restic: PathBuf,
+    ) -> Self {
+        let (settings, restic) = (Arc::new(settings), Arc::new(Mutex::new(restic)));
+        Self { ctx, store, settings, restic, limit: limit.into(), state: Arc::default() }
+    }
+
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Returns the number of transfers that wait for a mover.
+    pub async fn waiting(&self) -> usize {
+        self.state.lock().await.queue.waiting(Instant::now())
+    }
+
+    fn age(&self, mover: &LiveMover) -> i64 {
+        let created =
+            serde_json::from_value::<Time>(mover.job["metadata"]["creationTimestamp"].clone());
+        created.map_or(0, |created| self.ctx.now().seconds_since(created))
+    }
+
+    fn running(&self, state: &State) -> usize {
+        let is_stuck =
+            |it: &LiveMover| it.is_pending() && self.age(it) > MAX_START.as_secs() as i64;
+        state.live.values().filter(|it| !it.has_ended() && !is_stuck(it)).count()
+    }
+
+    /// Lists the Jobs unless that was done a moment ago, and updates the metrics.
+    pub(super) async fn refresh(&self) -> Result<()> {
+        self.current().await.map(drop)
+    }
+
+    async fn current(&self) -> Result<MutexGuard<'_, State>> {
+        let mut state = self.state.lock().await;
+        if state.listed.is_some_and(|at| at.elapsed() < MAX_AGE) {
+            return Ok(state);
+        }
+        // Read the Jobs first, so that the Pod of a finished Job is finished too.
+        let jobs = list(&self.ctx, "batch/v1", "Job", names::LABEL_MOVER).await?;
+        let mut pods = list(&self.ctx, "v1", "Pod", "").await?;
+        pods.sort_by_cached_key(|pod| pod["metadata"]["creationTimestamp"].to_string());
+        let mover = |job: Value| {
+            let metadata = &job["metadata"];
+            let owned =
+                |pod: &mut Value| pod["metadata"]["ownerReferences"][0]["uid"] == metadata["uid"];
+            let pods = pods.extract_if(.., owned).collect();
+            (metadata["name"].as_str().unwrap_or_default().to_owned(), LiveMover { job, pods })
+        };
+        (state.live, state.listed) = (jobs.into_iter().map(mover).collect(), Some(Instant::now()));
+        let metrics = self.ctx.metrics.of::<DataMetrics>();
+        metrics.running.set(self.running(&state) as i64);
+        metrics.waiting.set(state.queue.waiting(Instant::now()) as i64);
+        Ok(state)
+    }
+
+    /// Returns the progress of a transfer, and queues it if it has no Job. It makes no request of its
+    /// own, so a thousand transfers can ask every second.
+    pub async fn poll(&self, transfer: &Transfer) -> Result<Progress> {
+        let (name, mut state) = (transfer.name(), self.current().await?);
+        if let Some(mover) = state.live.get(&name) {
+            let running = || Progress::Running(mover.problem().map(|it| it.message));
+            return Ok(mover.result().map_or_else(running, Progress::Ended));
+        }
+        let free = self.limit.saturating_sub(self.running(&state));
+        let is_turn = state.queue.ask(&name, transfer.rank, free, Instant::now());
+        Ok(if is_turn { Progress::Turn } else { Progress::Queued })
+    }
+
+    /// Like [`Movers::poll`], but also finds out why a Job does not start, and logs a failure.
+    pub async fn progress(&self, transfer: &Transfer) -> Result<Progress> {
+        let (name, progress) = (transfer.name(), self.poll(transfer).await?);
+        let Some(mover) = self.state.lock().await.live.get(&name).cloned() else {
+            return Ok(progress);
+        };
+        match &progress {
+            Progress::Running(_)
+                if mover.is_pending() && self.age(&mover) > USUAL_START_SECONDS =>
+            {
+                let warnings = volume_warnings(&self.ctx.client, names::DATA_NAMESPACE).await;
+                let see = format!(
+                    "the mover has not started; see kubectl describe job/{name} pvc/{name} -n {}",
+                    names::DATA_NAMESPACE
+                );
+                let why = warnings.about(&name, None);
+                return Ok(Progress::Running(
+                    why.or(mover.problem().map(|it| it.message)).or(Some(see)),
+                ));
+            }
+            Progress::Ended(Report::Failed(_)) => self.log(transfer, &mover).await,
+            _ => {}
+        }
+        Ok(progress)
+    }
+
+    /// Copies the end of a failed mover's log to the operator's, because the Pod is deleted.
+    async fn log(&self, transfer: &Transfer, mover: &LiveMover) {
+        let Some(pod) = mover.pods.last().and_then(|pod| pod["metadata"]["name"].as_str()) else {
+            return;
+        };
+        let pods: Api<Pod> = Api::namespaced(self.ctx.client.clone(), names::DATA_NAMESPACE);
+        let params =
+            LogParams { tail_lines: Some(20), limit_bytes: Some(8192), ..LogParams::default() };
+        let log = pods.logs(pod, &params).await.unwrap_or_default();
+        tracing::warn!(
+            owner = transfer.owner.name,
+            subject = transfer.subject,
+            log,
+            "a mover failed"
+        );
+    }
+
+    /// Creates the Job of a transfer whose turn it is. Its PVC must exist. `shared` means that the
+    /// volume is the tenant's own.
+    pub async fn start(
+        &self,
+        transfer: &Transfer,
+        args: &[String],
+        placement: &Placement,
+        shared: bool,
+    ) -> Result<Result<(), Failure>> {
+        let client = &self.ctx.client;
+        let access =
+            if transfer.direction == Direction::Backup { Access::Append } else { Access::Read };
+        let data =
+            match self.credentials(&transfer.repository, access, transfer.timeout_seconds).await? {
+                Ok(data) => json!({ "stringData": data }),
+                Err(failure) => return Ok(Err(failure)),
+            };
+        let secret = transfer.object("v1", "Secret", data.clone());
+        // The ticket in a Secret from before a restart may be about to expire.
+        match untyped::read(client, &secret).await? {
+            Some(old) => drop(untyped::patch(client, &old, data).await?),
+            None => untyped::create(client, &secret).await?,
+        }
+        let job = transfer.job(&self.settings, args, placement, shared);
+        // Hold the lock, so that no list from before the Job replaces this entry.
+        let mut state = self.state.lock().await;
+        untyped::create(client, &job).await?;
+        state.queue.remove(&transfer.name());
+        state.live.insert(transfer.name(), LiveMover { job, pods: vec![] });
+        Ok(Ok(()))
+    }
+
+    /// Gives up the turn of a transfer that cannot start.
+    pub async fn withdraw(&self, transfer: &Transfer) {
+        self.state.lock().await.queue.remove(&transfer.name());
+    }
+
+    /// Returns the environment with which restic reaches one repository for this many seconds.
+    pub(super) async fn credentials(
+        &self,
+        repository: &Repository,
+        access: Access,
+        seconds: i64,
+    ) -> Result<Result<Value, Failure>> {
+        let unreadable = |why: String| Ok(Err(Failure::new(Cause::Permanent, why)));
+        let key = match self.store.data_key(repository).await {
+            Ok(Some(key)) => key,
+            Ok(None) => {
+                let location = repository.key_location();
+                return unreadable(format!("its key {location} is missing from the backup store"));
+            }
+            Err(error) if error.is_transient() => {
+                return Err(Error::other("read a data key", error));
+            }
+            Err(error) => return unreadable(format!("its key cannot be read: {error}")),
+        };
+        let expiry = self.ctx.now().plus_seconds(seconds + TICKET_MARGIN_SECONDS).utc().timestamp();
+        let gateway = format!("{}.{}.svc:8080", names::GATEWAY, names::OPERATOR_NAMESPACE);
+        Ok(Ok(json!({
+            "RESTIC_REPOSITORY": format!("rest:http://{gateway}/{repository}/"),
+            "RESTIC_PASSWORD": key.password,
+            "RESTIC_REST_USERNAME": "ticket",
+            "RESTIC_REST_PASSWORD": self.ticket_key().await?.issue(repository, access, expiry),
+        })))
+    }
+
+    /// Reads the key that the gateway checks tickets with, and creates it if it is missing.
+    pub(super) async fn ticket_key(&self) -> Result<TicketKey> {
+        let metadata = json!({ "name": names::GATEWAY, "namespace": names::OPERATOR_NAMESPACE });
+        let data = json!({ "key": random_hex(KEY_BYTES)? });
+        let new = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data });
+        let mut live = untyped::read(&self.ctx.client, &new).await?;
+        if live.is_none() {
+            untyped::create(&self.ctx.client, &new).await?;
+            live = untyped::read(&self.ctx.client, &new).await?;
+        }
+        let key = live.and_then(|live| STANDARD.decode(live["data"]["key"].as_str()?).ok());
+        key.and_then(|key| TicketKey::new(&key)).ok_or_else(|| {
+            let why =
+                format!("Secret {} has no valid key; delete it to get a new one", names::GATEWAY);
+            Error::other("issue a ticket", why)
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! Provides the PVC that a mover mounts, and hands a filled volume over to its tenant.
+//!
+//! Every mover runs in its own namespace. It reads a clone of a snapshot, or the tenant's volume
+//! through an alias: a second PersistentVolume for the same storage, which is always retained.
+
+use serde_json::{Value, json};
+
+use super::job::{PREFIX, Transfer};
+use crate::api::names::{self, DATA_NAMESPACE};
+use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::objects::hold_record::{RETAIN, merge};
+use crate::cluster::objects::untyped;
+use crate::cluster::{Context, Result};
+use crate::snapshots::api::check_storage_class;
+use crate::snapshots::objects::provision_from;
+use crate::snapshots::staging::{Availability, stage};
+use crate::store::CataloguedSnapshot;
+
+/// The annotation on a filled volume with the UID of the PVC that it was provisioned for.
+pub(super) const FILLED_FOR: &str = "reprieve.dev/filled-for";
+
+pub async fn volume(ctx: &Context, name: &str) -> Result<Option<Value>> {
+    untyped::get(&ctx.client, "PersistentVolume", None, name).await
+}
+
+/// Reads a PVC, given as `namespace/name`, and its volume.
+pub async fn claim_and_volume(
+    ctx: &Context,
+    claim: &str,
+) -> Result<(Option<Value>, Option<Value>)> {
+    let (namespace, name) = split_claim(claim);
+    let claim = untyped::get(&ctx.client, "PersistentVolumeClaim", Some(namespace), name).await?;
+    match claim.as_ref().and_then(|claim| claim["spec"]["volumeName"].as_str()) {
+        Some(name) => volume(ctx, name).await.map(|volume| (claim.clone(), volume)),
+        None => Ok((claim, None)),
+    }
+}
+
+/// Returns the mover's PVC as `namespace/name`.
+pub(super) fn claim_of(transfer_name: &str) -> String {
+    format!("{DATA_NAMESPACE}/{transfer_name}")
+}
+
+pub(super) fn is_alias(volume: &Value) -> bool {
+    volume["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(PREFIX))
+}
+
+/// Whether a provisioner created the volume for the PVC with this UID. Only then is it certain to hold
+/// nothing but what a mover's PVC asked for.
+pub(super) fn is_provisioned_for(volume: &Value, claim_uid: &Value) -> bool {
+    let (name, uid) = (volume["metadata"]["name"].as_str(), claim_uid.as_str());
+    !is_alias(volume)
+        && name.zip(uid).is_some_and(|(name, uid)| !uid.is_empty() && name.ends_with(uid))
+}
+
+fn claim(transfer: &Transfer, class: &Value, modes: &Value, size: &Value) -> Value {
+    let resources = json!({ "requests": { "storage": size } });
+    let spec = json!({ "storageClassName": class, "accessModes": modes, "resources": resources });
+    transfer.object("v1", "PersistentVolumeClaim", json!({ "spec": spec }))
+}
+
+/// Returns access modes with which a mover can write.
+fn writable(modes: &Value) -> Value {
+    let is_writable = modes.as_array().into_iter().flatten().any(|mode| mode != "ReadOnlyMany");
+    if is_writable { modes.clone() } else { json!(["ReadWriteOnce"]) }
+}
+
+/// Provides a clone of the snapshot of the tenant's volume `source`.
+pub async fn provide_clone(
+    ctx: &Context,
+    transfer: &Transfer,
+    source: &Value,
+    snapshot: &CataloguedSnapshot,
+) -> Result<Availability> {
+    let (spec, client) = (&source["spec"], &ctx.client);
+    let class = spec["storageClassName"].as_str().unwrap_or_default();
+    if check_storage_class(client, class, &snapshot.driver).await?.is_some() {
+        return Ok(Availability::Missing(format!(
+            "its snapshot cannot be cloned; create the StorageClass {class:?} for the driver {}",
+            snapshot.driver
+        )));
+    }
+    let staged = CataloguedSnapshot { claim: claim_of(&transfer.name()), ..snapshot.clone() };
+    let found = stage(client, &transfer.owner, &staged).await?;
+    if found == Availability::Ready {
+        let modes = writable(&spec["accessModes"]);
+        let mut claim = claim(transfer, &json!(class), &modes, &spec["capacity"]["storage"]);
+        provision_from(&mut claim, &transfer.owner.snapshot_name(&staged.claim), snapshot.bytes);
+        untyped::create(client, &claim).await?;
+    }
+    Ok(found)
+}
+
+/// Whether the mover has read a new volume. Kubernetes may bind a PVC to an existing volume instead,
+/// and then ignores its data source.
+pub async fn has_read_clone(ctx: &Context, transfer: &Transfer) -> Result<bool> {
+    let (Some(claim), Some(volume)) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?
+    else {
+        return Ok(false);
+    };
+    let created = |object: &Value| object["metadata"]["creationTimestamp"].to_string();
+    let is_provisioned =
+        volume["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"].is_string();
+    Ok(is_provisioned && created(&volume) >= created(&claim))
+}
+
+/// Provides the tenant's volume `source` itself.
+pub async fn provide_alias(ctx: &Context, transfer: &Transfer, source: &Value) -> Result<()> {
+    let (name, mut spec) = (transfer.name(), source["spec"].clone());
+    spec["persistentVolumeReclaimPolicy"] = json!(RETAIN);
+    spec["claimRef"] = json!({ "namespace": DATA_NAMESPACE, "name": name });
+    spec["storageClassName"] = json!("");
+    spec["volumeAttributesClassName"] = Value::Null;
+    let mut claim = claim(transfer, &json!(""), &spec["accessModes"], &spec["capacity"]["storage"]);
+    claim["spec"]["volumeName"] = json!(name);
+    untyped::create(
+        &ctx.client,
+        &transfer.object("v1", "PersistentVolume", json!({ "spec": spec })),
+    )
+    .await?;
+    untyped::create(&ctx.client, &claim).await
+}
+
+/// Provides an empty volume of this size, which suits the tenant's PVC `wanted`.
+pub async fn provide_empty(
+    ctx: &Context,
+    transfer: &Transfer,
+    wanted: &Value,
+    size: &Value,
+) -> Result<()> {
+    let spec = &wanted["spec"];
+    let mut claim =
+        claim(transfer, &spec["storageClassName"], &writable(&spec["accessModes"]), size);
+    claim["spec"]["volumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
+    untyped::create(&ctx.client, &claim).await
+}
+
+/// Returns the volume that was filled and handed over, and that no PVC has taken yet.
+pub async fn handed_over(ctx: &Context, transfer: &Transfer) -> Result<Option<String>> {
+    let (_, volume) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?;
+    let is_reserved = |volume: &Value| {
+        let (reference, (namespace, name)) =
+            (&volume["spec"]["claimRef"], split_claim(&transfer.subject));
+        reference["namespace"] == namespace
+            && reference["name"] == name
+            && reference["uid"].is_null()
+    };
+    Ok(volume.filter(is_reserved).and_then(|it| it["metadata"]["name"].as_str().map(str::to_owned)))
+}
+
+/// Reserves the filled volume for the tenant's PVC `wanted`, and returns its name. That takes one
+/// write, so the volume is never released and keeps its reclaim policy. A `temporary` volume is
+/// deleted with its PVC, whatever its class says.
+pub async fn hand_over(
+    ctx: &Context,
+    transfer: &Transfer,
+    wanted: &Value,
+    temporary: bool,
+) -> Result<Option<String>> {
+    let (Some(claim), Some(volume)) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?
+    else {
+        return Ok(None);
+    };
+    let uid = &claim["metadata"]["uid"];
+    if volume["spec"]["claimRef"]["uid"] != *uid
+        || !claim["metadata"]["deletionTimestamp"].is_null()
+    {
+        return Ok(None);
+    }
+    let (namespace, name) = split_claim(&transfer.subject);
+    let reference =
+        json!({ "namespace": namespace, "name": name, "uid": null, "resourceVersion": null });
+    let mut patch = json!({
+        "metadata": { "annotations": { (FILLED_FOR): uid } },
+        "spec": { "claimRef": reference, "accessModes": wanted["spec"]["accessModes"] },
+    });
+    merge(&mut patch["metadata"], transfer.owner.marks(names::LABEL_MOVER));
+    if temporary && is_provisioned_for(&volume, uid) {
+        patch["spec"]["persistentVolumeReclaimPolicy"] = json!("Delete");
+    }
+    untyped::patch(&ctx.client, &volume, patch).await?;
+    Ok(volume["metadata"]["name"].as_str().map(str::to_owned))
+}

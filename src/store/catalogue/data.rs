@@ -1,0 +1,57 @@
+//! The part of a catalogue entry that locates volume data and dumps in the store. The ID of a restic
+//! snapshot is a hash over all of its content, so the entry's signature covers the data.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::api::{Consistency, CopyContent, Time};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CataloguedData {
+    /// The PVC as `namespace/name`, or the file name of a dump.
+    pub name: String,
+    /// The PersistentVolume that was copied. Unset for a dump.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<String>,
+    pub generation: String,
+    #[serde(flatten)]
+    pub content: CopyContent,
+    pub time: Time,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// How many copies of this name the repository has. It selects the part that a check reads.
+    pub sequence: u32,
+    /// The size of the repository after the copy. A repository never shrinks.
+    pub repository: RepositorySize,
+    #[serde(default, skip_serializing_if = "Placement::is_empty")]
+    pub placement: Placement,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepositorySize {
+    pub files: u64,
+    pub bytes: u64,
+}
+
+/// Where the Pod of a PVC may run. A new volume must be usable there.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Placement {
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub node_selector: Value,
+    /// The Pod's required node affinity, as a NodeSelector.
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub node_affinity: Value,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tolerations: Vec<Value>,
+    /// The first PVC of the same Pod, as `namespace/name`, unless this PVC is the first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub beside: Option<String>,
+}
+
+impl Placement {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}

@@ -1,0 +1,72 @@
+//! The gateway's view of the store: it can list, read and add the files of restic repositories. It
+//! has no keys, and it cannot delete or overwrite.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{BoxStream, TryStreamExt};
+use object_store::path::Path;
+use object_store::{
+    Error, GetOptions, GetRange, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+    Result,
+};
+
+use super::generation::Repository;
+use crate::store::backend::{connect, upload};
+use crate::store::error::StoreError;
+
+#[derive(Clone, Debug)]
+pub struct RepositoryFiles(Arc<dyn ObjectStore>);
+
+fn path(repository: &Repository, name: &str) -> Path {
+    Path::from(format!("{}/{name}", repository.directory()))
+}
+
+impl RepositoryFiles {
+    pub fn open(url: &str, timeout: Duration) -> Result<Self, StoreError> {
+        connect::connect(&connect::parse(url)?, &[], timeout).map(Self)
+    }
+
+    #[cfg(test)]
+    pub fn over(objects: Arc<dyn ObjectStore>) -> Self {
+        Self(objects)
+    }
+
+    pub fn list(
+        &self,
+        repository: &Repository,
+        directory: &str,
+    ) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.0.list(Some(&path(repository, directory)))
+    }
+
+    pub async fn size(&self, repository: &Repository, name: &str) -> Result<u64> {
+        Ok(self.0.head(&path(repository, name)).await?.size)
+    }
+
+    pub async fn read(
+        &self,
+        repository: &Repository,
+        name: &str,
+        range: Option<GetRange>,
+    ) -> Result<GetResult> {
+        let options = GetOptions { range, ..GetOptions::default() };
+        self.0.get_opts(&path(repository, name), options).await
+    }
+
+    /// Writes a file unless it exists, and reads it back. Returns whether the store has these bytes.
+    pub async fn add(&self, repository: &Repository, name: &str, bytes: Bytes) -> Result<bool> {
+        let path = path(repository, name);
+        match upload::put(&*self.0, &path, bytes.clone(), PutMode::Create).await {
+            Ok(()) | Err(Error::AlreadyExists { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        let (mut stored, mut expected) = (self.0.get(&path).await?.into_stream(), &bytes[..]);
+        while let Some(piece) = stored.try_next().await? {
+            let Some(rest) = expected.strip_prefix(&piece[..]) else { return Ok(false) };
+            expected = rest;
+        }
+        Ok(expected.is_empty())
+    }
+}
