@@ -98,3 +98,19 @@ fn running_with(dir: &Path) -> Vec<String> {
     });
     found.map(|path| path.display().to_string()).collect()
 }
+
+#[test]
+fn demo_with_data_recovers_every_row_from_the_store() {
+    if let Some(reason) = reprieve::sandbox::RealNode::default().unavailable() {
+        return reprieve::sandbox::skipped(&reason);
+    }
+    let tmp = tempfile::tempdir().expect("a temporary directory");
+    let mut demo = Command::new(crate::support::user::REPRIEVE);
+    let transcript =
+        crate::tools::run_checked(demo.args(["demo", "--with-data"]).env("TMPDIR", tmp.path()));
+    for (tenant, rows) in [("acme", " 50,"), ("bolt", " 20,"), ("cork", " 1,")] {
+        expect_line(&transcript, &[PASSED, tenant, "stored and checked"]);
+        expect_line(&transcript, &[PASSED, tenant, &format!("rows before,{rows}")]);
+    }
+    assert_eq!(fs::read_dir(tmp.path()).expect("the temporary directory").count(), 0);
+}

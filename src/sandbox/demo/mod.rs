@@ -6,6 +6,7 @@
 //! - `stage` holds the users and their actions.
 //! - `acts` and `ending` are the default scenario.
 //! - `worst_day` is the fleet restore scenario, and `board` shows its progress.
+//! - `with_data` recovers PostgreSQL tenants on a real node.
 //!
 //! Each statement is checked against the API server just before it is printed. The demo does not
 //! rely on the operator's status alone.
@@ -17,6 +18,7 @@ mod fleet;
 mod rollout;
 mod show;
 mod stage;
+mod with_data;
 mod worst_day;
 
 use std::collections::BTreeSet;
@@ -66,6 +68,10 @@ pub struct Args {
     /// Keep the cluster running afterwards as the sandbox `demo`, so that you can explore it.
     #[arg(long)]
     keep: bool,
+    /// Run PostgreSQL tenants on a real node, destroy their cluster and disks, and recover them from
+    /// the backup store. This needs Linux and root.
+    #[arg(long, conflicts_with_all = ["sites", "quick", "worst_day", "keep"])]
+    with_data: bool,
 }
 
 /// Runs `reprieve demo`. Exits with 0 if all checks pass, and with 1 if one fails.
@@ -106,6 +112,9 @@ async fn interrupted() -> Result<()> {
 /// Runs the demo and returns whether all checks passed.
 async fn run(args: &Args) -> Result<Option<bool>> {
     let mut show = Narrator::new();
+    if args.with_data {
+        return with_data::run(&mut show).await.map(Some);
+    }
     let dir = if args.keep { Some(unused_dir()?) } else { None };
     let sites = args.sites.unwrap_or(SITES[usize::from(args.worst_day)]);
     let total = if args.quick { QUICK } else { usize::from(sites) };

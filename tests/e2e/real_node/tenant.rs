@@ -10,7 +10,7 @@ use crate::support::user::CommandResult;
 
 pub type Rows = BTreeSet<String>;
 
-/// A Site with `tenant.yaml`.
+/// A Site with the PostgreSQL App of the demo.
 pub struct Database<'a> {
     pub stage: &'a Stage,
     pub site: &'a str,
@@ -23,7 +23,9 @@ impl<'a> Database<'a> {
     pub fn create<const N: usize>(stage: &'a Stage, sites: [&'a str; N]) -> [Self; N] {
         for site in sites {
             stage.create_site(site, &json!({}));
-            stage.admin.set_up(&include_str!("tenant.yaml").replace("acme", site));
+            stage.admin.set_up(
+                &include_str!("../../../src/sandbox/demo/postgres.yaml").replace("acme", site),
+            );
         }
         sites.map(|site| {
             let tenant = Self { stage, site };
