@@ -18,6 +18,7 @@ mod hooks;
 mod install;
 mod kinds;
 mod mistakes;
+mod movers;
 mod notify;
 mod plugin;
 mod plugin_safety;

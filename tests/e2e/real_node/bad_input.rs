@@ -31,13 +31,6 @@ fn hooks_run(stage: &Stage, backup: &str) -> Vec<String> {
         .collect()
 }
 
-fn patch_site(stage: &Stage, name: &str, spec: &Value) {
-    stage
-        .admin
-        .run(&["patch", "site", name, "--type=merge", "-p", &json!({"spec": spec}).to_string()], "")
-        .expect_ok();
-}
-
 fn wait_for(stage: &Stage, backup: &str, fragment: &str) -> Value {
     stage.admin.wait_until(&format!("bkp {backup}"), fragment, |live| {
         condition(live, "SnapshotsReady").contains(fragment)
@@ -152,7 +145,7 @@ async fn backups_report_each_problem_and_leak_nothing() {
     admin.kubectl("delete volumesnapshots --all -n cork --wait=false").expect_ok();
 
     step("a snapshot that never becomes ready fails the backup, after the hooks");
-    patch_site(&stage, "acme", &json!({"data": {"snapshotTimeoutSeconds": 10}}));
+    stage.patch_site("acme", &json!({"data": {"snapshotTimeoutSeconds": 10}}));
     stage.start_backup("acme", "never");
     expect_condition(
         &stage.ended_backup("never"),
@@ -170,7 +163,7 @@ async fn backups_report_each_problem_and_leak_nothing() {
 
     step("every afterSnapshot hook runs after a failed hook");
     let hooks = json!({"beforeBackup": [hook("lock", 1)], "afterSnapshot": [hook("broken", 1), hook("unlock", 0)]});
-    patch_site(&stage, "acme", &json!({"hooks": hooks}));
+    stage.patch_site("acme", &json!({"hooks": hooks}));
     stage.start_backup("acme", "failed-hook");
     expect_condition(&stage.ended_backup("failed-hook"), "Stalled", &["HookFailed", "hook lock"]);
     assert_eq!(hooks_run(&stage, "failed-hook"), ["lock", "broken", "unlock"]);

@@ -20,10 +20,11 @@ const SHORT_LEASE: [&str; 3] = [
     "--leader-elect-retry-period=1s",
 ];
 
-/// Starts and kills operators until the object satisfies `is_done`. Returns the object.
-async fn with_crashes(
+/// Starts operators with these arguments, and kills them until the object satisfies `is_done`. Returns
+/// the object.
+pub async fn with_crashes(
     stage: &Stage,
-    proxy: &Proxy,
+    (proxy, args): (&Proxy, &[&str]),
     what: &str,
     is_done: impl Fn(&Value) -> bool,
 ) -> Value {
@@ -37,7 +38,7 @@ async fn with_crashes(
             return live;
         }
         let is_relevant = |resource: &str, subresource: &str| {
-            ["backups", "restores", "deployments"].contains(&resource)
+            ["backups", "restores", "deployments", "jobs", "secrets"].contains(&resource)
                 || ["volumesnapshot", "persistentvolume"]
                     .iter()
                     .any(|kind| resource.starts_with(kind))
@@ -52,7 +53,7 @@ async fn with_crashes(
         );
         let mut operator = stage
             .sandbox
-            .start_operator_as(&kubeconfig, &SHORT_LEASE)
+            .start_operator_as(&kubeconfig, &[&SHORT_LEASE, args].concat())
             .await
             .expect("start the operator");
         for _ in 0..300 {
@@ -91,7 +92,7 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
 
     step("a backup");
     stage.start_backup("acme", "first");
-    let first = with_crashes(&stage, &proxy, "bkp first", has_ended).await;
+    let first = with_crashes(&stage, (&proxy, &[]), "bkp first", has_ended).await;
     expect_condition(&first, "Verified", &["True"]);
     stage.expect_only_snapshots(&handles(&first));
 
@@ -99,7 +100,7 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
     let fault = stage.fault("snapshots-not-ready", "");
     stage.start_backup("bolt", "failing");
     expect_condition(
-        &with_crashes(&stage, &proxy, "bkp failing", has_ended).await,
+        &with_crashes(&stage, (&proxy, &[]), "bkp failing", has_ended).await,
         "Verified",
         &["False SnapshotFailed"],
     );
@@ -121,7 +122,7 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
             .to_string();
     stage.admin.run(&["patch", "restore", "back", "--type=merge", "-p", &confirm], "").expect_ok();
     expect_condition(
-        &with_crashes(&stage, &proxy, "restore back", has_ended).await,
+        &with_crashes(&stage, (&proxy, &[]), "restore back", has_ended).await,
         "Succeeded",
         &["True RolledBack"],
     );
@@ -138,7 +139,7 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
         &[],
     );
     expect_condition(
-        &with_crashes(&stage, &proxy, "restore again", has_ended).await,
+        &with_crashes(&stage, (&proxy, &[]), "restore again", has_ended).await,
         "Succeeded",
         &["True"],
     );

@@ -4,6 +4,7 @@
 mod bad_input;
 mod clusters;
 mod crashes;
+mod data;
 mod install;
 mod isolation;
 mod recovery;

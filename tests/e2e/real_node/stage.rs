@@ -79,6 +79,15 @@ impl Stage {
         });
     }
 
+    /// Applies a merge patch to the spec of a Site.
+    pub fn patch_site(&self, name: &str, spec: &Value) {
+        self.patch(&format!("site/{name}"), &json!({"spec": spec}).to_string());
+    }
+
+    pub fn patch(&self, object: &str, patch: &str) {
+        self.admin.run(&["patch", object, "--type=merge", "-p", patch], "").expect_ok();
+    }
+
     /// Creates a Backup that may expire tomorrow.
     pub fn start_backup(&self, site: &str, name: &str) {
         let until = (chrono::Utc::now() + chrono::TimeDelta::days(1)).format("%FT%TZ").to_string();
@@ -104,23 +113,30 @@ impl Stage {
 
     /// Deletes Sites through an approved DeletionRequest.
     pub fn purge(&self, name: &str, sites: &[&str]) -> Value {
-        let user =
-            |user: &str, role| User::with_role(&self.sandbox, &format!("{user}-{name}"), role);
+        self.request(name, sites);
+        self.admin.wait_for_state(name, "AwaitingApproval");
+        self.approve(name);
+        self.admin.wait_until(&format!("dreq {name}"), "the purge", |live| {
+            live["status"]["state"] == "Purging"
+        });
+        self.admin.wait_for_state(name, "Completed")
+    }
+
+    pub fn request(&self, name: &str, sites: &[&str]) {
         let ids: Vec<String> = sites.iter().map(|site| format!("site-{site}")).collect();
-        let alice = user("alice", "reprieve-requester");
+        let alice = User::with_role(&self.sandbox, &format!("alice-{name}"), "reprieve-requester");
         eventually("the permission to request", || alice.create(&request(name, "Site", &ids)).ok);
-        alice.wait_for_state(name, "AwaitingApproval");
-        for approver in ["bob", "carol"] {
-            let approver = (user(approver, "reprieve-approver"), format!("{approver}-{name}"));
+    }
+
+    pub fn approve(&self, name: &str) {
+        for approver in ["bob", "carol"].map(|user| format!("{user}-{name}")) {
+            let approver =
+                (User::with_role(&self.sandbox, &approver, "reprieve-approver"), approver);
             eventually("the permission to approve", || {
                 approver.0.try_get(&format!("dreq {name}")).is_ok()
                     && approver.0.approve(name, &approver.1).ok
             });
         }
-        alice.wait_until(&format!("dreq {name}"), "the purge", |live| {
-            live["status"]["state"] == "Purging"
-        });
-        alice.wait_for_state(name, "Completed")
     }
 
     /// Deletes namespaces as an administrator can, by removing that part of the guard for a moment.

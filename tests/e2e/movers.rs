@@ -1,0 +1,237 @@
+//! Runs movers, restic and the gateway as processes on a real S3 server. The oracles are the files on
+//! both sides.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, lchown, symlink};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use reprieve::data::report::{Cause, EXIT_PERMANENT, Report, hex};
+use reprieve::data::ticket::Access;
+use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
+use sha2::{Digest as _, Sha256};
+
+use crate::support::gateway::{Gateway, Mover, ticket};
+
+const MIB: usize = 1 << 20;
+
+/// Starts a gateway with a repository for `acme`. Returns it and the root of an empty volume.
+fn start() -> Option<(Gateway, PathBuf)> {
+    let gateway = Gateway::start()?;
+    let root = volume(&gateway);
+    if !cfg!(target_os = "linux") || fs::metadata(&root).expect("a directory").uid() != 0 {
+        reprieve::sandbox::skipped("movers run as root on Linux");
+        return None;
+    }
+    gateway.create_repository("acme");
+    Some((gateway, root))
+}
+
+fn volume(gateway: &Gateway) -> PathBuf {
+    let root = gateway.new_directory();
+    fs::create_dir(root.join("data")).expect("create the volume");
+    root
+}
+
+/// Returns bytes that can be neither compressed nor deduplicated.
+fn noise(seed: u8, length: usize) -> Vec<u8> {
+    let block = |n: usize| Sha256::new_with_prefix([seed]).chain_update(n.to_be_bytes()).finalize();
+    (0..length / 32).flat_map(block).collect()
+}
+
+pub fn paths_below(directory: &Path) -> Vec<PathBuf> {
+    let mut all = vec![directory.to_owned()];
+    if directory.symlink_metadata().expect("a file").is_dir() {
+        for entry in fs::read_dir(directory).expect("list the directory") {
+            all.extend(paths_below(&entry.expect("an entry").path()));
+        }
+    }
+    all
+}
+
+/// Changes one bit in the middle of the largest file.
+pub fn flip_bit(directory: &Path) {
+    let files = paths_below(directory).into_iter().filter(|path| path.is_file());
+    let largest = files.max_by_key(|path| path.metadata().expect("a file").len()).expect("a file");
+    let mut bytes = fs::read(&largest).expect("read the file");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(largest, bytes).expect("write the file");
+}
+
+/// Describes everything about the files that a tenant can notice.
+fn describe(directory: &Path) -> BTreeMap<PathBuf, String> {
+    let describe = |path: PathBuf| {
+        let it = path.symlink_metadata().expect("a file");
+        let content = it.is_file().then(|| hex(&Sha256::digest(fs::read(&path).expect("a file"))));
+        let mut note = [0; 16];
+        let note = lgetxattr(&path, "user.note", &mut note[..]).map(|n| note[..n].to_vec()).ok();
+        let (numbers, link) =
+            ((it.uid(), it.gid(), it.mode(), it.nlink()), fs::read_link(&path).ok());
+        let text =
+            format!("{numbers:?} {}.{} {link:?} {note:?} {content:?}", it.mtime(), it.mtime_nsec());
+        (path.strip_prefix(directory).expect("a path below it").to_owned(), text)
+    };
+    paths_below(directory).into_iter().map(describe).collect()
+}
+
+#[track_caller]
+fn expect_failure(mover: Mover, cause: Cause, fact: &str) {
+    let (code, report, log) = mover.run();
+    let Report::Failed(failure) = report else { panic!("the mover has succeeded: {log}") };
+    let expected = if cause == Cause::Transient { 1 } else { EXIT_PERMANENT.into() };
+    assert_eq!((code, failure.cause), (expected, cause), "{log}");
+    assert!(failure.message.contains(fact) && !failure.message.contains("secret-name"), "{log}");
+}
+
+#[test]
+fn owners_modes_links_xattrs_and_holes_survive() -> std::io::Result<()> {
+    let Some((gateway, source)) = start() else { return Ok(()) };
+    let at = |name: &str| source.join("data").join(name);
+    fs::create_dir_all(at("private/empty"))?;
+    fs::write(at("private/table"), noise(1, 8 * MIB))?;
+    fs::write(at("program"), "#!/bin/sh\n")?;
+    fs::write(at("").join(OsStr::from_bytes(b"line\nbreak \xff")), "")?;
+    fs::hard_link(at("program"), at("private/hard"))?;
+    symlink("../nowhere", at("dangling"))?;
+    mknodat(CWD, at("pipe"), FileType::Fifo, Mode::RUSR, 0)?;
+    File::create(at("sparse"))?.write_all_at(b"end", 64 * MIB as u64)?;
+    setxattr(at("private/table"), "user.note", b"kept", XattrFlags::empty())?;
+    lchown(at("dangling"), Some(7), Some(8))?;
+    for (name, owner, mode) in [("", 999, 0o2775), ("private", 26, 0o700), ("program", 5, 0o4755)] {
+        lchown(at(name), Some(owner), Some(owner + 1))?;
+        fs::set_permissions(at(name), fs::Permissions::from_mode(mode))?;
+    }
+    let first = gateway.mover("acme", &source, &[], &["backup"]).copied();
+
+    let target = volume(&gateway);
+    let inventory = format!("--inventory={}", first.inventory.expect("a digest"));
+    gateway.mover("acme", &target, &[], &["restore", &first.id, &inventory]).restored();
+    assert_eq!(describe(&target.join("data")), describe(&source.join("data")));
+    assert!(fs::metadata(target.join("data/sparse"))?.blocks() * 512 < MIB as u64);
+
+    // The restored volume has other inodes, like the clone of a snapshot.
+    let stored = || -> u64 {
+        let files = paths_below(&gateway.files("acme")).into_iter().filter(|it| it.is_file());
+        files.map(|it| it.metadata().expect("a file").len()).sum()
+    };
+    let (before, parent) = (stored(), format!("--parent={}", first.id));
+    gateway.mover("acme", &target, &[], &["backup", &parent, "--part=1"]).copied();
+    assert!(stored() - before < before / 100, "{before} bytes became {}", stored());
+
+    fs::write(target.join("data/left-over"), "")?;
+    let again = gateway.mover("acme", &target, &[], &["restore", &first.id, &inventory]);
+    expect_failure(again, Cause::Permanent, "differ from the backup");
+    Ok(())
+}
+
+#[test]
+fn each_fault_ends_in_a_failure_that_names_its_cause() -> std::io::Result<()> {
+    let Some((gateway, source)) = start() else { return Ok(()) };
+    let file = source.join("data/secret-name");
+    fs::write(&file, noise(2, 4 * MIB))?;
+    let good = gateway.mover("acme", &source, &[], &["backup"]).copied();
+    let (backup, restore) = (["backup"], ["restore", &good.id]);
+
+    let mut expired = gateway.mover("acme", &source, &[], &backup);
+    expired.command.env("RESTIC_REST_PASSWORD", ticket("acme", Access::Append, -1));
+    expect_failure(expired, Cause::Transient, "ticket");
+
+    let target = volume(&gateway);
+    let small = format!("mount -t tmpfs -o size=1m small {}/data && exec \"$@\"", target.display());
+    let wrapper = ["unshare", "--mount", "sh", "-c", &small, "sh"];
+    expect_failure(gateway.mover("acme", &target, &wrapper, &restore), Cause::Permanent, "full");
+
+    std::thread::scope(|threads| {
+        let mover = gateway.mover("acme", &source, &[], &backup);
+        let copy = threads.spawn(|| expect_failure(mover, Cause::Transient, "was written to"));
+        while !copy.is_finished() {
+            fs::write(source.join("data/log"), "line").expect("write to the volume");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    });
+
+    // A restore that cannot set the owner must not count.
+    lchown(&file, Some(999), None)?;
+    let owned = gateway.mover("acme", &source, &[], &backup).copied();
+    let (without_chown, target) = (["setpriv", "--bounding-set=-chown"], volume(&gateway));
+    let mover = gateway.mover("acme", &target, &without_chown, &["restore", &owned.id]);
+    expect_failure(mover, Cause::Permanent, "owners");
+
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600))?;
+    let powerless = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"];
+    let unreadable = gateway.mover("acme", &source, &powerless, &backup);
+    expect_failure(unreadable, Cause::Permanent, "cannot be read");
+
+    flip_bit(&gateway.files("acme").join("data"));
+    let target = volume(&gateway);
+    expect_failure(gateway.mover("acme", &target, &[], &restore), Cause::Damage, "damaged");
+    expect_failure(gateway.mover("acme", &source, &[], &backup), Cause::Damage, "damaged");
+    Ok(())
+}
+
+#[test]
+fn a_copy_outlasts_an_outage_of_the_store_or_the_gateway() -> std::io::Result<()> {
+    let Some((mut gateway, source)) = start() else { return Ok(()) };
+    let packs = gateway.files("acme").join("data");
+    let count = || if packs.exists() { paths_below(&packs).len() } else { 0 };
+    for is_store in [true, false] {
+        fs::write(source.join("data/table"), noise(is_store.into(), 80 * MIB))?;
+        let (mover, before) = (gateway.mover("acme", &source, &[], &["backup"]), count());
+        let copy = std::thread::spawn(|| mover.copied());
+        while count() == before && !copy.is_finished() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        if is_store {
+            gateway.s3.kill()
+        } else {
+            gateway.kill()
+        }
+        std::thread::sleep(Duration::from_secs(3));
+        assert!(!copy.is_finished(), "the mover has ended during the outage");
+        if is_store {
+            gateway.s3.restart()
+        } else {
+            gateway.restart()
+        }
+        let (content, target) = (copy.join().expect("the copy succeeds"), volume(&gateway));
+        gateway.mover("acme", &target, &[], &["restore", &content.id]).restored();
+        assert_eq!(describe(&target.join("data")), describe(&source.join("data")));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_tenant_with_restic_and_its_ticket_deletes_nothing_and_reads_no_other_site() {
+    let Some((gateway, source)) = start() else { return };
+    gateway.create_repository("bolt");
+    fs::write(source.join("data/file"), "text").expect("write a file");
+    let [own, _] =
+        ["acme", "bolt"].map(|site| gateway.mover(site, &source, &[], &["backup"]).copied());
+    let files = || {
+        let mut all = describe(&gateway.s3.bucket());
+        all.retain(|path, _| gateway.s3.bucket().join(path).is_file());
+        all
+    };
+    let (before, append) = (files(), ticket("acme", Access::Append, 600));
+    let run = |site, ticket: &str, args: &[&str]| {
+        let output = gateway.restic(site, ticket).args(args).current_dir(&source).output();
+        let output = output.expect("run restic");
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    assert!(run("acme", &append, &["snapshots"]).0);
+    let read = ticket("acme", Access::Read, 600);
+    for (site, ticket, args, status) in [
+        ("acme", &append, &["forget", &own.id][..], "403"),
+        ("acme", &append, &["key", "add", "--new-insecure-no-password"], "403"),
+        ("acme", &read, &["backup", "data"], "403"),
+        ("bolt", &append, &["snapshots"], "401"),
+    ] {
+        let (_, errors) = run(site, ticket, args);
+        assert!(errors.contains(status), "{args:?}: {errors}");
+        assert_eq!(files(), before, "{args:?}");
+    }
+}

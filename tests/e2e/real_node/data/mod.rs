@@ -1,0 +1,57 @@
+//! Volume data and dumps in the backup store. `tests/e2e/demo.rs` covers the loss of a whole cluster.
+
+mod bad_input;
+mod crashes;
+mod deletion;
+mod drills;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+
+use super::stage::{Stage, eventually};
+use crate::support::checks::{elements, text};
+
+const WITH_DATA: [&str; 2] = ["--set", "data.enabled=true"];
+
+/// The spec of a Site that copies its data and keeps no snapshots.
+fn store_only() -> Value {
+    json!({"data": {"snapshots": false, "store": true}})
+}
+
+impl Stage {
+    /// Returns the directory with the files of the backup store.
+    fn bucket(&self) -> PathBuf {
+        self.sandbox.storage_dir().expect("a real node").join("s3/backups/reprieve")
+    }
+
+    /// Waits until nothing is left of any mover, and every volume in the storage system is a tenant's.
+    #[track_caller]
+    fn expect_no_leak(&self) {
+        for kind in ["jobs", "pods", "secrets", "pvc"] {
+            let what = format!("{kind} -n reprieve-data");
+            self.admin.wait_until(&what, "none", |list| list["items"] == json!([]));
+        }
+        let is_tenants = |volume: &Value| {
+            volume["spec"]["claimRef"]["namespace"] != "reprieve-data"
+                && volume["metadata"]["labels"]["reprieve.dev/mover"].is_null()
+        };
+        let volumes = self.admin.wait_until("pv", "only volumes of tenants", |list| {
+            elements(&list["items"]).iter().all(is_tenants)
+        });
+        let handle = |it: &Value| it["spec"]["csi"]["volumeHandle"].as_str().map(str::to_owned);
+        let handles: BTreeSet<String> =
+            elements(&volumes["items"]).iter().filter_map(handle).collect();
+        eventually("the deletion of other volumes", || self.stored("volumes").is_subset(&handles));
+        self.expect_only_snapshots(&BTreeSet::new());
+    }
+}
+
+fn generation(backup: &Value) -> &str {
+    text(&backup["status"]["data"]["generation"])
+}
+
+fn first_copy(backup: &Value) -> &Value {
+    &backup["status"]["data"]["copies"][0]
+}
