@@ -79,6 +79,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/disaster-recovery.md", "kubectl create namespace ", "needs a new cluster and Helm"),
     ("docs/archive-format.md", "ARCHIVE=", "needs age; tests/golden.rs reads archives"),
     ("docs/snapshots.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
+    ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
     ("docs/adopt.md", "", "tests/e2e/install/adopt.rs tests the command"),
     ("docs/gitops.md", "", "tests/e2e/gitops uses the libraries of Argo CD and Flux"),
     ("docs/model.md", "cargo test ", "takes hours; `cargo test` runs the small scopes"),
