@@ -1,0 +1,178 @@
+//! Restores a fleet with its data on the real node, with Reprieve and then with Velero. Both use the
+//! node's S3 server. The clock stops when every workload is ready, and the files are compared afterwards.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use reprieve::sandbox::{Options, RealNode, Sandbox};
+use serde_json::{Value, json};
+
+use crate::common::fleet::{create_sites, name};
+use crate::common::{REPRIEVE, STEP_TIMEOUT, get, patch, post, status_when};
+use crate::tools::run_checked;
+use crate::{files, velero};
+
+pub struct Fleet {
+    pub sandbox: Sandbox,
+    pub namespaces: Vec<String>,
+    digests: Vec<Vec<u8>>,
+}
+
+impl Fleet {
+    pub fn kubectl(&self, args: &str) -> String {
+        let mut kubectl =
+            self.sandbox.command(self.sandbox.kubectl(), &self.sandbox.admin_kubeconfig());
+        run_checked(kubectl.args(args.split(' ')))
+    }
+
+    /// Creates a Deployment with a volume of 100 MiB in each namespace.
+    async fn fill(&mut self) -> Result<()> {
+        let (client, labels) = (self.sandbox.admin(), json!({"app": "files"}));
+        for namespace in &self.namespaces {
+            let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+            let claim = json!({"metadata": {"name": "files"}, "spec": spec});
+            post(&client, format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims"), claim)
+                .await?;
+            let pod = json!({
+                "terminationGracePeriodSeconds": 1,
+                "volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": "files"}}],
+                "containers": [{
+                    "name": "app", "image": "postgres:sandbox", "command": ["sleep", "1000000"],
+                    "volumeMounts": [{"name": "files", "mountPath": "/files"}],
+                }],
+            });
+            let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+            let deployment = json!({"metadata": {"name": "files"}, "spec": spec});
+            post(&client, format!("/apis/apps/v1/namespaces/{namespace}/deployments"), deployment)
+                .await?;
+        }
+        self.until_ready().await?;
+        for (seed, namespace) in (0..).zip(&self.namespaces) {
+            let volume = self.volume(namespace).await?;
+            files::mixed(&volume, 100, seed)?;
+            self.digests.push(files::digest(&volume)?);
+        }
+        Ok(())
+    }
+
+    async fn until_ready(&self) -> Result<()> {
+        for namespace in &self.namespaces {
+            let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/files");
+            status_when(&self.sandbox.admin(), &path, |status| status["readyReplicas"] == 1)
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn volumes(&self) -> Result<PathBuf> {
+        Ok(self.sandbox.storage_dir().context("no real node")?.join("disks/volumes"))
+    }
+
+    async fn volume(&self, namespace: &str) -> Result<PathBuf> {
+        let client = self.sandbox.admin();
+        let claim =
+            get(&client, &format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/files"))
+                .await?;
+        let name = claim["spec"]["volumeName"].as_str().context("the PVC is not bound")?;
+        let volume = get(&client, &format!("/api/v1/persistentvolumes/{name}")).await?;
+        let handle = volume["spec"]["csi"]["volumeHandle"].as_str().context("no handle")?;
+        Ok(self.volumes()?.join(handle).join("data"))
+    }
+
+    /// Deletes the workloads and their volumes, runs a restore, and returns its seconds.
+    pub async fn lose_and_restore(&self, restore: impl Future<Output = Result<()>>) -> Result<f64> {
+        for namespace in &self.namespaces {
+            self.kubectl(&format!("delete deployment/files pvc/files -n {namespace} --wait=false"));
+        }
+        let started = Instant::now();
+        while fs::read_dir(self.volumes()?)?.count() > 0 {
+            ensure!(started.elapsed() < STEP_TIMEOUT, "the volumes were not deleted");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        rustix::fs::sync();
+        let started = Instant::now();
+        restore.await?;
+        self.until_ready().await?;
+        let took = started.elapsed().as_secs_f64();
+        for (namespace, digest) in self.namespaces.iter().zip(&self.digests) {
+            ensure!(
+                files::digest(&self.volume(namespace).await?)? == *digest,
+                "the files of {namespace} differ"
+            );
+        }
+        Ok(took)
+    }
+
+    async fn create(&self, kind: &str, name: &str, spec: Value) -> Result<()> {
+        let object = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+        post(&self.sandbox.admin(), format!("{REPRIEVE}/{}s", kind.to_lowercase()), object).await
+    }
+
+    async fn expect(&self, object: &str, condition: &str) -> Result<()> {
+        let has_ended = |status: &Value| status["completionTime"].is_string();
+        let status =
+            status_when(&self.sandbox.admin(), &format!("{REPRIEVE}/{object}"), has_ended).await?;
+        let mut conditions = status["conditions"].as_array().into_iter().flatten();
+        ensure!(
+            conditions.any(|it| it["type"] == condition && it["status"] == "True"),
+            "{object}: {status}"
+        );
+        Ok(())
+    }
+
+    /// Returns the operator's peak memory in MiB. Its Pod is the only one with the argument `run`.
+    fn operator_mebibytes(&self) -> Result<u64> {
+        for process in fs::read_dir("/proc")?.flatten().map(|entry| entry.path()) {
+            if fs::read(process.join("cmdline")).is_ok_and(|it| it.starts_with(b"/reprieve\0run\0"))
+            {
+                return crate::movers::peak_mebibytes(&process);
+            }
+        }
+        bail!("the operator is not running")
+    }
+}
+
+pub async fn compare(sites: usize) -> Result<()> {
+    if let Some(reason) = RealNode::default().unavailable() {
+        bail!("{reason}");
+    }
+    let programs = velero::build()?;
+    let options = Options::new(env!("CARGO_BIN_EXE_reprieve"));
+    let sandbox = Sandbox::start_with_real_node(options, RealNode::default()).await?;
+    sandbox.install_chart(&["--set=data.enabled=true"]).await?;
+    let client = sandbox.admin();
+    create_sites(&client, sites, None).await?;
+    let mut fleet = Fleet { sandbox, namespaces: (0..sites).map(name).collect(), digests: vec![] };
+    for site in &fleet.namespaces {
+        let path = format!("{REPRIEVE}/sites/{site}");
+        patch(&client, path.clone(), json!({"spec": {"data": {"store": true}}})).await?;
+        status_when(&client, &path, |status| status["state"] == "Active").await?;
+    }
+    fleet.fill().await?;
+    let (idle, started) = (fleet.operator_mebibytes()?, Instant::now());
+    for site in &fleet.namespaces {
+        fleet.create("Backup", site, json!({"siteRef": {"name": site}})).await?;
+    }
+    for site in &fleet.namespaces {
+        fleet.expect(&format!("backups/{site}"), "DataStored").await?;
+    }
+    println!(
+        "{sites} Sites of 100 MiB:\n  Reprieve: backup {:.0} s",
+        started.elapsed().as_secs_f64()
+    );
+    let refs: Vec<Value> = fleet.namespaces.iter().map(|site| json!({"name": site})).collect();
+    let restore = async {
+        fleet.create("Restore", "fleet", json!({"source": {"backupRefs": refs}})).await?;
+        fleet.expect("restores/fleet", "Succeeded").await
+    };
+    let own = fleet.lose_and_restore(restore).await?;
+    println!(
+        "  Reprieve: restore {own:.0} s; operator memory {idle} MiB before, {} MiB at most",
+        fleet.operator_mebibytes()?
+    );
+    fleet.kubectl("scale deployment reprieve reprieve-gateway -n reprieve-system --replicas=0");
+    velero::compare(&fleet, &programs, own).await?;
+    fleet.sandbox.stop()
+}

@@ -1,0 +1,70 @@
+//! Measures the transfer of volume data, as ratios to restic alone and to Velero in the same run.
+//!
+//! `cargo bench --bench data -- --parts mixed,small,tenfold,gateway,fleet`
+
+#[path = "../common/mod.rs"]
+mod common;
+mod files;
+mod fleet;
+#[path = "../../tests/e2e/support/gateway.rs"]
+mod gateway;
+mod movers;
+#[path = "../../tests/e2e/support/s3/mod.rs"]
+mod s3;
+#[path = "../../tests/tools/mod.rs"]
+mod tools;
+mod velero;
+
+use anyhow::Result;
+use clap::{Parser, ValueEnum};
+
+/// Measure the transfer of volume data.
+#[derive(Debug, Parser)]
+struct Args {
+    /// The parts to run.
+    #[arg(long, value_delimiter = ',', default_value = "mixed,small,tenfold,gateway,fleet")]
+    parts: Vec<Part>,
+    /// Number of rounds for `mixed` and `small`. The median is reported.
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Number of Sites in the fleet. Each has 100 MiB.
+    #[arg(long, default_value_t = 20)]
+    sites: usize,
+    /// Passed by `cargo bench`; ignored.
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Part {
+    /// 1 GiB of mixed files.
+    Mixed,
+    /// 100,000 small files.
+    Small,
+    /// 10 GiB of mixed files, in one round. Needs 30 GiB of disk.
+    Tenfold,
+    /// The gateway's memory with 16 movers.
+    Gateway,
+    /// A fleet on the real node, compared with Velero. Needs root.
+    Fleet,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let args = Args::parse();
+    for part in &args.parts {
+        match part {
+            Part::Mixed => {
+                movers::compare("1 GiB mixed", args.rounds, |to| files::mixed(to, 1024, 1))?
+            }
+            Part::Small => {
+                movers::compare("100,000 small", args.rounds, |to| files::small(to, 100_000))?
+            }
+            Part::Tenfold => movers::compare("10 GiB mixed", 1, |to| files::mixed(to, 10_240, 1))?,
+            Part::Gateway => movers::gateway_memory()?,
+            Part::Fleet => fleet::compare(args.sites).await?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! Runs Velero on the real node, and lets it move the data of CSI snapshots to the node's S3 server.
+//!
+//! The node cannot pull Velero's image. Its Pods therefore mount the programs into another image. The
+//! Pods that move data inherit those mounts from the node agent.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use anyhow::{Context as _, Error, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::common::{post, status_when};
+use crate::fleet::Fleet;
+use crate::tools::{go_program, run_checked};
+
+const API: &str = "/apis/velero.io/v1/namespaces/velero";
+
+/// Returns the paths of Velero and its plugin for S3.
+pub fn build() -> Result<[PathBuf; 2]> {
+    eprintln!("Building Velero. This takes several minutes unless it is cached.");
+    let build = |package| {
+        go_program("velero", &format!("github.com/vmware-tanzu/{package}"), "").map_err(Error::msg)
+    };
+    Ok([build("velero/cmd/velero")?, build("velero-plugin-for-aws/velero-plugin-for-aws")?])
+}
+
+async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
+    let (sandbox, dir) = (&fleet.sandbox, fleet.sandbox.dir());
+    fs::create_dir(dir.join("plugins"))?;
+    fs::copy(plugin, dir.join("plugins/aws"))?;
+    fs::copy(velero, dir.join("velero"))?;
+    let credentials = "[default]\naws_access_key_id=sandbox\naws_secret_access_key=not-a-secret\n";
+    fs::write(dir.join("credentials"), credentials)?;
+    let install = |more: &str| {
+        let mut command = sandbox.command(velero, &sandbox.admin_kubeconfig());
+        run_checked(command.current_dir(dir).arg("install").args(more.split_whitespace()))
+    };
+    install("--crds-only");
+    let mut all: Value = serde_json::from_str(&install(
+        "--dry-run --output=json --image=postgres:sandbox --plugins=unused --provider=aws --features=EnableCSI \
+         --use-node-agent --use-volume-snapshots=false --node-agent-configmap=agent --secret-file=credentials \
+         --bucket=backups --prefix=velero \
+         --backup-location-config=region=us-east-1,s3ForcePathStyle=true,s3Url=http://10.99.0.1:8333",
+    ))?;
+    let items = all["items"].as_array_mut().context("velero install printed no list")?;
+    items.retain(|item| item["kind"] != "CustomResourceDefinition");
+    for pod in items.iter_mut().filter_map(|item| item.pointer_mut("/spec/template/spec")) {
+        (pod["initContainers"], pod["securityContext"]) = (Value::Null, json!({"runAsUser": 0}));
+        // The node cannot enforce memory limits.
+        pod["containers"][0]["resources"] = Value::Null;
+        for name in ["velero", "plugins"] {
+            let mut replace = |list: &str, item: Value| {
+                let list = pod.pointer_mut(list).and_then(Value::as_array_mut).expect("a list");
+                list.retain(|it| it["name"] != name);
+                list.push(item);
+            };
+            replace(
+                "/volumes",
+                json!({"name": name, "hostPath": {"path": format!("/run/node/sandbox/{name}")}}),
+            );
+            replace(
+                "/containers/0/volumeMounts",
+                json!({"name": name, "mountPath": format!("/{name}")}),
+            );
+        }
+    }
+    fs::write(dir.join("velero.json"), all.to_string())?;
+    fleet.kubectl(&format!("create -f {}", dir.join("velero.json").display()));
+    fleet.kubectl("label volumesnapshotclass standard velero.io/csi-volumesnapshot-class=true");
+    let location = format!("{API}/backupstoragelocations/default");
+    status_when(&sandbox.admin(), &location, |status| status["phase"] == "Available")
+        .await
+        .map(drop)
+}
+
+/// Restarts the node agent with this number of parallel transfers.
+fn set_concurrency(fleet: &Fleet, transfers: usize) {
+    let config = json!({"loadConcurrency": {"globalConfig": transfers}});
+    fleet.kubectl("delete configmap agent -n velero --ignore-not-found");
+    fleet.kubectl(&format!("create configmap agent -n velero --from-literal=config.json={config}"));
+    fleet.kubectl("rollout restart daemonset/node-agent -n velero");
+    fleet.kubectl("rollout status daemonset/node-agent -n velero --timeout=5m");
+}
+
+async fn complete(fleet: &Fleet, kind: &str, name: &str, spec: Value) -> Result<()> {
+    let (client, all) = (fleet.sandbox.admin(), format!("{API}/{}s", kind.to_lowercase()));
+    let object = json!({"apiVersion": "velero.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+    post(&client, all.clone(), object).await?;
+    let ends = ["Completed", "PartiallyFailed", "Failed", "FailedValidation"];
+    let has_ended = |status: &Value| ends.iter().any(|end| status["phase"] == *end);
+    let status = status_when(&client, &format!("{all}/{name}"), has_ended).await?;
+    ensure!(status["phase"] == "Completed", "Velero's {kind} {name}: {status}");
+    Ok(())
+}
+
+/// Backs up the fleet and restores it twice: with Velero's default of one transfer for each node, and
+/// with as many as Reprieve has. `own` is the time of Reprieve's restore.
+pub async fn compare(fleet: &Fleet, programs: &[PathBuf; 2], own: f64) -> Result<()> {
+    install(fleet, programs).await?;
+    set_concurrency(fleet, 16);
+    let kinds = ["deployments", "persistentvolumeclaims", "persistentvolumes"];
+    let spec = json!({"includedNamespaces": fleet.namespaces, "includedResources": kinds, "snapshotMoveData": true});
+    let started = Instant::now();
+    complete(fleet, "Backup", "fleet", spec).await?;
+    println!("  Velero, 16 transfers: backup {:.0} s", started.elapsed().as_secs_f64());
+    for transfers in [16, 1] {
+        set_concurrency(fleet, transfers);
+        let name = format!("with-{transfers}");
+        let took = fleet
+            .lose_and_restore(complete(fleet, "Restore", &name, json!({"backupName": "fleet"})))
+            .await?;
+        println!(
+            "  Velero, {transfers} transfers: restore {took:.0} s; ratio {:.2} (aim: at most 0.5)",
+            own / took
+        );
+    }
+    Ok(())
+}
