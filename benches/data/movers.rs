@@ -44,14 +44,14 @@ fn restic_alone(gateway: &Gateway, site: &str, source: &Path) -> Result<[f64; 2]
     Ok([backup, restore])
 }
 
-/// Returns the seconds for the backup and for the restore, and the percentage of the volume's size that
-/// a backup of the restored volume adds.
-fn with_movers(gateway: &Gateway, site: &str, source: &Path) -> Result<[f64; 3]> {
+/// Returns the seconds for the backup and for the restore. Also returns the percentages of the volume's
+/// size that two more backups add: of the same files, and of the restored ones.
+fn with_movers(gateway: &Gateway, site: &str, source: &Path) -> Result<[f64; 4]> {
     gateway.create_repository(site);
     let (backup, content) =
         timed(|| gateway.mover(site, source, &[], &["backup", "--part=1"]).copied());
     let target = gateway.new_directory();
-    let inventory = format!("--inventory={}", content.inventory.context("no inventory")?);
+    let inventory = format!("--inventory={}", content.inventory.as_ref().context("no inventory")?);
     let (restore, ()) = timed(|| {
         gateway.mover(site, &target, &[], &["restore", &content.id, &inventory]).restored()
     });
@@ -59,13 +59,17 @@ fn with_movers(gateway: &Gateway, site: &str, source: &Path) -> Result<[f64; 3]>
         files::digest(&target.join("data"))? == files::digest(&source.join("data"))?,
         "the files differ"
     );
-    // The restored files have other inodes and change times, which is the worst case for a clone.
-    let (before, parent) = (files::size(&gateway.files(site))?, format!("--parent={}", content.id));
-    gateway.mover(site, &target, &[], &["backup", &parent, "--part=2"]).copied();
-    let added = files::size(&gateway.files(site))? - before;
+    let added_by = |volume: &Path| -> Result<f64> {
+        let (before, parent) =
+            (files::size(&gateway.files(site))?, format!("--parent={}", content.id));
+        gateway.mover(site, volume, &[], &["backup", &parent, "--part=2"]).copied();
+        Ok(100.0 * (files::size(&gateway.files(site))? - before) as f64 / content.bytes as f64)
+    };
+    // The clone of a block device keeps its inodes and change times. One that is copied file by file does not.
+    let (same, copied) = (added_by(source)?, added_by(&target)?);
     fs::remove_dir_all(target)?;
     fs::remove_dir_all(gateway.files(site))?;
-    Ok([backup, restore, 100.0 * added as f64 / content.bytes as f64])
+    Ok([backup, restore, same, copied])
 }
 
 pub fn compare(
@@ -90,8 +94,10 @@ pub fn compare(
             median(all.iter().map(|(alone, own)| own[step] / alone[step])),
         );
     }
-    let added = median(all.iter().map(|(_, own)| own[2]));
-    println!("  an unchanged volume uploads {added:.3}% of its size (aim: under 1%)");
+    let [same, copied] = [2, 3].map(|step| median(all.iter().map(|(_, own)| own[step])));
+    println!(
+        "  an unchanged volume uploads {same:.4}%, or {copied:.3}% with new inodes (aim: under 1%)"
+    );
     println!("  gateway memory: {} MiB", gateway_mebibytes(&gateway)?);
     Ok(())
 }

@@ -11,6 +11,10 @@ const MAX_SILENCE: Duration = Duration::from_secs(30);
 /// provisioned or mounted does not stop other sites.
 pub const MAX_START: Duration = Duration::from_secs(300);
 
+/// The sites of a Restore start together and ask in no particular order. A restore therefore waits this
+/// long for more important ones.
+const GATHER: Duration = Duration::from_secs(2);
+
 /// The order of transfers. Restores come first, then the higher priority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
@@ -26,7 +30,8 @@ pub struct Rank {
 pub struct Queue {
     /// The time of the last question, by rank and order of arrival.
     waiting: BTreeMap<(Rank, u64), (String, Instant)>,
-    keys: HashMap<String, (Rank, u64)>,
+    /// The key in `waiting`, and the time of the first question.
+    keys: HashMap<String, ((Rank, u64), Instant)>,
     /// The transfers that may start and have no Job yet: since when, and their last question.
     granted: HashMap<String, (Instant, Instant)>,
     arrivals: u64,
@@ -40,11 +45,13 @@ impl Queue {
             return true;
         }
         self.arrivals += 1;
-        let key = *self.keys.entry(name.to_owned()).or_insert((rank, self.arrivals));
+        let (key, first) =
+            *self.keys.entry(name.to_owned()).or_insert(((rank, self.arrivals), now));
         self.waiting.insert(key, (name.to_owned(), now));
         self.forget_silent(now);
         let starting = self.granted.values().filter(|(since, _)| now - *since < MAX_START).count();
-        if !self.waiting.keys().take(free.saturating_sub(starting)).any(|it| *it == key) {
+        let is_next = self.waiting.keys().take(free.saturating_sub(starting)).any(|it| *it == key);
+        if !is_next || !rank.is_backup && now - first < GATHER {
             return false;
         }
         self.remove(name);
@@ -55,7 +62,7 @@ impl Queue {
     /// Removes a transfer that has a Job now, or has failed.
     pub fn remove(&mut self, name: &str) {
         self.granted.remove(name);
-        if let Some(key) = self.keys.remove(name) {
+        if let Some((key, _)) = self.keys.remove(name) {
             self.waiting.remove(&key);
         }
     }
@@ -94,7 +101,9 @@ mod tests {
             ("large", rank(false, 0, 9)),
             ("urgent", rank(false, 5, 1)),
         ];
-        assert!(all.iter().all(|(name, rank)| !queue.ask(name, *rank, 0, now)));
+        // A free mover does not go to the restore that happens to ask first.
+        assert!(all[1..].iter().all(|(name, rank)| !queue.ask(name, *rank, 1, now)));
+        let now = now + GATHER;
         for expected in ["urgent", "large", "small", "small, later", "backup"] {
             let started: Vec<_> =
                 all.extract_if(.., |(name, rank)| queue.ask(name, *rank, 1, now)).collect();

@@ -120,6 +120,19 @@ pub fn listed(written: &Written) -> CatalogueEntry {
     }
 }
 
+/// Writes a generation of [`site`] with the copy of one PVC. Its files are not real restic files.
+pub async fn stored_data(store: &Store) -> super::CataloguedData {
+    let (repository, time) = (super::Repository::new(&site().id, "g1"), header().time);
+    let files = ["config", "data/pack", "snapshots/s1"].map(|name| (name.into(), "content".into()));
+    let key = super::DataKey::new(store, "password".into(), time, None);
+    store.create_generation(&repository, &key, files.into()).await.unwrap();
+    let data = serde_json::json!({
+        "name": "acme/data", "volume": "pv", "generation": "g1", "id": "s1", "time": time, "sequence": 0,
+        "bytes": 1, "files": 1, "uploadedBytes": 1, "repository": store.repository_size(&repository).await.unwrap(),
+    });
+    serde_json::from_value(data).unwrap()
+}
+
 /// The ledger record of Site acme, purged by this request.
 pub fn purge(uid: &str, request: &str) -> Purge {
     Purge {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use reprieve::data::report::{Cause, EXIT_PERMANENT, Report, hex};
 use reprieve::data::ticket::Access;
+use reprieve::store::{Mark, Repository, Store};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
 use sha2::{Digest as _, Sha256};
 
@@ -234,4 +235,32 @@ fn a_tenant_with_restic_and_its_ticket_deletes_nothing_and_reads_no_other_site()
         assert!(errors.contains(status), "{args:?}: {errors}");
         assert_eq!(files(), before, "{args:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_and_expiry_work_under_an_object_lock() {
+    let Some((gateway, source)) = start() else { return };
+    let store =
+        Store::open_with(gateway.s3.options("s3://backups/reprieve")).await.expect("a store");
+    gateway.s3.set_lock(true);
+    for text in ["first", "second"] {
+        fs::write(source.join("data/file"), text).expect("write a file");
+        let (content, target) =
+            (gateway.mover("acme", &source, &[], &["backup"]).copied(), volume(&gateway));
+        gateway.mover("acme", &target, &[], &["restore", &content.id]).restored();
+        assert_eq!(fs::read_to_string(target.join("data/file")).expect("the file"), text);
+    }
+    let repository = Repository::new("acme", "g1");
+    let files = || paths_below(&gateway.s3.bucket()).into_iter().filter(|path| path.is_file());
+    let count = || files().filter(|path| path.to_string_lossy().contains("/acme/")).count();
+    // Each sweep marks it again.
+    for _ in 0..2 {
+        store.mark_generation(&repository, Mark::Retired).await.expect("mark the generation");
+    }
+    let before = count();
+    store.delete_generation(&repository).await.expect_err("the lock refuses it");
+    assert_eq!(count(), before);
+    gateway.s3.set_lock(false);
+    store.delete_generation(&repository).await.expect("delete the generation");
+    assert_eq!(count(), 0);
 }

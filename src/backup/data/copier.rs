@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use tokio::sync::OnceCell;
 
-use super::health;
 use super::placement::{self, User};
 use super::plan::fail;
 use crate::api::format::size;
@@ -212,7 +211,7 @@ impl Copier<'_> {
     ) -> Result<Result<Vec<CataloguedData>, String>> {
         let repository = self.store.repository_size(&self.repository).await.map_err(unavailable)?;
         let damage = async |data: &[CataloguedData]| {
-            health::damage(self.store, &self.site.spec.id, data).await.map_err(unavailable)
+            self.store.data_damage(&self.site.spec.id, data).await.map_err(unavailable)
         };
         let (mut own, mut inherited) = (vec![], vec![]);
         for copy in copies {

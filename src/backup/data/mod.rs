@@ -5,7 +5,6 @@
 
 mod copier;
 pub mod decide;
-pub mod health;
 mod placement;
 mod plan;
 

@@ -1,5 +1,6 @@
 //! Keeps the `Verified` condition consistent with the backup store. It becomes false if the archive
-//! cannot be read with the current keys or a snapshot or stored data is missing, and true when that is repaired.
+//! cannot be read with the current keys, or if a snapshot or stored data is missing. It becomes true
+//! when that is repaired.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,6 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::api::{Backup, DataCopy, LastBackup, Reason, Site};
-use crate::backup::data::health;
 use crate::backup::decide::reverified;
 use crate::backup::lists::{PAGE, backups_of};
 use crate::backup::snapshots::lifetime as snapshots;
@@ -52,7 +52,7 @@ async fn passes_quick_check(store: &Store, location: &str, expected: Expected) -
     let Ok(Some(entry)) = store.entry_of(location).await else { return false };
     store.read(location, expected).await.is_ok()
         && store.size_of(entry.objects_archive()).await == Some(entry.bytes)
-        && matches!(health::damage(store, &entry.site.id, &entry.data).await, Ok(None))
+        && matches!(store.data_damage(&entry.site.id, &entry.data).await, Ok(None))
 }
 
 /// Returns the archive of a Backup that is or once was verified.
@@ -86,7 +86,7 @@ pub async fn site(ctx: &Context, store: &Store, id: &str) -> Result<()> {
             while reader.next_raw().await?.is_some() {}
             reader.into_manifest()?;
             match store.entry_of(&location).await? {
-                Some(entry) => health::damage(store, id, &entry.data).await,
+                Some(entry) => store.data_damage(id, &entry.data).await,
                 None => Ok(None),
             }
         };

@@ -77,14 +77,17 @@ async fn read_to_end(
             "the archive {location} has {found} objects instead of {objects}"
         )));
     }
-    let listed = store.entry_of(location).await?.is_some();
-    Ok((!listed).then(|| format!("the archive {location} has no catalogue entry")))
+    match store.entry_of(location).await? {
+        Some(entry) => store.data_damage(&entry.site.id, &entry.data).await,
+        None => Ok(Some(format!("the archive {location} has no catalogue entry"))),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::deletion::tests::fixtures::{Gated, terminate};
+    use crate::store::Repository;
     use crate::store::fixtures::{self, LOCATION};
 
     /// Writes an archive of three objects, without its catalogue entry.
@@ -130,6 +133,17 @@ mod tests {
 
         let state = read(&fixtures::unmounted(), fixtures::site(), &backup).await;
         assert!(matches!(state, ArchiveState::Unavailable(_)), "{state:?}");
+    }
+
+    #[tokio::test]
+    async fn a_backup_whose_volume_data_is_gone_is_damaged() {
+        let store = fixtures::memory();
+        let (backup, mut entry) = stored(&store).await;
+        entry.data = vec![fixtures::stored_data(&store).await];
+        store.add_to_catalogue(&entry).await.unwrap();
+        assert!(!is_damaged(&store, &backup).await);
+        store.delete_generation(&Repository::new(&entry.site.id, "g1")).await.unwrap();
+        assert!(is_damaged(&store, &backup).await);
     }
 
     #[test]

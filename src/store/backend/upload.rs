@@ -96,8 +96,14 @@ pub async fn put(
     bytes: Bytes,
     mode: PutMode,
 ) -> Result<()> {
-    let payload = PutPayload::from(bytes);
+    let (payload, is_new) = (PutPayload::from(bytes), mode == PutMode::Create);
     match objects.put_opts(path, payload.clone(), mode.into()).await {
+        // Some servers report an object lock before they check the condition.
+        Err(error @ Error::PermissionDenied { .. })
+            if is_new && objects.head(path).await.is_ok() =>
+        {
+            Err(Error::AlreadyExists { path: path.to_string(), source: error.into() })
+        }
         Err(Error::NotImplemented { .. }) => objects.put(path, payload).await.map(|_| ()),
         Err(error) if cannot_link(&error) => match objects.head(path).await {
             Err(Error::NotFound { .. }) => objects.put(path, payload).await.map(|_| ()),

@@ -6,3 +6,4 @@
 
 pub mod files;
 pub(super) mod generation;
+mod health;

@@ -4,6 +4,7 @@ mod bad_input;
 mod crashes;
 mod deletion;
 mod drills;
+mod storage;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -98,6 +98,15 @@ impl S3 {
         self.dir.path().join("data/backups")
     }
 
+    /// Puts every object under an object lock in compliance mode, or ends that lock.
+    pub fn set_lock(&self, is_locked: bool) {
+        let retention = serde_json::json!({"Days": 1, "Mode": "COMPLIANCE"});
+        let lock = serde_json::json!({"Enabled": is_locked, "DefaultRetention": retention, "CreatedAt": chrono::Utc::now()});
+        let settings = self.dir.path().join("meta/backups/meta");
+        fs::create_dir_all(&settings).expect("create the directory");
+        fs::write(settings.join("bucket-lock"), lock.to_string()).expect("write the lock");
+    }
+
     /// Kills the server to simulate a crash.
     pub fn kill(&mut self) {
         let _ = self.process.kill();
