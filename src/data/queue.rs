@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_silent_or_stuck_transfer_does_not_block_the_others() {
-        let (mut queue, start, rank) = (Queue::default(), Instant::now(), Rank::default());
+        let (mut queue, start, rank) = (Queue::default(), Instant::now(), rank(true, 0, 0));
         assert!(!queue.ask("silent", rank, 0, start));
         assert!(!queue.ask("stuck", rank, 1, start));
         let granted = start + MAX_SILENCE;

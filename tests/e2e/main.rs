@@ -18,6 +18,7 @@ mod hooks;
 mod install;
 mod kinds;
 mod mistakes;
+#[cfg(target_os = "linux")]
 mod movers;
 mod notify;
 mod plugin;

@@ -15,6 +15,7 @@ use reprieve::store::{Mark, Repository, Store};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, mknodat, setxattr};
 use sha2::{Digest as _, Sha256};
 
+use crate::support::files::{flip_bit, paths_below};
 use crate::support::gateway::{Gateway, Mover, ticket};
 
 const MIB: usize = 1 << 20;
@@ -23,8 +24,8 @@ const MIB: usize = 1 << 20;
 fn start() -> Option<(Gateway, PathBuf)> {
     let gateway = Gateway::start()?;
     let root = volume(&gateway);
-    if !cfg!(target_os = "linux") || fs::metadata(&root).expect("a directory").uid() != 0 {
-        reprieve::sandbox::skipped("movers run as root on Linux");
+    if fs::metadata(&root).expect("a directory").uid() != 0 {
+        reprieve::sandbox::skipped("movers need root");
         return None;
     }
     gateway.create_repository("acme");
@@ -41,26 +42,6 @@ fn volume(gateway: &Gateway) -> PathBuf {
 fn noise(seed: u8, length: usize) -> Vec<u8> {
     let block = |n: usize| Sha256::new_with_prefix([seed]).chain_update(n.to_be_bytes()).finalize();
     (0..length / 32).flat_map(block).collect()
-}
-
-pub fn paths_below(directory: &Path) -> Vec<PathBuf> {
-    let mut all = vec![directory.to_owned()];
-    if directory.symlink_metadata().expect("a file").is_dir() {
-        for entry in fs::read_dir(directory).expect("list the directory") {
-            all.extend(paths_below(&entry.expect("an entry").path()));
-        }
-    }
-    all
-}
-
-/// Changes one bit in the middle of the largest file.
-pub fn flip_bit(directory: &Path) {
-    let files = paths_below(directory).into_iter().filter(|path| path.is_file());
-    let largest = files.max_by_key(|path| path.metadata().expect("a file").len()).expect("a file");
-    let mut bytes = fs::read(&largest).expect("read the file");
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    fs::write(largest, bytes).expect("write the file");
 }
 
 /// Describes everything about the files that a tenant can notice.

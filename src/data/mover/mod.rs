@@ -11,7 +11,14 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
+// Movers run only on Linux, but the kubectl plugin is also built for other systems.
+#[cfg(not(target_os = "linux"))]
+use rustix::fs::fsync as syncfs;
+#[cfg(target_os = "linux")]
+use rustix::fs::syncfs;
 use serde_json::{Value, json};
 
 use self::inventory::Inventory;
@@ -25,6 +32,7 @@ use crate::api::CopyContent;
 pub const VOLUME: &str = "data";
 /// A regular check reads one of this many parts of the earlier data.
 pub const PARTS: u32 = 30;
+const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Arguments of `reprieve move`.
 #[derive(Debug, clap::Args)]
@@ -162,10 +170,8 @@ fn check(restic: &Restic, id: &str, part: Option<u32>) -> Result<(), Failure> {
 fn restore(restic: &Restic, id: &str, inventory: Option<&str>) -> Result<Report, Failure> {
     let xattrs = ["--include-xattr=user.*", "--include-xattr=system.posix_acl_*"];
     let options = ["restore", "--no-lock", "--sparse", "--verify", "--target=.", id];
-    restic.run(&[&options[..], &xattrs].concat())?;
     let volume = restic.directory.join(VOLUME);
-    let flush = || io::Result::Ok(rustix::fs::syncfs(File::open(&volume)?)?);
-    flush().map_err(|error| permanent(format!("cannot write to the volume: {}", error.kind())))?;
+    flushing(&volume, || restic.run(&[&options[..], &xattrs].concat()))?;
     // restic ignores a failed `chown` unless it is root, and it leaves other files alone.
     if let Some(expected) = inventory
         && Inventory::of(&volume).map_err(|error| unreadable(&error))?.digest() != expected
@@ -173,6 +179,28 @@ fn restore(restic: &Restic, id: &str, inventory: Option<&str>) -> Result<Report,
         return Err(permanent(WRONG_VOLUME));
     }
     Ok(Report::Done)
+}
+
+/// Runs `write`, and returns when its files are on the disk. Flushing starts meanwhile, so that little is
+/// left at the end.
+fn flushing<T>(volume: &Path, write: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    let failed =
+        |error: io::Error| permanent(format!("cannot write to the volume: {}", error.kind()));
+    // One descriptor sees every write error since it was opened.
+    let volume = fs::create_dir_all(volume).and_then(|()| File::open(volume)).map_err(failed)?;
+    let (writing, end) = mpsc::channel::<()>();
+    std::thread::scope(|threads| {
+        let flusher = threads.spawn(move || {
+            while end.recv_timeout(FLUSH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                syncfs(&volume)?;
+            }
+            syncfs(&volume)
+        });
+        let written = write();
+        drop(writing);
+        let flushed = flusher.join().expect("flushing does not panic");
+        written.and_then(|value| flushed.map(|()| value).map_err(|error| failed(error.into())))
+    })
 }
 
 /// A tenant's Pod wrote the dump, so only what the repository contains counts.

@@ -316,22 +316,11 @@ pub struct DesiredObject<'a> {
     pub template: Option<Value>,
     /// Whether a PVC may be created without its data.
     pub may_be_empty: bool,
-    /// All PVCs in the plan, as `namespace/name`.
-    pub planned_claims: Arc<BTreeSet<String>>,
 }
 
 impl<'a> DesiredObject<'a> {
     pub fn new(item: &'a Item, entry: RawEntry, site: &'a str) -> Self {
-        let planned_claims = Arc::default();
-        Self {
-            item,
-            entry,
-            site,
-            owners: None,
-            template: None,
-            may_be_empty: false,
-            planned_claims,
-        }
+        Self { item, entry, site, owners: None, template: None, may_be_empty: false }
     }
 }
 

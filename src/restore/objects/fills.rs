@@ -2,7 +2,7 @@
 //! the movers' Jobs and PVCs have the real state.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,8 @@ struct State {
     volumes: BTreeMap<String, Fill>,
     /// What the last full attempt was waiting for, and when.
     message: Option<(String, Instant)>,
+    /// The volumes that were unfinished when an attempt last ended with such a wait.
+    unfinished: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug)]
@@ -77,7 +79,18 @@ impl Fills {
     }
 
     pub fn set_message(&self, message: Option<String>) {
-        self.0.lock().message = message.map(|message| (message, Instant::now()));
+        let mut state = self.0.lock();
+        if message.is_some() {
+            let open = state.volumes.iter().filter(|(_, fill)| !fill.is_done);
+            state.unfinished = Some(open.map(|(claim, _)| claim.clone()).collect());
+        }
+        state.message = message.map(|message| (message, Instant::now()));
+    }
+
+    /// Whether a PVC may still get a volume from the store. That is known only after one attempt, because
+    /// an attempt handles all PVCs at once.
+    pub fn may_follow(&self, claim: &str) -> bool {
+        self.0.lock().unfinished.as_ref().is_none_or(|all| all.contains(claim))
     }
 
     /// Keeps the site's places in the queue. Returns its last message if another attempt could do

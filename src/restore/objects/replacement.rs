@@ -51,7 +51,7 @@ impl ObjectWriter<'_> {
             None if self.source() == DataSource::Volume => {
                 Err(format!("{gone}. No other source is used, because spec.data.from is Volume"))
             }
-            None => match self.use_store(desired, (&claim, old), body).await? {
+            None => match self.use_store((&claim, old), body).await? {
                 Some(notice) => Ok(format!("{gone}. {notice}")),
                 None if self.source() == DataSource::Store => {
                     Err(format!("{gone}. The backup has no copy of its data in the backup store"))
@@ -85,7 +85,6 @@ impl ObjectWriter<'_> {
     /// no copy.
     async fn use_store(
         &self,
-        desired: &DesiredObject<'_>,
         (claim, old): (&str, Option<&str>),
         body: &mut Value,
     ) -> Result<Option<String>, WriteError> {
@@ -110,7 +109,7 @@ impl ObjectWriter<'_> {
                 }
             }
         }
-        recorded.fill(desired, claim, &stored, body).await.map(Some)
+        recorded.fill(claim, &stored, body).await.map(Some)
     }
 
     async fn use_any_snapshot(

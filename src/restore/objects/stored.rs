@@ -13,7 +13,6 @@ use crate::api::{Consistency, Reason};
 use crate::cluster::request_verification;
 use crate::data::report::{Cause, Report};
 use crate::data::{Direction, Movers, Progress, Transfer, cleanup, dumps, volumes};
-use crate::restore::archive::DesiredObject;
 use crate::restore::estimate::work_of;
 use crate::restore::job::JobScope;
 use crate::snapshots::objects::quantity;
@@ -40,7 +39,6 @@ impl Recorded<'_> {
     /// volume and returns a notice.
     pub async fn fill(
         &self,
-        desired: &DesiredObject<'_>,
         claim: &str,
         stored: &Stored<'_>,
         body: &mut Value,
@@ -58,7 +56,7 @@ impl Recorded<'_> {
         };
         let volume = match volumes::handed_over(self.ctx, &transfer).await? {
             Some(volume) => volume,
-            None => self.advance(movers, &transfer, desired, stored, body).await?,
+            None => self.advance(movers, &transfer, stored, body).await?,
         };
         self.fills.record(&transfer, work, &Progress::Ended(Report::Done));
         without_source(body);
@@ -81,12 +79,11 @@ impl Recorded<'_> {
         &self,
         movers: &Movers,
         transfer: &Transfer,
-        desired: &DesiredObject<'_>,
         stored: &Stored<'_>,
         body: &Value,
     ) -> Result<String, WriteError> {
         let content = &stored.data.content;
-        let placement = self.placement(desired, stored).await?;
+        let placement = self.placement(stored).await?;
         let progress = movers.progress(transfer).await?;
         self.fills.record(transfer, work_of(content.bytes, content.files), &progress);
         let filling =
@@ -151,17 +148,13 @@ impl Recorded<'_> {
 
     /// Places the mover as the PVC's Pod was, so that a class with `WaitForFirstConsumer` provisions the
     /// volume where that Pod can run. The later PVCs of one Pod wait for the first, and follow it.
-    async fn placement(
-        &self,
-        desired: &DesiredObject<'_>,
-        stored: &Stored<'_>,
-    ) -> Result<Placement, WriteError> {
+    async fn placement(&self, stored: &Stored<'_>) -> Result<Placement, WriteError> {
         let mut placement = stored.data.placement.clone();
         let Some(first) = placement.beside.as_deref().map(|first| self.restored_name(first)) else {
             return Ok(placement);
         };
         match volumes::claim_and_volume(self.ctx, &first).await? {
-            (None, _) if desired.planned_claims.contains(&first) => {
+            (None, _) if self.fills.may_follow(&first) => {
                 return Err(waiting(format!("waiting for PVC {first}, which the same Pod uses")));
             }
             (_, Some(volume)) if volume["spec"]["nodeAffinity"]["required"].is_object() => {

@@ -6,6 +6,7 @@ pub mod checks;
 pub mod cluster;
 pub mod doc_commands;
 pub mod expiry;
+pub mod files;
 pub mod gateway;
 pub mod s3;
 pub mod user;

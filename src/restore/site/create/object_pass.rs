@@ -1,7 +1,6 @@
 //! Streams the archive and creates its objects stage by stage.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -29,7 +28,6 @@ struct ObjectPass<'a, 'r> {
     /// The Pod templates that two-phase workloads start with, by ControllerRevision.
     templates: HashMap<ObjectKey, Value>,
     orphans: Orphans,
-    claims: Arc<BTreeSet<String>>,
 }
 
 pub async fn run<'a>(inputs: Inputs<'a>, results: &mut Results<'a>) -> Result<(), Interrupted> {
@@ -40,9 +38,6 @@ pub async fn run<'a>(inputs: Inputs<'a>, results: &mut Results<'a>) -> Result<()
         results,
         templates: HashMap::new(),
         orphans: Orphans::default(),
-        claims: Arc::new(
-            plan.items().filter(|(key, _)| key.is_pvc()).map(|(key, _)| claim_name(key)).collect(),
-        ),
     };
     if plan.index.ordered {
         pass.read_archive(None).await?;
@@ -132,7 +127,6 @@ impl ObjectPass<'_, '_> {
         desired.owners = self.results.owners.references(&key, item);
         desired.may_be_empty =
             key.is_pvc() && plan.claims.allows(&claim_name(&key), VolumeSource::Empty, false);
-        desired.planned_claims = self.claims.clone();
         let first = item.initial_revision.as_ref();
         desired.template = first.and_then(|first| self.templates.get(&first.revision).cloned());
         self.pool.push(async move {

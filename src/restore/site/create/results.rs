@@ -238,6 +238,10 @@ impl<'a> Results<'a> {
 
     /// Interrupts the attempt after a [`Verdict::Blocked`].
     pub fn check_blocked(&mut self) -> Result<(), Interrupted> {
+        // Filling other volumes can take hours, and the site would fail afterwards anyway.
+        if self.blocked.as_ref().is_some_and(|(reason, _)| *reason == Reason::FillingVolumes) {
+            self.check_halted()?;
+        }
         self.blocked.take().map_or(Ok(()), |(reason, why)| Err(Interrupted::Waiting(reason, why)))
     }
 

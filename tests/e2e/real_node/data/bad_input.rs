@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::{WITH_DATA, first_copy, generation, store_only};
 use crate::real_node::stage::{Stage, eventually};
 use crate::real_node::tenant::{claim, create_files, in_files};
-use crate::support::checks::{elements, text};
+use crate::support::checks::elements;
 use crate::support::user::{condition, expect_condition, steps};
 
-const FILL: &str = "head -c 60000000 /dev/urandom > /files/large";
+const FILL: &str = "head -c 60000000 /dev/urandom > /files/large; chmod 660 /files/*";
 const DIGEST: &str = "cat /files/text /files/large | sha256sum; stat -c %u:%g:%a /files /files/*";
 
 fn scale(stage: &Stage, what: &str, replicas: u32) {
@@ -122,24 +122,16 @@ async fn kills_are_retried_and_a_missing_key_is_named() {
     step("a restore outlasts it too, with one mover and the more important Site first");
     stage.lose_namespaces(&["acme", "bolt"]);
     stage.restorer.expect_run(&["restore", "all", "--name=fleet", "--no-wait"], 0, &[]);
+    let jobs =
+        admin.wait_until("jobs -n reprieve-data", "a mover", |list| list["items"][0].is_object());
+    assert_eq!(jobs["items"][0]["metadata"]["annotations"]["reprieve.dev/data-of"], "bolt/files");
     kill_everything(&stage);
-    let mut order: Vec<String> = vec![];
-    eventually("both PVCs", || {
+    eventually("the last volume", || {
         let jobs = admin.get("jobs -n reprieve-data");
         let running = elements(&jobs["items"]).iter().filter(|it| it["status"]["active"] == 1);
-        let running: Vec<_> = running
-            .map(|it| text(&it["metadata"]["annotations"]["reprieve.dev/data-of"]).to_owned())
-            .collect();
-        assert!(running.len() <= 1, "{running:?}");
-        order.extend(running);
-        elements(&admin.get("pvc -A")["items"])
-            .iter()
-            .filter(|it| it["metadata"]["name"] == "files")
-            .count()
-            == 2
+        assert!(running.count() <= 1, "{jobs}");
+        admin.try_get("pvc files -n acme").is_ok()
     });
-    order.dedup();
-    assert_eq!(order, ["bolt/files", "acme/files"]);
     admin.wait_until("restore fleet", "success", |live| {
         condition(live, "Succeeded").starts_with("True")
     });

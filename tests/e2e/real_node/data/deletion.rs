@@ -6,12 +6,12 @@ use reprieve::sandbox::binaries;
 use serde_json::json;
 
 use super::{WITH_DATA, first_copy, generation};
-use crate::movers::flip_bit;
 use crate::plugin::PluginUser;
 use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{Database, Rows, create_files};
 use crate::support::checks::text;
 use crate::support::doc_commands::{Shell, commands};
+use crate::support::files::{flip_bit, paths_below};
 use crate::support::user::{condition, expect_condition, steps};
 use crate::tools;
 
@@ -112,7 +112,7 @@ async fn no_tenant_is_purged_before_its_data_is_in_the_store() {
     let name = text(&request["status"]["plan"]["entities"][1]["backup"]["name"]);
     let backup = admin.get(&format!("bkp {name}"));
     let repository = stage.bucket().join("data/site-bolt").join(generation(&backup));
-    for pack in crate::movers::paths_below(&repository.join("data")) {
+    for pack in paths_below(&repository.join("data")) {
         if pack.is_file() {
             flip_bit(&pack);
         }
