@@ -9,8 +9,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use reprieve::sandbox::{Options, RealNode, Sandbox};
 use serde_json::{Value, json};
 
-use crate::common::fleet::{create_sites, name};
-use crate::common::{REPRIEVE, STEP_TIMEOUT, get, patch, post, status_when};
+use crate::common::fleet::name;
+use crate::common::{REPRIEVE, STEP_TIMEOUT, get, post, status_when};
 use crate::tools::run_checked;
 use crate::{files, velero};
 
@@ -143,12 +143,19 @@ pub async fn compare(sites: usize) -> Result<()> {
     let sandbox = Sandbox::start_with_real_node(options, RealNode::default()).await?;
     sandbox.install_chart(&["--set=data.enabled=true"]).await?;
     let client = sandbox.admin();
-    create_sites(&client, sites, None).await?;
     let mut fleet = Fleet { sandbox, namespaces: (0..sites).map(name).collect(), digests: vec![] };
     for site in &fleet.namespaces {
-        let path = format!("{REPRIEVE}/sites/{site}");
-        patch(&client, path.clone(), json!({"spec": {"data": {"store": true}}})).await?;
-        status_when(&client, &path, |status| status["state"] == "Active").await?;
+        fleet
+            .create(
+                "Site",
+                site,
+                json!({"id": site, "tenant": {"name": site}, "data": {"store": true}}),
+            )
+            .await?;
+        status_when(&client, &format!("{REPRIEVE}/sites/{site}"), |status| {
+            status["state"] == "Active"
+        })
+        .await?;
     }
     fleet.fill().await?;
     let (idle, started) = (fleet.operator_mebibytes()?, Instant::now());

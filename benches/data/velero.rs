@@ -37,6 +37,8 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
         run_checked(command.current_dir(dir).arg("install").args(more.split_whitespace()))
     };
     install("--crds-only");
+    fleet.kubectl("create namespace velero");
+    configure_agent(fleet, 16);
     let mut all: Value = serde_json::from_str(&install(
         "--dry-run --output=json --image=postgres:sandbox --plugins=unused --provider=aws --features=EnableCSI \
          --use-node-agent --use-volume-snapshots=false --node-agent-configmap=agent --secret-file=credentials \
@@ -44,7 +46,7 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
          --backup-location-config=region=us-east-1,s3ForcePathStyle=true,s3Url=http://10.99.0.1:8333",
     ))?;
     let items = all["items"].as_array_mut().context("velero install printed no list")?;
-    items.retain(|item| item["kind"] != "CustomResourceDefinition");
+    items.retain(|item| item["kind"] != "CustomResourceDefinition" && item["kind"] != "Namespace");
     for pod in items.iter_mut().filter_map(|item| item.pointer_mut("/spec/template/spec")) {
         (pod["initContainers"], pod["securityContext"]) = (Value::Null, json!({"runAsUser": 0}));
         // The node cannot enforce memory limits.
@@ -74,11 +76,15 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
         .map(drop)
 }
 
-/// Restarts the node agent with this number of parallel transfers.
-fn set_concurrency(fleet: &Fleet, transfers: usize) {
+/// Sets the number of parallel transfers, which the node agent reads when it starts.
+fn configure_agent(fleet: &Fleet, transfers: usize) {
     let config = json!({"loadConcurrency": {"globalConfig": transfers}});
     fleet.kubectl("delete configmap agent -n velero --ignore-not-found");
     fleet.kubectl(&format!("create configmap agent -n velero --from-literal=config.json={config}"));
+}
+
+fn set_concurrency(fleet: &Fleet, transfers: usize) {
+    configure_agent(fleet, transfers);
     fleet.kubectl("rollout restart daemonset/node-agent -n velero");
     fleet.kubectl("rollout status daemonset/node-agent -n velero --timeout=5m");
 }
