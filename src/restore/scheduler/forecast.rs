@@ -20,8 +20,8 @@ use crate::store::{CheckedEstimate, FillTiming, RunTimings, SiteTiming, Store};
 
 /// How many earlier Restores to read, and how many drills.
 const MAX_RUNS: usize = 20;
-/// Without earlier runs, one in this many sites must finish before there is an estimate.
-const FIRST_SHARE: usize = 10;
+/// Without earlier runs, there is no estimate until the finished sites have one in this many objects.
+const FIRST_SHARE: u64 = 3;
 const MAX_STORED_SITES: usize = 200;
 /// The minimum interval between estimates.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
@@ -176,9 +176,9 @@ impl Forecast {
         // Without earlier runs, the first few sites would give a hopeful estimate: the quick ones finish
         // first, and on a cluster that is still idle.
         let is_similar = |it: &Sample| self.drill || it.ready.is_some();
-        let finished = self.measurements.this_run.len();
+        let finished: u64 = self.measurements.this_run.iter().map(|it| it.objects).sum();
         if !self.measurements.earlier.iter().any(is_similar)
-            && finished * FIRST_SHARE < finished + pending.len()
+            && finished * FIRST_SHARE < finished + pending.iter().map(|it| it.objects).sum::<u64>()
         {
             self.measurements.this_run.clear();
         }

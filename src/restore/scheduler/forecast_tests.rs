@@ -92,8 +92,9 @@ fn starts_from_earlier_runs_and_adapts_to_this_one() {
 
 /// The first sites to finish are the quick ones, so they are no basis for the others.
 #[test]
-fn the_first_restore_has_no_estimate_until_a_tenth_of_its_sites_have_finished() {
-    let jobs: Vec<Job> = (0..30).map(|number| job(&number.to_string(), 10)).collect();
+fn the_first_restore_has_no_estimate_until_a_third_of_its_objects_are_finished() {
+    let jobs: Vec<Job> =
+        (0..4).map(|number| job(&number.to_string(), if number < 3 { 10 } else { 60 })).collect();
     let (mut sites, mut forecast) = (SitesProgress::new(), Forecast::from(&[], false));
     for (number, has_estimate) in [(0, false), (1, false), (2, true)] {
         let done = SiteProgress {
