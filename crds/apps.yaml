@@ -152,6 +152,7 @@ spec:
                     enum:
                     - Held
                     - Purging
+                    - Releasing
                     type: string
                   requestRef:
                     description: The DeletionRequest that holds or purges the entity.

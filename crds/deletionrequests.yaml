@@ -64,6 +64,15 @@ spec:
               The targets, reason and limits of a deletion. Creating a DeletionRequest starts
               a dry run.
             properties:
+              action:
+                anyOf:
+                - enum:
+                  - Delete
+                  - Release
+                  - Erase
+                description: What a DeletionRequest does to its targets.
+                nullable: true
+                type: string
               cancel:
                 description: |-
                   Set to true to cancel the request and release every entity that still exists. This cannot be
@@ -98,6 +107,26 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              namespaces:
+                description: |-
+                  Releases only these namespaces, at most 15. The Site keeps its other namespaces. Requires the
+                  action `Release` and one ID. Example: `["monitoring"]`.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 15
+                minItems: 1
+                nullable: true
+                type: array
+                x-kubernetes-list-type: set
+              notBeforeTime:
+                description: |-
+                  Nothing is purged, released or erased before this time, which must be within five years. The
+                  targets stay in service until one retention window before it. Example: `2027-03-31T22:00:00Z`.
+                format: date-time
+                nullable: true
+                type: string
               override:
                 description: |-
                   Allows a deletion that would otherwise be refused, and raises the quorum. It is required for
@@ -192,6 +221,14 @@ spec:
                 create a new one
               rule: "self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)"
             - message: >-
+                action, notBeforeTime and namespaces are immutable; cancel this DeletionRequest
+                and create a new one
+              rule: "(has(self.action) ? self.action : 'Delete') == (has(oldSelf.action) ? oldSelf.action : 'Delete') && has(self.notBeforeTime) == has(oldSelf.notBeforeTime) && (!has(self.notBeforeTime) || self.notBeforeTime == oldSelf.notBeforeTime) && has(self.namespaces) == has(oldSelf.namespaces) && (!has(self.namespaces) || self.namespaces == oldSelf.namespaces)"
+            - message: "the actions Release and Erase require target.kind: Site"
+              rule: "!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'"
+            - message: "namespaces requires action: Release and exactly one ID"
+              rule: "!has(self.namespaces) || has(self.action) && self.action == 'Release' && self.target.ids.size() == 1"
+            - message: >-
                 a confirmed DeletionRequest cannot become a draft; cancel it and create a new
                 one
               rule: "!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)"
@@ -227,6 +264,21 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              cancellation:
+                description: Who set `spec.cancel`, and why.
+                nullable: true
+                properties:
+                  reason:
+                    description: The annotation `reprieve.dev/cancel-reason`.
+                    nullable: true
+                    type: string
+                  user:
+                    description: |-
+                      The authenticated name of the user who cancelled the request. Before Kubernetes 1.36, it is
+                      known only if the user has used the plugin.
+                    nullable: true
+                    type: string
+                type: object
               completionTime:
                 description: When the request ended.
                 format: date-time
@@ -274,6 +326,25 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              erased:
+                description: |-
+                  The purged Sites whose last backup, data key and retained volume are gone. The backup store has
+                  an erasure record for each.
+                items:
+                  description: A purged Site whose data no longer exists in Reprieve.
+                  properties:
+                    id:
+                      description: The ID of the Site.
+                      type: string
+                    time:
+                      description: When the operator confirmed the erasure.
+                      format: date-time
+                      type: string
+                  required:
+                  - id
+                  - time
+                  type: object
+                type: array
               message:
                 description: >-
                   A human-readable message that says what the request is waiting for, or how it
@@ -377,6 +448,10 @@ spec:
                           - name
                           - objects
                           type: object
+                        backups:
+                          description: For the action `Erase`, the number of backups to destroy. Not in the digest.
+                          format: int64
+                          type: integer
                         bytes:
                           default: 0
                           description: >-
@@ -698,6 +773,14 @@ spec:
                       the digest.
                     nullable: true
                     properties:
+                      action:
+                        description: What a DeletionRequest does to its targets.
+                        enum:
+                        - Delete
+                        - Release
+                        - Erase
+                        nullable: true
+                        type: string
                       expectedAlerts:
                         description: The names of the expected alerts, sorted.
                         items:
@@ -713,6 +796,11 @@ spec:
                         description: The maximum number of entities that the request may delete.
                         format: int64
                         type: integer
+                      notBeforeTime:
+                        description: The `notBeforeTime` of the request.
+                        format: date-time
+                        nullable: true
+                        type: string
                       policy:
                         description: |-
                           The spec of the DeletionPolicy when the plan was computed. Stricter values that are set

@@ -60,8 +60,9 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It never overwrites an existing object. With `spec.rollback`,
-          it replaces the volumes of an existing Site instead, and keeps the previous ones.
+          by reading it back. It overwrites an object only if `spec.revert` is set and
+          `spec.include` names it. With `spec.rollback`, it replaces the volumes of an existing
+          Site instead, and keeps the previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -112,6 +113,12 @@ spec:
                     nullable: true
                     type: object
                 type: object
+              dryRun:
+                description: |-
+                  If true, nothing is restored. `status.report` says what would be created, skipped or refused.
+                  Defaults to false. Immutable.
+                nullable: true
+                type: boolean
               exclude:
                 description: |-
                   Skips the matching objects, for example unneeded objects that the cluster rejects. Excluding
@@ -127,7 +134,7 @@ spec:
                       nullable: true
                       type: string
                     kind:
-                      description: "The kind, spelled as in a manifest. Example: `Deployment`."
+                      description: "The kind, in upper or lower case. Example: `Deployment`."
                       maxLength: 63
                       minLength: 1
                       nullable: true
@@ -156,7 +163,7 @@ spec:
               include:
                 description: |-
                   Restores only the matching objects into existing Sites, for example a deleted Secret.
-                  Existing objects are not changed. Without `atTime`, the newest backup that has the objects
+                  Existing objects are changed only with `revert`. Without `atTime`, the newest backup that has the objects
                   is used. If unset, all objects are restored. Example: `[{"kind": "Secret", "name":
                   "payment"}]`.
                 items:
@@ -170,7 +177,7 @@ spec:
                       nullable: true
                       type: string
                     kind:
-                      description: "The kind, spelled as in a manifest. Example: `Deployment`."
+                      description: "The kind, in upper or lower case. Example: `Deployment`."
                       maxLength: 63
                       minLength: 1
                       nullable: true
@@ -209,7 +216,7 @@ spec:
                   - Fail
                   - Skip
                 description: |-
-                  What happens if an object exists and differs from the backup. The object is never
+                  What happens if an object exists and differs from the backup. The object is not
                   overwritten. `Fail` restores the rest of the Site and reports the Site as failed. `Skip`
                   reports the object in `status.notices`. Defaults to `Fail`. Immutable.
                 nullable: true
@@ -223,6 +230,48 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              report:
+                description: |-
+                  Makes a dry run list the backups of one Site, or show what has changed since one of them.
+                  Example: `{"type": "Diff"}`.
+                nullable: true
+                properties:
+                  fromBackup:
+                    description: >-
+                      For `Diff`, the name of the backup to start from. It replaces
+                      `source.sites.atTime`.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  toBackup:
+                    description: For `Diff`, the name of the backup to compare with, instead of the Site.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  toTime:
+                    description: >-
+                      For `Diff`, compares with the newest backup at or before this time, instead of
+                      the Site.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  type:
+                    description: |-
+                      `Backups` lists the catalogue up to `source.sites.atTime`, newest first and at most 1000
+                      entries. `Diff` compares the backup at that time with the Site, or with another backup.
+                    enum:
+                    - Backups
+                    - Diff
+                    type: string
+                required:
+                - type
+                type: object
+              revert:
+                description: |-
+                  If true, the objects that `include` names are overwritten with their versions in the backup.
+                  The Site is backed up first. PVCs cannot be reverted. Defaults to false. Immutable.
+                nullable: true
+                type: boolean
               rollback:
                 description: |-
                   Rolls the volumes of one existing Site back to the backup. The workloads that use them are
@@ -498,6 +547,16 @@ spec:
                 rollback requires exactly one Site ID or Backup as the source, and no include
                 or exclude
               rule: "!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
+            - message: dryRun and revert are immutable; create a new Restore
+              rule: >-
+                (has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) &&
+                (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)
+            - message: dryRun cannot be used with rollback, which shows its own plan, or with a drill
+              rule: "!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)"
+            - message: "report requires dryRun: true and exactly one ID in source.sites"
+              rule: "!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1"
+            - message: revert requires include, with a kind and a name in every entry
+              rule: "!(has(self.revert) && self.revert) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -862,6 +921,122 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              report:
+                description: The result of a dry run.
+                nullable: true
+                properties:
+                  backups:
+                    description: The listed or compared backups.
+                    items:
+                      description: A backup in the store's catalogue.
+                      properties:
+                        dataBytes:
+                          description: The size of its volume data and dumps in the store, in bytes.
+                          format: int64
+                          type: integer
+                        held:
+                          description: True if the backup does not expire, because of a loss or a legal hold.
+                          type: boolean
+                        keepUntilTime:
+                          description: The backup is kept at least until this time.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        loss:
+                          description: The objects and volumes of the previous backup that this one lacks.
+                          nullable: true
+                          type: string
+                        name:
+                          description: The name of the backup.
+                          type: string
+                        objects:
+                          description: The number of objects.
+                          format: int64
+                          type: integer
+                        site:
+                          description: The name of its Site.
+                          type: string
+                        time:
+                          description: When the backup was taken.
+                          format: date-time
+                          type: string
+                      required:
+                      - name
+                      - objects
+                      - site
+                      - time
+                      type: object
+                    type: array
+                  counts:
+                    description: The number of objects by kind and outcome. The counts are complete.
+                    items:
+                      description: The number of objects of one kind with one outcome.
+                      properties:
+                        count:
+                          description: The number of objects.
+                          format: int64
+                          type: integer
+                        kind:
+                          description: "The kind, with its API group. Example: `Deployment.apps`."
+                          type: string
+                        outcome:
+                          description: The outcome.
+                          enum:
+                          - Refuse
+                          - Create
+                          - Revert
+                          - Run
+                          - Skip
+                          - Missing
+                          - Changed
+                          - New
+                          - Unchanged
+                          type: string
+                      required:
+                      - count
+                      - kind
+                      - outcome
+                      type: object
+                    type: array
+                  objects:
+                    description: |-
+                      At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are
+                      listed for each kind and outcome, apart from refusals and warnings.
+                    items:
+                      description: An object in the report of a dry run.
+                      properties:
+                        message:
+                          description: The cause of the outcome, or the fields that differ.
+                          type: string
+                        object:
+                          description: The object, as `Kind.group/namespace/name`.
+                          type: string
+                        outcome:
+                          description: The outcome.
+                          enum:
+                          - Refuse
+                          - Create
+                          - Revert
+                          - Run
+                          - Skip
+                          - Missing
+                          - Changed
+                          - New
+                          - Unchanged
+                          type: string
+                        warning:
+                          description: True if restoring the object grants permissions or runs something again.
+                          type: boolean
+                      required:
+                      - object
+                      - outcome
+                      type: object
+                    type: array
+                  olderBackups:
+                    description: The number of older backups that are not listed.
+                    format: int64
+                    type: integer
+                type: object
               rollback:
                 description: The plan and the progress of a rollback.
                 nullable: true

@@ -572,6 +572,22 @@ spec:
                 x-kubernetes-validations:
                 - message: id is immutable
                   rule: self == oldSelf
+              legalHold:
+                description: |-
+                  Preserves the Site. No DeletionRequest for it or its Apps proceeds, and none of its backups
+                  expires. Removing or changing the hold requires the RBAC verb `lift-hold`. Example:
+                  `{"reason": "case 2026-117"}`.
+                nullable: true
+                properties:
+                  reason:
+                    description: "Why the data must be preserved. It is never sent to tenants. Example: `case 2026-117`."
+                    maxLength: 1024
+                    minLength: 1
+                    pattern: \S
+                    type: string
+                required:
+                - reason
+                type: object
               namespaces:
                 description: |-
                   The namespaces of the Site, 1 to 16. Defaults to one namespace with the Site's name. You can
@@ -737,6 +753,7 @@ spec:
                     enum:
                     - Held
                     - Purging
+                    - Releasing
                     type: string
                   requestRef:
                     description: The DeletionRequest that holds or purges the entity.
@@ -950,6 +967,23 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              legalHold:
+                description: >-
+                  Set once `spec.legalHold` is recorded in the backup store and enforced by the
+                  guard.
+                nullable: true
+                properties:
+                  reason:
+                    description: The recorded reason.
+                    type: string
+                  time:
+                    description: When the hold was recorded.
+                    format: date-time
+                    type: string
+                required:
+                - reason
+                - time
+                type: object
               missingVolumes:
                 description: |-
                   The PVCs whose data could not be restored, at most 100. An entry stays until a Restore finds
@@ -1414,7 +1448,7 @@ spec:
           rule: "(has(self.spec.namespaces) ? self.spec.namespaces : [self.metadata.name]).all(n, n != 'default' && n != 'reprieve-system' && !n.startsWith('kube-'))"
         - message: >-
             a namespace cannot be removed from spec.namespaces; it leaves a Site only
-            through a DeletionRequest
+            through a DeletionRequest; to keep its objects, use the action Release
           rule: "(has(oldSelf.spec.namespaces) ? oldSelf.spec.namespaces : [oldSelf.metadata.name]).all(n, n in (has(self.spec.namespaces) ? self.spec.namespaces : [self.metadata.name]) || !(has(self.status) && has(self.status.namespaces) && self.status.namespaces.exists(held, held.name == n)))"
     selectableFields:
     - jsonPath: .spec.id

@@ -40,11 +40,12 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 37] = [
+const PURE: [&str; 39] = [
     "backup/data/plan",
     "backup/expiry/history_limit",
     "backup/retained_volumes/blockers",
     "backup/snapshots/plan",
+    "cli/history/rows",
     "cluster/client/limit_algorithm",
     "data/gateway/request",
     "data/queue",
@@ -66,6 +67,7 @@ const PURE: [&str; 37] = [
     "notify/status",
     "notify/text",
     "restore/archive",
+    "restore/dry_run/tally",
     "restore/estimate",
     "restore/objects/diff",
     "restore/rollback/plan",
@@ -402,6 +404,7 @@ fn only_known_files_delete_objects() {
             ".delete(",
             "delete_collection(",
             "delete_if_unchanged(",
+            "orphan_if_unchanged(",
             "Request::delete",
             "untyped::delete(",
             "Method::DELETE",
@@ -414,8 +417,8 @@ fn only_known_files_delete_objects() {
     // The store deletes files, not Kubernetes objects.
     deleters.retain(|path| !path.starts_with("store/"));
     // `expiry` deletes Backups. `write` defines the function. The guard's probes are dry runs.
-    // `drill` deletes its scratch namespaces and Restores. The plugin deletes its own draft
-    // or unconfirmed rollback. `snapshots` and `data` delete what the operator has created for them,
+    // `drill` deletes its scratch namespaces and Restores. The plugin deletes its own draft,
+    // dry run or unconfirmed rollback. `snapshots` and `data` delete what the operator has created for them,
     // and `hooks` the Secret of a dump. The gateway only answers a DELETE.
     let expected = [
         "backup/expiry/act.rs",
@@ -426,9 +429,11 @@ fn only_known_files_delete_objects() {
         "data/cleanup.rs",
         "data/gateway/mod.rs",
         "deletion/act.rs",
+        "deletion/unmanage.rs",
         "drill/act.rs",
         "hooks/act.rs",
         "kubectl/draft.rs",
+        "kubectl/dry_run.rs",
         "kubectl/rollback.rs",
         "restore/rollback/act.rs",
         "snapshots/cleanup.rs",

@@ -55,6 +55,16 @@ spec:
     messageExpression: "'the annotation reprieve.dev/record of namespace ' + object.metadata.name + ' can be changed only by the operator, which uses it to recreate a Site whose deletion bypassed the guard. To check the progress: kubectl describe site ' + variables.labels[?'reprieve.dev/site'].orValue('<name>') + '. See docs/runbooks/unexpected-delete.md'"
     reason: Forbidden
   - expression: >-
+      variables.isOperator || variables.annotationsBefore[?'reprieve.dev/legal-hold']
+      == variables.annotations[?'reprieve.dev/legal-hold']
+    message: only the operator can change the annotation that marks a legal hold
+    messageExpression: "'the annotation reprieve.dev/legal-hold of namespace ' + object.metadata.name + ' can be changed only by the operator. To place or lift a hold, see: kubectl reprieve legal-hold --help'"
+    reason: Forbidden
+  - expression: "!('reprieve.dev/legal-hold' in variables.annotationsBefore) || !('reprieve.dev/site' in variables.labelsBefore) || 'reprieve.dev/site' in variables.labels"
+    message: a namespace under a legal hold cannot be released
+    messageExpression: "'namespace ' + object.metadata.name + ' cannot be released, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
+    reason: Forbidden
+  - expression: >-
       request.?subResource.orValue('') != 'finalize' || !('reprieve.dev/site' in
       variables.labelsBefore || 'reprieve.dev/site' in variables.labels) ||
       (variables.mayFinalize && has(oldObject.metadata.deletionTimestamp))

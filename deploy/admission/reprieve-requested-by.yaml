@@ -38,6 +38,12 @@ spec:
     message: the requester of a deletion cannot be changed
     messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl create -f <file>'"
     reason: Forbidden
+  - expression: "!('reprieve.dev/cancelled-by' in variables.after) || variables.before[?'reprieve.dev/cancelled-by'] == variables.after[?'reprieve.dev/cancelled-by'] || (variables.after['reprieve.dev/cancelled-by'] == request.userInfo.username && variables.cancels)"
+    message: >-
+      the annotation reprieve.dev/cancelled-by must name the user who cancels the
+      DeletionRequest
+    messageExpression: "'the annotation reprieve.dev/cancelled-by can be set only to your own user name, and only together with spec.cancel. To cancel the request: kubectl reprieve cancel ' + request.name"
+    reason: Forbidden
   - expression: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true || variables.before[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username"
     message: only the requester can confirm a draft
     messageExpression: "'DeletionRequest ' + request.name + ' is a draft created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl create -f <file>'"
@@ -49,6 +55,10 @@ spec:
     name: after
   - expression: oldObject != null && dyn(oldObject).?spec.?draft.orValue(null) == true
     name: wasDraft
+  - expression: >-
+      oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true &&
+      dyn(object).?spec.?cancel.orValue(null) == true
+    name: cancels
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -35,6 +35,22 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - events.k8s.io
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -75,6 +91,22 @@ rules:
   - admissionregistration.k8s.io
   resources:
   - validatingadmissionpolicybindings
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - events.k8s.io
+  resources:
+  - events
   verbs:
   - get
   - list
@@ -121,14 +153,30 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - events.k8s.io
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   annotations:
     kubernetes.io/description: >-
-      Restore Sites and Apps, cancel restores, run drills, create backups and release
-      held backups.
+      Restore Sites and Apps, cancel restores, run drills, create backups, release
+      held backups and cancel DeletionRequests.
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-restorer
@@ -141,6 +189,12 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - reprieve.dev
+  resources:
+  - deletionrequests
+  verbs:
+  - patch
 - apiGroups:
   - reprieve.dev
   resources:
@@ -183,14 +237,179 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - events.k8s.io
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   annotations:
     kubernetes.io/description: >-
-      Manage Notifiers and DeletionPolicies, including weakening a policy. Grants the
-      upgrade verb for the Reprieve CRDs.
+      Create and edit Sites, and adopt namespaces. Hooks run Jobs in the namespaces
+      of a Site, so this role gives control over every tenant.
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-site-admin
+rules:
+- apiGroups:
+  - reprieve.dev
+  resources:
+  - "*"
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - reprieve.dev
+  resources:
+  - sites
+  verbs:
+  - create
+  - patch
+  - update
+- apiGroups:
+  - coordination.k8s.io
+  resourceNames:
+  - reprieve
+  - reprieve-store
+  resources:
+  - leases
+  verbs:
+  - get
+- apiGroups:
+  - admissionregistration.k8s.io
+  resources:
+  - validatingadmissionpolicybindings
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - events.k8s.io
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - namespaces
+  verbs:
+  - get
+  - list
+  - patch
+- apiGroups:
+  - ""
+  resources:
+  - configmaps
+  - persistentvolumeclaims
+  - services
+  verbs:
+  - list
+- apiGroups:
+  - apps
+  resources:
+  - daemonsets
+  - deployments
+  - statefulsets
+  verbs:
+  - list
+- apiGroups:
+  - batch
+  resources:
+  - cronjobs
+  verbs:
+  - list
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  annotations:
+    kubernetes.io/description: Place and lift legal holds. The guard denies other changes to Sites.
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-legal
+rules:
+- apiGroups:
+  - reprieve.dev
+  resources:
+  - "*"
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - reprieve.dev
+  resources:
+  - sites
+  verbs:
+  - patch
+  - lift-hold
+- apiGroups:
+  - coordination.k8s.io
+  resourceNames:
+  - reprieve
+  - reprieve-store
+  resources:
+  - leases
+  verbs:
+  - get
+- apiGroups:
+  - admissionregistration.k8s.io
+  resources:
+  - validatingadmissionpolicybindings
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - events.k8s.io
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  annotations:
+    kubernetes.io/description: >-
+      Manage Notifiers and DeletionPolicies, including weakening a policy. Delete
+      completed DeletionRequests. Grants the upgrade verb for the Reprieve CRDs.
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-policy-admin
@@ -223,6 +442,13 @@ rules:
   - update
   - delete
 - apiGroups:
+  - reprieve.dev
+  resources:
+  - deletionrequests
+  verbs:
+  - delete
+  - delete-tombstone
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -235,6 +461,22 @@ rules:
   - admissionregistration.k8s.io
   resources:
   - validatingadmissionpolicybindings
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - ""
+  resources:
+  - events
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - events.k8s.io
+  resources:
+  - events
   verbs:
   - get
   - list

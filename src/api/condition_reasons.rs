@@ -40,7 +40,8 @@ conditions! {
     }
     "DeletionRequest" {
         ScopeValid: ScopeValid EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive
-            SeveralPolicies PolicyNotFound PlanTooLarge PlanChanged PurgedBefore;
+            SeveralPolicies PolicyNotFound PlanTooLarge PlanChanged PurgedBefore LegalHold InvalidDate NotPurged
+            InvalidNamespace;
         WithinBlastRadius: WithinLimits BlastRadiusExceeded OverrideRequired OverrideNotNeeded
             RetentionOutOfBounds RollingLimitReached LedgerUnavailable PolicyNotFound;
         GuardInPlace: GuardInPlace GuardMissing GuardChanged;
@@ -54,11 +55,13 @@ conditions! {
         Succeeded: Purged Rejected Expired CancelledByUser CancelledByAlert RequestDeleted PlanChanged
             PurgedBefore EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive
             SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded OverrideRequired
-            OverrideNotNeeded RetentionOutOfBounds;
+            OverrideNotNeeded RetentionOutOfBounds LegalHold InvalidDate NotPurged InvalidNamespace
+            ReleasedFromReprieve Erased;
         Reconciling: Progressing;
         Stalled: Stalled WriteRefused Rejected Expired EntityTypeMismatch UnknownId AmbiguousId
             InOtherRequest EntityNotActive SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded
-            OverrideRequired OverrideNotNeeded RetentionOutOfBounds;
+            OverrideRequired OverrideNotNeeded RetentionOutOfBounds LegalHold InvalidDate NotPurged
+            InvalidNamespace;
     }
     "DeletionPolicy" {
         Ready: Ready NotConfigured InvalidMatcher;
@@ -86,14 +89,15 @@ conditions! {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
-            AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes;
+            AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
+            BackingUp DryRun DryRunFailed;
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
-            RolledBack RollbackRefused RollbackReverted FillingVolumes;
+            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp;
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
-            AwaitingConfirmation RollingBack FillingVolumes;
+            AwaitingConfirmation RollingBack FillingVolumes BackingUp;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
             ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted;
     }

@@ -14,6 +14,7 @@ mod data;
 mod deletion;
 pub mod format;
 mod hook;
+mod legal_hold;
 pub mod names;
 pub(crate) mod notifier;
 mod nullable;
@@ -37,15 +38,15 @@ pub use crds::{CRD_FILES, crds};
 pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
 pub use deletion::plan::{
     EntityPhase, ExternalResource, Plan, PlanApp, PlanApplied, PlanEntity, PlanHead, PlanServed,
-    PlanSite, PlanTotals, Refusal, RefusalCount, TargetKind,
+    PlanSite, PlanTotals, Refusal, RefusalCount, RequestAction, TargetKind,
 };
 pub use deletion::policy::{
     Alertmanager, Alerts, BackupRequirement, BlastRadius, DeletionPolicy, DeletionPolicySpec,
     DeletionPolicyStatus, Environment, ExternalKind, Quarantine, Quorum, Retention, Rolling, Waves,
 };
 pub use deletion::request::{
-    Approval, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Override, Progress,
-    Rejection, RequestState, RetentionWindow, Target, Wave,
+    Approval, Cancellation, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Erased,
+    Override, Progress, Rejection, RequestState, RetentionWindow, Target, Wave,
 };
 // `words` is the released name of this module.
 pub use self::format as words;
@@ -53,6 +54,7 @@ pub use hook::{
     AfterRestoreHook, Hook, HookMetadata, HookState, HookStatus, HookTemplate, Hooks, OnHookError,
     RestoreHooks,
 };
+pub use legal_hold::{LegalHold, LegalHoldStatus};
 pub use notifier::contact::Contact;
 pub(crate) use notifier::contact::mailbox;
 pub use notifier::{
@@ -67,6 +69,10 @@ pub use restore::data::{
 pub use restore::drill::{
     DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,
     RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
+};
+pub use restore::dry_run::{
+    DryRunReport, ObjectOutcome, OutcomeCount, ReportOptions, ReportType, ReportedBackup,
+    ReportedObject,
 };
 pub use restore::report::{
     EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,

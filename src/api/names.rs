@@ -102,6 +102,13 @@ pub const LABEL_UNEXPECTED_DELETE: &str = "reprieve.dev/unexpected-delete";
 pub const ANNOTATION_REQUESTED_BY: &str = "reprieve.dev/requested-by";
 /// Annotation on a DeletionRequest: the reason for its rejection, as free text.
 pub const ANNOTATION_REJECTION_REASON: &str = "reprieve.dev/rejection-reason";
+/// Annotation on a DeletionRequest: the authenticated user who cancelled it.
+pub const ANNOTATION_CANCELLED_BY: &str = "reprieve.dev/cancelled-by";
+/// Annotation on a DeletionRequest: the reason for its cancellation, as free text.
+pub const ANNOTATION_CANCEL_REASON: &str = "reprieve.dev/cancel-reason";
+/// Annotation on the namespaces of a Site under a legal hold. Only the operator may set it. The guard
+/// then denies the deletion of the namespace and of its Apps.
+pub const ANNOTATION_LEGAL_HOLD: &str = "reprieve.dev/legal-hold";
 /// Prefix of approval annotations: `approval.reprieve.dev/<any-name>: "<digest> <user name>"`.
 pub const APPROVAL_PREFIX: &str = "approval.reprieve.dev/";
 /// Prefix of rejection annotations, which have the same format as approvals.
@@ -155,6 +162,10 @@ pub const APP_ACCOUNT: &str = "reprieve-app";
 pub const DEFAULT_POLICY: &str = "default";
 /// The RBAC verb on `deletionrequests` that is required to approve a request.
 pub const VERB_APPROVE: &str = "approve";
+/// The RBAC verb on `deletionrequests` that is required to delete the record of a completed request.
+pub const VERB_DELETE_TOMBSTONE: &str = "delete-tombstone";
+/// The RBAC verb on `sites` that is required to lift or change a legal hold.
+pub const VERB_LIFT_HOLD: &str = "lift-hold";
 /// The RBAC verb on `deletionpolicies` that is required to weaken a policy.
 pub const VERB_WEAKEN: &str = "weaken";
 /// The RBAC verb on `customresourcedefinitions` that is required to change Reprieve's CRDs.

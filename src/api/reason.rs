@@ -231,6 +231,26 @@ reasons! {
         "Resolve the cause in the message, such as a hold, a restore or a missing namespace. A \
          missed scheduled backup runs afterwards. Anything else must be requested again."
     ),
+    /// The Site is under a legal hold.
+    LegalHold: Some(
+        "Request the deletion again after the hold is lifted. A purge that has started resumes by \
+         itself. See docs/legal-hold.md."
+    ),
+    /// The legal hold of the Site was lifted.
+    LegalHoldLifted: None,
+    /// `notBeforeTime` is in the past, or more than five years ahead.
+    InvalidDate: Some("Create a new request with a correct date, or without one."),
+    /// The backups of an ID cannot be erased, because it is not the ID of a purged Site.
+    NotPurged: Some(
+        "Check the ID with `kubectl reprieve history ID`. A Site that exists or was restored must be \
+         deleted first."
+    ),
+    /// A namespace to release does not belong to the Site, or is its last one.
+    InvalidNamespace: Some("Name some of the Site's namespaces, or none to release the whole Site."),
+    /// The Sites or namespaces no longer belong to Reprieve. Their objects were not changed.
+    ReleasedFromReprieve: None,
+    /// The backups of a purged Site were destroyed.
+    Erased: None,
 
     // Gate 2, blast radius.
     /// The request is within all limits.
@@ -615,10 +635,15 @@ reasons! {
     ),
     /// The Site already exists and was not overwritten.
     SiteLives: Some(
-        "No action is needed if the Site is in the state that you want. A Restore never \
-         overwrites existing objects. To revert an object, delete it and restore it with \
-         `spec.include`."
+        "No action is needed if the Site is in the state that you want. To see what has changed, run \
+         `kubectl reprieve diff ID`. To revert an object, see docs/repair.md."
     ),
+    /// An existing object was overwritten with its version in the backup.
+    Reverted: None,
+    /// The dry run has finished. Nothing was changed.
+    DryRun: None,
+    /// The dry run has found that the Restore would fail. Nothing was changed.
+    DryRunFailed: Some("Fix the causes in `status.failures` and `status.report`, then repeat it."),
     /// An object with the same name exists and differs from the backup. It was not overwritten.
     Conflict: Some(
         "Compare the existing object with the backup. If it is not needed, delete it and restore \

@@ -10,6 +10,7 @@ use super::nullable;
 
 use super::data::StoredVolume;
 use super::hook::{Hooks, RestoreHooks};
+use super::legal_hold::{LegalHold, LegalHoldStatus};
 use super::names;
 use super::notifier::contact;
 use super::references::{NamespaceRef, ObjectRef, PlanBackup};
@@ -38,7 +39,7 @@ use super::volumes::{ClaimContent, ClaimRule, RestoredVolume};
     validation = Rule::new("(has(self.spec.namespaces) ? self.spec.namespaces : [self.metadata.name]).all(n, n != 'default' && n != 'reprieve-system' && !n.startsWith('kube-'))").message("the namespaces default, reprieve-system and kube-* are reserved; set another namespace \
          in spec.namespaces"),
     validation = Rule::new("(has(oldSelf.spec.namespaces) ? oldSelf.spec.namespaces : [oldSelf.metadata.name]).all(n, n in (has(self.spec.namespaces) ? self.spec.namespaces : [self.metadata.name]) || !(has(self.status) && has(self.status.namespaces) && self.status.namespaces.exists(held, held.name == n)))").message("a namespace cannot be removed from spec.namespaces; it leaves a Site only through a \
-         DeletionRequest"),
+         DeletionRequest; to keep its objects, use the action Release"),
     printcolumn(name = "Id", type_ = "string", json_path = ".spec.id", description = "ID of the Site in your platform"),
     printcolumn(name = "Tenant", type_ = "string", json_path = ".spec.tenant.name", description = "Name of the tenant"),
     printcolumn(name = "State", type_ = "string", json_path = ".status.state", description = "Active, AwaitingRestore, PendingDeletion, Purging, Restoring or Degraded"),
@@ -124,6 +125,15 @@ pub struct SiteSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub data: Option<SiteData>,
+    /// Preserves the Site. No DeletionRequest for it or its Apps proceeds, and none of its backups
+    /// expires. Removing or changing the hold requires the RBAC verb `lift-hold`. Example:
+    /// `{"reason": "case 2026-117"}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub legal_hold: Option<LegalHold>,
 }
 
 /// Whether the status of a kind is restored with its objects.
@@ -253,6 +263,9 @@ pub struct SiteStatus {
     /// relies on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion: Option<Deletion>,
+    /// Set once `spec.legalHold` is recorded in the backup store and enforced by the guard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub legal_hold: Option<LegalHoldStatus>,
     /// Set if a DELETE of this Site bypassed the guard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unexpected_delete: Option<UnexpectedDelete>,
@@ -335,6 +348,8 @@ pub enum DeletionPhase {
     Held,
     /// The entity is being purged.
     Purging,
+    /// The entity is being released from Reprieve. Its namespaces and their objects stay.
+    Releasing,
 }
 
 /// A DELETE that bypassed the guard without a DeletionRequest. Kubernetes cannot undo a DELETE, so

@@ -63,7 +63,7 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
         return refuse(Reason::SiteNotFound, message);
     }
     let deletion = site.status.as_ref().and_then(|s| s.deletion.as_ref());
-    if deletion.is_some_and(|d| d.phase == DeletionPhase::Purging) {
+    if deletion.is_some_and(|d| d.phase != DeletionPhase::Held) {
         let message =
             format!("Site {} is being purged, so a backup would be incomplete", identity.name);
         return refuse(Reason::EntityNotActive, message);

@@ -1,12 +1,12 @@
-//! Periodic maintenance: verifies Backups, deletes expired backups, and releases the volumes that
-//! were retained for them.
+//! Periodic maintenance: verifies Backups, deletes expired backups, releases the volumes that were
+//! retained for them, and records erasures.
 
 use std::time::Duration;
 
-use super::expiry::sweep;
-use super::retained_volumes;
+use super::expiry::{erase, sweep};
 use super::retention::verify;
-use crate::cluster::{Context, Shutdown};
+use super::{erasure, retained_volumes};
+use crate::cluster::{Context, Result, Shutdown};
 use crate::snapshots::cleanup;
 use crate::store::Store;
 
@@ -15,6 +15,7 @@ const INITIAL_DELAY: Duration = Duration::from_secs(600);
 
 /// Interval between sweeps. Each sweep reads every catalogue entry.
 const PERIOD: Duration = Duration::from_secs(6 * 3600);
+const ORDER_PAUSE: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(30);
 
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {
@@ -38,28 +39,43 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
             }
         }
     };
-    tokio::select! { () = sweeps => {}, () = down.wait() => {} }
+    let orders = async {
+        loop {
+            ctx.erase_ordered.notified().await;
+            run_with(&ctx, &store, async {}).await;
+            // A request repeats its signal until the backups are gone.
+            tokio::time::sleep(ORDER_PAUSE).await;
+        }
+    };
+    tokio::select! { () = sweeps => {}, () = orders => {}, () = down.wait() => {} }
 }
 
 /// Expires backups, then checks the retained volumes and snapshots. Failures are logged and retried in the next
 /// sweep.
 pub async fn run_once(ctx: &Context, store: &Store) {
-    match store.check_writable() {
-        Ok(()) => expire(ctx, store).await,
+    run_with(ctx, store, async { warn("expire backups", sweep(ctx, store).await) }).await;
+}
+
+async fn run_with(ctx: &Context, store: &Store, expire: impl Future<Output = ()>) {
+    let writable = store.check_writable();
+    match &writable {
+        Ok(()) => {
+            warn("erase backups", erase::all(ctx, store).await);
+            expire.await;
+            warn("release retained volumes", retained_volumes::release_unneeded(ctx, store).await);
+        }
         Err(error) => {
             tracing::info!("skipping backup expiry and the release of retained volumes: {error}")
         }
     }
-    if let Err(error) = cleanup::all(ctx).await {
-        tracing::warn!("cannot delete unneeded snapshots; retrying in the next sweep: {error}");
+    warn("delete unneeded snapshots", cleanup::all(ctx).await);
+    if writable.is_ok() {
+        warn("record erasures", erasure::record_all(ctx, store).await);
     }
 }
 
-async fn expire(ctx: &Context, store: &Store) {
-    if let Err(error) = sweep(ctx, store).await {
-        tracing::warn!("cannot expire backups; retrying in the next sweep: {error}");
-    }
-    if let Err(error) = retained_volumes::release_unneeded(ctx, store).await {
-        tracing::warn!("cannot release retained volumes; retrying in the next sweep: {error}");
+fn warn<T>(operation: &str, result: Result<T>) {
+    if let Err(error) = result {
+        tracing::warn!("cannot {operation}; retrying in the next sweep: {error}");
     }
 }

@@ -14,6 +14,7 @@ mod claims;
 mod data;
 mod decide;
 mod decision;
+mod erasure;
 pub mod expiry;
 mod facts;
 mod hooks;

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use reprieve::cli::{
-    adopt, alerts, contacts, gateway, generate, image, install, krew, pages, probe, run, sign,
+    adopt, alerts, contacts, gateway, generate, history, image, install, krew, pages, probe, run,
+    sign, verify_erasure,
 };
 use reprieve::data::mover;
 #[cfg(feature = "sandbox")]
@@ -34,6 +35,15 @@ enum Command {
     ///
     /// Reads only the backup store, so it works when the cluster is unavailable.
     Contacts(Box<contacts::Args>),
+    /// List deletions, restores, legal holds and erasures.
+    ///
+    /// Reads only the backup store, so it needs no cluster and no write permission.
+    History(Box<history::Args>),
+    /// Verify the signed record that the data of a purged Site is erased.
+    ///
+    /// Reads only the backup store. The exit code is 0 if the signature is valid and the store has no
+    /// data of the Site.
+    VerifyErasure(Box<verify_erasure::Args>),
     /// Sign the archives and documents that were written before the operator had a signing key.
     ///
     /// Each file is verified first and is never changed. Its signature is written next to it.
@@ -93,6 +103,8 @@ fn main() -> ExitCode {
         Command::Manifests(args) => install::main(&args),
         Command::Adopt(args) => adopt::main(&args),
         Command::Contacts(args) => contacts::main(&args),
+        Command::History(args) => history::main(&args),
+        Command::VerifyErasure(args) => verify_erasure::main(&args),
         Command::Sign(args) => sign::main(&args),
         Command::Image(args) => image::main(&args),
         Command::Alerts(args) => alerts::main(&args),

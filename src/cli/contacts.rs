@@ -4,10 +4,10 @@
 use std::io::stdout;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 
+use super::text::cell;
 use crate::api::Contact;
-use crate::cluster::chain;
 use crate::store::StoreArgs;
 
 /// Arguments of `reprieve contacts`.
@@ -25,13 +25,13 @@ pub fn main(args: &Args) -> Result<ExitCode> {
 }
 
 async fn print(args: &Args) -> Result<ExitCode> {
-    let opened = args.store.open_read_only().await;
-    let store = opened.map_err(|error| anyhow!("{}{}", chain(&error), error.advice()))?;
+    let store = super::store::open(&args.store).await?;
     let listing = store.newest_backups().await?;
     let mut refused: Vec<String> = listing.refused.iter().map(ToString::to_string).collect();
     let mut writer = csv::Writer::from_writer(stdout());
     let write = "cannot write the list";
-    let header = ["id", "site", "tenant", "name", "email", "webhook", "language", "timeZone"];
+    let header =
+        ["id", "site", "tenant", "name", "email", "webhook", "language", "timeZone", "purged"];
     writer.write_record(header).context(write)?;
     for entry in &listing.entries {
         let tenant = match store.tenant_of(entry).await {
@@ -58,11 +58,15 @@ async fn print(args: &Args) -> Result<ExitCode> {
         if contacts.is_empty() {
             contacts.push(Contact::default());
         }
+        let purge = store.effective_purge(&entry.site.id, &entry.site.uid).await?;
+        let purged = purge.filter(|it| !it.details.released).map(|it| it.time.to_string());
         for Contact { name, email, webhook, language, time_zone } in contacts {
             let site = [&entry.site.id, &entry.site.name, &tenant.name].map(String::clone);
-            let details =
-                [name, email, webhook, language, time_zone].map(Option::unwrap_or_default);
-            writer.write_record(site.into_iter().chain(details)).context(write)?;
+            let details = [name, email, webhook, language, time_zone, purged.clone()]
+                .map(Option::unwrap_or_default);
+            writer
+                .write_record(site.iter().chain(&details).map(|text| cell(text)))
+                .context(write)?;
         }
     }
     writer.flush().context(write)?;

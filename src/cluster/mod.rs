@@ -21,8 +21,8 @@ pub(crate) use client::list::{Pages, by_name, count, get_cached, list_where};
 pub use client::object_version::ObjectVersion;
 pub use client::write::{create_if_absent, delete_if_unchanged, patch_if_unchanged};
 pub(crate) use client::write::{
-    merge_diff, patch_site_status, patch_status_if_unchanged, request_verification, set_finalizer,
-    write_status,
+    merge_diff, orphan_if_unchanged, patch_site_status, patch_status_if_unchanged,
+    request_verification, set_finalizer, write_status,
 };
 pub use runtime::context::Context;
 pub(crate) use runtime::context::DEFAULT_CONCURRENCY;

@@ -1,4 +1,4 @@
-//! Applies the effects of a decision about a DeletionRequest. This is the only code that deletes
+//! Applies the effects of a decision about a DeletionRequest. This is the only code that purges
 //! Sites, Apps and tenant namespaces. Backup expiry and drills delete their own objects elsewhere.
 
 use std::collections::BTreeMap;
@@ -10,12 +10,13 @@ use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
 use super::decide::decision::{Effect, Entity};
-use super::decide::step::Step;
+use super::decide::step::{Step, UnmanageStep};
 use super::facts::entity::{deletion_of, is_marked_for_purge};
 use super::facts::{Facts, OwnObject, SiteFacts};
 use super::gates::token::PurgeToken;
 use super::gates::{drills, stored_data};
 use super::ledger::{purged, rate_limit};
+use super::unmanage;
 use crate::api::{
     App, Backup, BackupPurpose, BackupSpec, Deletion, DeletionRequest, Site, SiteRef, Time, names,
 };
@@ -92,6 +93,18 @@ pub async fn act(ctx: &Context, store: &Store, facts: &Facts, effects: &[Effect]
             Effect::Reserve { ledger, text } => {
                 rate_limit::write(ctx, ledger.as_ref(), text).await?;
             }
+            Effect::Unmanage(token, uid, step) => {
+                if matches!(step, UnmanageStep::Orphan(None, _)) {
+                    purged::record_purge(ctx, store, facts, uid).await?;
+                }
+                unmanage::apply(ctx, token, step).await?;
+            }
+            Effect::OrderErasure(_, order) => {
+                let failed =
+                    |error| Error::other(format!("order the erasure of {}", order.id), error);
+                store.order_erasure(order).await.map_err(failed)?;
+            }
+            Effect::WakeErasure => ctx.erase_ordered.notify_one(),
             Effect::Purge(token, step) => {
                 if step.is_last_of(token.entity_uid()) {
                     // Record the purge as deliberate before the last trace of the entity is

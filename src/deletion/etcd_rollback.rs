@@ -66,10 +66,14 @@ async fn report_rollback(
     let event = EventRecord::warning(
         Reason::PurgedBefore,
         format!(
-            "the ledger in the backup store shows that DeletionRequest {} purged this {} (UID {}) \
+            "the ledger in the backup store shows that DeletionRequest {} {} this {} (UID {}) \
              at {}, but it still exists, so the cluster was rolled back; it is left unchanged; to \
              delete it, create a new DeletionRequest",
-            purge.request, holder.kind, holder.uid, purge.time
+            purge.request,
+            purge.verb(),
+            holder.kind,
+            holder.uid,
+            purge.time
         ),
     );
     if let Some(namespace) = &holder.namespace {
@@ -110,6 +114,6 @@ where
     let live = live.filter(|live| live.meta().uid.as_ref() == Some(&holder.uid));
     // The record precedes the last DELETE, so a purge that was interrupted in between will resume.
     let is_same_purge =
-        |d: Deletion| d.phase == DeletionPhase::Purging && d.request_uid == purge.request_uid;
+        |d: Deletion| d.phase != DeletionPhase::Held && d.request_uid == purge.request_uid;
     Ok(live.filter(|live| !deletion(live).is_some_and(is_same_purge)))
 }

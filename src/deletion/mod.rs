@@ -1,4 +1,4 @@
-//! The DeletionRequest controller: plan, gates, hold, purge and release.
+//! The DeletionRequest controller: plan, gates, hold, purge, release and erasure.
 //!
 //! This is the only controller that deletes Sites, Apps and tenant namespaces, and it needs a token
 //! from the gates to do so. Backup expiry and drills delete only their own objects. This controller
@@ -16,6 +16,7 @@ pub mod plan;
 mod policy_controller;
 #[cfg(test)]
 mod tests;
+mod unmanage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,11 +34,13 @@ use self::facts::request::is_draft_status;
 use self::metrics::{RequestMetrics, set_state_time};
 use self::observe::Memory;
 use crate::api::{Backup, ConditionStatus, Conditions, DeletionRequest, RequestState, names};
+use crate::cluster::runtime::history;
 use crate::cluster::runtime::metrics::{Kind, RequestCounts};
 use crate::cluster::{
     Context, Error, Result, Shutdown, chain, drive, spawn_all, watch_guard, write_status,
 };
 use crate::store::Store;
+use crate::store::history::RequestRecord;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The requeue delay after a conflict.
@@ -85,6 +88,12 @@ async fn reconcile(
         return Ok(Action::await_change());
     };
     let mut decision = decide::decide(&facts, ctx.now());
+    if facts.request.has_ended() && !facts.request.spec.draft {
+        let record = RequestRecord::of(&facts.request);
+        if !ctx.history.record(&record.uid, store.record_request(&record)).await {
+            decision.requeue = Some(history::RETRY);
+        }
+    }
     let done = match act::act(&ctx, &store, &facts, &decision.effects).await {
         Ok(done) if done.outdated => return Ok(Action::requeue(CONFLICT_DELAY)),
         Ok(done) => {

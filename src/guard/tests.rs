@@ -108,13 +108,25 @@ fn only_approvers_can_approve_and_no_role_can_delete_sites() {
             assert!(!approves || name == rbac::user_roles::APPROVER, "{name}");
             let writes = rule.verbs.iter().any(|verb| !["get", "list", "watch"].contains(&&**verb));
             let written: &[&str] = match &*name {
-                "reprieve-policy-admin" => {
-                    &["deletionpolicies", "notifiers", "customresourcedefinitions"]
+                "reprieve-policy-admin" => &[
+                    "deletionpolicies",
+                    "notifiers",
+                    "customresourcedefinitions",
+                    "deletionrequests",
+                ],
+                "reprieve-restorer" => {
+                    &["backups", "restores", "restoredrills", "deletionrequests"]
                 }
-                "reprieve-restorer" => &["backups", "restores", "restoredrills"],
+                "reprieve-site-admin" => &["sites", "namespaces"],
+                "reprieve-legal" => &["sites"],
                 _ => &["deletionrequests"],
             };
             assert!(!writes || resources.iter().all(|r| written.contains(&&**r)), "{name}");
+            let deletes = rule.verbs.iter().any(|verb| verb.starts_with("delete"));
+            assert!(
+                !deletes || resources.iter().all(|r| r != "sites" && r != "namespaces"),
+                "{name}"
+            );
         }
     }
 }

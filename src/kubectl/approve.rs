@@ -6,14 +6,16 @@ use anyhow::{Result, bail};
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::Exit;
-use super::draft::digest;
+use super::draft::{check_plan, digest};
+use super::output::{print, say};
 use super::session::{Session, with_operation};
 use super::status::message;
 use super::view::plan;
 use super::view::terms::terms;
+use super::{Exit, kinds};
 use crate::api::format::quoted;
-use crate::api::{DeletionRequest, Restore, names};
+use crate::api::{ConditionType, Conditions as _, DeletionRequest, RequestAction, Restore, names};
+use crate::cli::permissions::require;
 use crate::cli::terminal::{is_interactive, prompt};
 use crate::cluster::objects::digest::digest_of;
 
@@ -25,6 +27,7 @@ const MAX_KEY_LENGTH: usize = 40;
 #[derive(Debug, clap::Args)]
 pub struct ApproveArgs {
     /// Name of the DeletionRequest.
+    #[arg(value_parser = kinds::name::<DeletionRequest>)]
     name: String,
     /// Approve the plan with this digest (`sha256:…`) without showing it or prompting.
     #[arg(long, value_name = "DIGEST")]
@@ -34,6 +37,7 @@ pub struct ApproveArgs {
 #[derive(Debug, clap::Args)]
 pub struct RejectArgs {
     /// Name of the DeletionRequest.
+    #[arg(value_parser = kinds::name::<DeletionRequest>)]
     name: String,
     /// Reason for the rejection, shown to the requester.
     #[arg(short, long, value_name = "TEXT")]
@@ -44,6 +48,9 @@ pub struct RejectArgs {
 pub struct CancelArgs {
     /// Name of the DeletionRequest, or `restore/NAME` to cancel a Restore.
     name: String,
+    /// Why the DeletionRequest is cancelled, for its history.
+    #[arg(short, long, value_name = "TEXT")]
+    reason: Option<String>,
 }
 
 pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
@@ -54,10 +61,21 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
             args.name
         );
     }
+    for verb in [names::VERB_APPROVE, "patch"] {
+        require::<DeletionRequest>(&session.client, verb, &args.name, "reprieve-approver").await?;
+    }
+    let user = session.user().await?;
+    if request.annotations().get(names::ANNOTATION_REQUESTED_BY) == Some(&user) {
+        bail!(
+            "{user} is the requester of {} and cannot approve it. Ask another approver",
+            args.name
+        );
+    }
+    check_plan(&request)?;
     let live = digest(&request);
     let Some(digest) = live else { bail!("{} has no plan yet: {}", args.name, message(&request)) };
     if let Some(reviewed) = &args.digest {
-        if *reviewed != digest {
+        if reviewed.trim().trim_start_matches("sha256:") != digest.trim_start_matches("sha256:") {
             bail!(
                 "--digest does not match the current plan of {}, which has the digest {digest}. \
                  Review that plan before you approve it",
@@ -65,10 +83,9 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
             );
         }
     } else if !prompt_for_approval(session, &request, &digest).await? {
-        println!("Nothing was approved.");
+        say!("Nothing was approved.");
         return Ok(Exit::Unsuccessful);
     }
-    let user = session.user().await?;
     let key = format!("{}{}", names::APPROVAL_PREFIX, key(&user));
     let change = json!({ "metadata": { "annotations": { key: format!("{digest} {user}") } } });
     let operation = "approve the DeletionRequest";
@@ -82,22 +99,25 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
             is_recorded(r) || self::digest(r) != Some(digest.clone())
         })
         .await?;
+    print(std::slice::from_ref(&live))?;
     if is_recorded(&live) {
-        println!("Approved deletionrequest/{}. {}", args.name, message(&live));
+        say!("Approved deletionrequest/{}. {}", args.name, message(&live));
         return Ok(Exit::Success);
     }
     let why = match self::digest(&live) {
         Some(other) if other != digest => {
             "the plan has changed. Review the new plan and approve again"
         }
-        _ => "the operator has not processed it yet. Check `kubectl reprieve status`",
+        _ => {
+            "the operator has not processed it yet. It counts once it has. Check `kubectl reprieve status`"
+        }
     };
-    println!("Your approval of {} is not in effect, because {why}.", args.name);
+    say!("Your approval of {} is not in effect, because {why}.", args.name);
     Ok(Exit::Unsuccessful)
 }
 
 /// Shows the plan and its terms, and prompts for the number of entities. The prompt does not reveal
-/// the number, so the approver must read the plan. Returns false if the input is empty.
+/// the number, so the approver must read the plan. Returns false for any other answer.
 async fn prompt_for_approval(
     session: &Session,
     request: &DeletionRequest,
@@ -112,30 +132,31 @@ async fn prompt_for_approval(
     }
     let requester = request.annotations().get(names::ANNOTATION_REQUESTED_BY);
     let requester = requester.map_or_else(|| "an unknown user".to_owned(), |user| quoted(user, 60));
-    println!(
+    say!(
         "DeletionRequest {name}, requested by {requester}: {}\n",
         quoted(&request.spec.reason, 4096)
     );
-    println!("{}", plan::plan(request, &session.reader, false));
-    println!("{}", terms(request));
-    println!("Digest: {digest}");
+    say!("{}", plan::plan(request, &session.reader, false));
+    say!("{}", terms(request));
+    say!("Digest: {digest}");
     let (entities, kind) = (request.spec.target.ids.len(), request.spec.target.kind);
-    let question = format!("To approve the deletion, type the number of {kind}s in the plan:");
+    let what = match request.spec.action() {
+        RequestAction::Delete => "deletion",
+        RequestAction::Release => "release",
+        RequestAction::Erase => "erasure",
+    };
+    let question = format!("To approve the {what}, type the number of {kind}s in the plan:");
     let typed = tokio::task::spawn_blocking(move || prompt(&question)).await??;
-    if typed.is_empty() {
-        return Ok(false);
+    let matches = typed == entities.to_string();
+    if !matches && !typed.is_empty() {
+        say!("You typed {}, but the plan has {entities}.", quoted(&typed, 20));
     }
-    if typed != entities.to_string() {
-        bail!(
-            "you typed {}, but the plan has {entities}. Nothing was approved",
-            quoted(&typed, 20)
-        );
-    }
-    Ok(true)
+    Ok(matches)
 }
 
 pub async fn reject(session: &Session, args: &RejectArgs) -> Result<Exit> {
     let request = get_open_request(session, &args.name).await?;
+    require::<DeletionRequest>(&session.client, "patch", &args.name, "reprieve-approver").await?;
     let user = session.user().await?;
     let digest = digest(&request).unwrap_or_else(|| "none".to_owned());
     let key = format!("{}{}", names::REJECTION_PREFIX, key(&user));
@@ -149,15 +170,28 @@ pub async fn reject(session: &Session, args: &RejectArgs) -> Result<Exit> {
 }
 
 pub async fn cancel(session: &Session, args: &CancelArgs) -> Result<Exit> {
-    let change = json!({ "spec": { "cancel": true } });
-    if let Some(name) = args.name.strip_prefix("restore/") {
-        session.patch::<Restore>(name, &change, "cancel the Restore").await?;
-        println!("restore/{name} will stop before the next object. Restored objects are kept.");
+    let mut change = json!({ "spec": { "cancel": true } });
+    if let Some(name) = kinds::named::<Restore>(&args.name) {
+        print(&[session.patch::<Restore>(name, &change, "cancel the Restore").await?])?;
+        if let Some(down) = session.operator_down().await {
+            say!(
+                "restore/{name} is marked as cancelled, and ends when the operator is back. {down}"
+            );
+            return Ok(Exit::Unsuccessful);
+        }
+        say!("restore/{name} will stop before the next object. Restored objects are kept.");
         return Ok(Exit::Success);
     }
-    let name = args.name.strip_prefix("deletionrequest/").unwrap_or(&args.name);
-    get_open_request(session, name).await?;
-    session.patch::<DeletionRequest>(name, &change, "cancel the DeletionRequest").await?;
+    let name = &kinds::name::<DeletionRequest>(&args.name)?;
+    let request = get_open_request(session, name).await?;
+    require::<DeletionRequest>(&session.client, "patch", name, "reprieve-restorer").await?;
+    if !request.spec.cancel {
+        // The guard cannot set the user before Kubernetes 1.36.
+        let user = session.user().await?;
+        let annotations = json!({ names::ANNOTATION_CANCELLED_BY: user, names::ANNOTATION_CANCEL_REASON: args.reason });
+        change["metadata"] = json!({ "annotations": annotations });
+        session.patch::<DeletionRequest>(name, &change, "cancel the DeletionRequest").await?;
+    }
     report_outcome(session, name).await
 }
 
@@ -173,8 +207,20 @@ async fn get_open_request(session: &Session, name: &str) -> Result<DeletionReque
 
 async fn report_outcome(session: &Session, name: &str) -> Result<Exit> {
     let live = session.wait_until(name, OPERATOR_TIMEOUT, DeletionRequest::has_ended).await?;
-    println!("deletionrequest/{name}: {}", message(&live));
-    Ok(Exit::Success)
+    print(std::slice::from_ref(&live))?;
+    let outcome =
+        live.status.as_ref().and_then(|status| status.conditions.get(ConditionType::Succeeded));
+    let down = session.operator_down().await.filter(|_| !live.has_ended());
+    if live.has_ended() || outcome.is_some() && down.is_none() {
+        say!("deletionrequest/{name}: {}", message(&live));
+        return Ok(Exit::Success);
+    }
+    say!(
+        "Your decision on deletionrequest/{name} is saved, but the operator has not processed it. Held \
+         workloads stay stopped until it does. {}",
+        down.as_deref().unwrap_or("Check `kubectl reprieve doctor`")
+    );
+    Ok(Exit::Unsuccessful)
 }
 
 /// Returns the suffix of a user's annotation key: the user name, if it is valid in a key.

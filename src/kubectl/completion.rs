@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::FromArgMatches as _;
 use kube::ResourceExt as _;
 
+use super::Exit;
 use super::session::{self, Session};
-use super::{Cli, Exit};
 use crate::api::{Backup, DeletionRequest, TargetKind};
 use crate::cluster::{list_entities, list_where};
 
@@ -55,7 +55,7 @@ pub async fn complete(args: &Args) -> Result<Exit> {
 
 /// Returns the completions that need no cluster: commands, flags and enum values.
 fn static_candidates(typed: &str, before: &[String]) -> Vec<(String, String)> {
-    let mut all = Cli::command();
+    let mut all = super::command();
     all.build();
     let text = |help: Option<&clap::builder::StyledStr>| {
         let help = help.map(ToString::to_string).unwrap_or_default();
@@ -83,7 +83,7 @@ fn static_candidates(typed: &str, before: &[String]) -> Vec<(String, String)> {
 
 /// Returns the positional arguments after the subcommand, without flags and their values.
 fn positional_args(before: &[String]) -> impl Iterator<Item = &str> {
-    let all = Cli::command();
+    let all = super::command();
     let command = before.iter().position(|word| all.find_subcommand(word).is_some());
     let chosen = command.and_then(|at| all.find_subcommand(&before[at]));
     let takes_value = |word: &str| {
@@ -104,7 +104,7 @@ fn positional_args(before: &[String]) -> impl Iterator<Item = &str> {
 /// Returns the completions that come from the cluster: IDs and object names.
 async fn live(before: &[String]) -> Result<Vec<(String, String)>> {
     let words = std::iter::once("kubectl reprieve").chain(before.iter().map(String::as_str));
-    let matches = Cli::command().ignore_errors(true).try_get_matches_from(words)?;
+    let matches = super::command().ignore_errors(true).try_get_matches_from(words)?;
     let session = session::Args::from_arg_matches(&matches)?.open().await?;
     let command = matches.subcommand_name().unwrap_or_default();
     match (command, positional_args(before).next()) {
@@ -125,7 +125,8 @@ async fn live(before: &[String]) -> Result<Vec<(String, String)>> {
             Ok(all.iter().map(|b| (b.name_any(), b.spec.site_ref.name.clone())).collect())
         }
         (_, Some("app" | "apps")) => ids(&session, TargetKind::App).await,
-        (_, Some("site" | "sites")) | ("explain" | "rollback", None) => {
+        (_, Some("site" | "sites"))
+        | ("diff" | "explain" | "history" | "legal-hold" | "rollback", None) => {
             ids(&session, TargetKind::Site).await
         }
         _ => Ok(vec![]),

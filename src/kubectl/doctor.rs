@@ -1,20 +1,17 @@
 //! The `doctor` command: checks the installation and suggests fixes.
 
-use std::fmt::Debug;
-
 use anyhow::Result;
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
+use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
-use kube::{Resource, ResourceExt as _};
-use serde::de::DeserializeOwned;
 
 use super::Exit;
-use super::session::{Session, with_advice};
+use super::output::{print_value, say};
+use super::session::Session;
 use super::view::health::{Facts, Health, Operator, findings};
 use crate::api::names;
-use crate::cluster::list_where;
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
     let mut findings = findings(&observe(session).await?, &session.reader);
@@ -26,10 +23,11 @@ pub async fn doctor(session: &Session) -> Result<Exit> {
         Health::Bad => "BAD",
         Health::Unknown => "?  ",
     };
-    for finding in &findings {
-        println!("{} {}", mark(&finding.health), finding.summary);
+    let is_printed = print_value(&findings)?;
+    for finding in findings.iter().filter(|_| !is_printed) {
+        say!("{} {}", mark(&finding.health), finding.summary);
         if let Some(remedy) = &finding.remedy {
-            println!("    {remedy}");
+            say!("    {remedy}");
         }
     }
     let bad = findings.iter().any(|finding| finding.health == Health::Bad);
@@ -51,17 +49,9 @@ async fn observe(session: &Session) -> Result<Facts> {
             let renewed = (&meta::Time(lease.spec?.renew_time?.0)).into();
             Some(Operator { renewed, version })
         }),
-        sites: list_all(session).await?,
-        policies: list_all(session).await?,
-        backups: list_all(session).await?,
-        drills: list_all(session).await?,
+        sites: session.list(|_| true).await?,
+        policies: session.list(|_| true).await?,
+        backups: session.list(|_| true).await?,
+        drills: session.list(|_| true).await?,
     })
-}
-
-async fn list_all<K>(session: &Session) -> Result<Vec<K>>
-where
-    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
-{
-    let operation = format!("list the {}", K::plural(&()));
-    with_advice(list_where(&session.all(), &operation, |_| true).await)
 }

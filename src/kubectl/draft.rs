@@ -47,6 +47,18 @@ pub fn digest(request: &DeletionRequest) -> Option<String> {
     request.status.as_ref()?.plan.as_ref()?.digest.clone()
 }
 
+/// Fails if the plan lacks the request's action or date, because an older operator has ignored them.
+pub fn check_plan(request: &DeletionRequest) -> Result<()> {
+    let head = request.status.as_ref().and_then(|status| status.plan.as_ref()?.head.as_ref());
+    let wanted = (request.spec.action(), request.spec.not_before_time);
+    if head.is_some_and(|it| (it.action.unwrap_or_default(), it.not_before_time) != wanted) {
+        bail!(
+            "the operator is older than its CRDs, and has planned an immediate deletion. Upgrade Reprieve"
+        );
+    }
+    Ok(())
+}
+
 impl<'a> Draft<'a> {
     /// Creates the draft. `confirmed` is true if the user has agreed in advance with `--yes`.
     pub async fn create(
@@ -89,6 +101,7 @@ impl<'a> Draft<'a> {
                 PLAN_TIMEOUT.as_secs()
             );
         }
+        check_plan(&live)?;
         Ok(live)
     }
 
@@ -195,6 +208,16 @@ fn check_fields(
     };
     if stored.spec.tenant_message != sent.spec.tenant_message {
         bail!("{}. Upgrade Reprieve, or omit --tenant-message", outdated("spec.tenantMessage"));
+    }
+    // Without its action, a release would become a deletion.
+    let terms = |it: &DeletionRequest| {
+        (it.spec.action, it.spec.namespaces.clone(), it.spec.not_before_time)
+    };
+    if terms(stored) != terms(sent) {
+        bail!(
+            "{}. Nothing was created. Upgrade Reprieve",
+            outdated("spec.action or spec.notBeforeTime")
+        );
     }
     match (stored.spec.draft, confirmed) {
         (true, _) => Ok(None),

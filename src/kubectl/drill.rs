@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::Exit;
 use super::backup::COMPLETION_TIMEOUT;
+use super::output::{print, say};
 use super::session::{Session, with_advice};
 use crate::api::{DrillOutcome, DrillRun, RestoreDrill, Time, names};
 use crate::cluster::list_where;
@@ -18,6 +19,7 @@ const ON_DEMAND: &str = "on-demand";
 pub struct Args {
     /// Name of the RestoreDrill. Optional if there is only one, or only one with a schedule. If there
     /// is none, one without a schedule is created.
+    #[arg(value_parser = super::kinds::name::<RestoreDrill>)]
     name: Option<String>,
     /// Do not wait for the drill to finish.
     #[arg(long)]
@@ -49,15 +51,16 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
     let name = existing.as_deref().unwrap_or(ON_DEMAND);
     if existing.is_some() {
         session.patch::<RestoreDrill>(name, &change, "run the RestoreDrill").await?;
-        println!("restoredrill/{name} run requested");
+        say!("restoredrill/{name} run requested");
     } else {
         (change["metadata"]["name"], change["spec"]) = (json!(name), json!({}));
         session
             .create(&serde_json::from_value::<RestoreDrill>(change)?, "create a RestoreDrill")
             .await?;
-        println!("restoredrill/{name} created. It has no schedule; to add one, see docs/drills.md");
+        say!("restoredrill/{name} created. It has no schedule; to add one, see docs/drills.md");
     }
     if args.no_wait {
+        print(&[session.wait_until(name, COMPLETION_TIMEOUT, |_: &RestoreDrill| true).await?])?;
         return Ok(Exit::Success);
     }
     let is_finished = |drill: &RestoreDrill| {
@@ -65,6 +68,7 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
         status.is_some_and(|s| s.run.is_none() && s.last_run_now.as_deref() == Some(&*now))
     };
     let live = session.wait_until(name, COMPLETION_TIMEOUT, is_finished).await?;
+    print(std::slice::from_ref(&live))?;
     let status = live.status.unwrap_or_default();
     let Some(run) = status.runs.first() else {
         bail!(
@@ -73,9 +77,9 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
         )
     };
     let DrillRun { verified, sites, objects, .. } = run;
-    println!("Restored and verified {verified} of {sites} Sites ({objects} objects).");
+    say!("Restored and verified {verified} of {sites} Sites ({objects} objects).");
     for failure in &run.failures {
-        println!("{}: {}", failure.site, failure.message);
+        say!("{}: {}", failure.site, failure.message);
     }
     Ok(if run.outcome == Some(DrillOutcome::Succeeded) {
         Exit::Success

@@ -8,22 +8,24 @@ use kube::api::PostParams;
 use serde_json::json;
 
 use super::Exit;
-use super::restore::time;
+use super::kinds;
+use super::output::{print, say};
 use super::session::{Session, with_operation};
 use crate::api::format::{counted, quoted};
 use crate::api::{DrillOutcome, RestoreDrill, Time, names};
+use crate::cli::times;
 
 /// The longest time that a drill may take.
 const TIMEOUT_SECONDS: u64 = 86_400;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// ID of the Site.
+    /// ID or name of the Site.
     #[arg(value_name = "SITE_ID")]
     id: String,
     /// Use the newest backup taken at or before this time: `2026-11-20T06:00:00Z`, or `2026-11-20
     /// 07:00` in your local time zone.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = times::at)]
     at: Option<Time>,
     /// How long to keep the copy, such as 30m, 8h or 2d. At most 30d.
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = seconds)]
@@ -34,10 +36,7 @@ pub struct Args {
 }
 
 fn seconds(text: &str) -> Result<i64> {
-    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
-    let parsed = units
-        .iter()
-        .find_map(|(unit, size)| text.strip_suffix(*unit)?.parse::<i64>().ok()?.checked_mul(*size));
+    let parsed = times::seconds(text).ok();
     let parsed = parsed.filter(|seconds| (1..=30 * 86_400).contains(seconds));
     parsed.ok_or_else(|| anyhow!("expected a duration of at most 30 days, such as 30m, 8h or 2d"))
 }
@@ -47,7 +46,7 @@ pub async fn inspect(session: &Session, args: &Args) -> Result<Exit> {
         "apiVersion": names::API_VERSION, "kind": "RestoreDrill",
         "metadata": { "name": args.name, "generateName": "inspect-" },
         "spec": {
-            "sample": { "ids": [args.id], "atTime": args.at },
+            "sample": { "ids": [kinds::site_id(session, &args.id).await?], "atTime": args.at },
             "keepSeconds": args.keep, "timeoutSeconds": TIMEOUT_SECONDS,
         },
     }))?;
@@ -60,23 +59,24 @@ pub async fn inspect(session: &Session, args: &Args) -> Result<Exit> {
         bail!("the RestoreDrill CRD in this cluster is too old for this command. Upgrade Reprieve");
     }
     let name = session.create(&drill, operation).await?.name_any();
-    println!("restoredrill/{name} created. Restoring the Site into scratch namespaces");
+    say!("restoredrill/{name} created. Restoring the Site into scratch namespaces");
     let has_run =
         |drill: &RestoreDrill| drill.status.as_ref().is_some_and(|it| !it.runs.is_empty());
     let live = session.wait_until(&name, Duration::from_secs(TIMEOUT_SECONDS), has_run).await?;
+    print(std::slice::from_ref(&live))?;
     let status = live.status.unwrap_or_default();
     let Some(run) = status.runs.first() else {
         bail!("restoredrill/{name} has no result. Check `kubectl reprieve explain drill/{name}`")
     };
-    println!("{}", quoted(run.message.as_deref().unwrap_or_default(), 2000));
+    say!("{}", quoted(run.message.as_deref().unwrap_or_default(), 2000));
     for gap in run.not_proved.iter().filter(|it| it.what == "PersistentVolumeClaim") {
-        println!("! {}: {}", counted(gap.objects, "PVC"), gap.why);
+        say!("! {}: {}", counted(gap.objects, "PVC"), gap.why);
     }
     if let Some(until) = status.keep_until_time {
         for namespace in &status.scratch_namespaces {
-            println!("namespace/{}", namespace.name);
+            say!("namespace/{}", namespace.name);
         }
-        println!(
+        say!(
             "The workloads are scaled to zero. Scale up the ones that you need.\nThe copy is deleted \
              at {until}. To delete it now: kubectl delete drill {name}"
         );

@@ -6,26 +6,35 @@
 
 mod approve;
 mod backup;
+mod backup_list;
 mod completion;
 mod doctor;
 mod draft;
 mod drill;
+mod dry_run;
 mod explain;
+mod history;
 mod ids;
 mod inspect;
+mod kinds;
+mod legal_hold;
 mod output;
 mod request;
 mod restore;
+mod restore_object;
 mod rollback;
 mod session;
 mod status;
 mod view;
 
+use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::error::{ContextKind, ContextValue};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+use crate::api::RequestAction;
 use crate::cli::adopt;
 use crate::cli::terminal::{EXIT_INTERRUPTED, listen_for_interrupts};
 
@@ -56,6 +65,16 @@ enum Command {
     /// Request a deletion: review the plan, confirm it and submit it for approval.
     #[command(override_usage = target_usage("request --reason <TEXT>"))]
     Request(request::RequestArgs),
+    /// Request that Sites, or some namespaces of one, are released from Reprieve.
+    ///
+    /// The namespaces and their objects stay. The request needs the same approvals as a deletion.
+    #[command(override_usage = target_usage("release --reason <TEXT>"))]
+    Release(request::ReleaseArgs),
+    /// Request that the backups of purged Sites are erased before they expire.
+    ///
+    /// The request needs the override quorum, and waits for the retention window.
+    #[command(override_usage = target_usage("erase --reason <TEXT>"))]
+    Erase(request::RequestArgs),
     /// Review and approve the plan of a DeletionRequest.
     Approve(approve::ApproveArgs),
     /// Reject a DeletionRequest, which ends it.
@@ -68,6 +87,19 @@ enum Command {
     Watch(status::WatchArgs),
     /// Explain the state of an object and suggest fixes.
     Explain(explain::Args),
+    /// List deletions, restores and legal holds, with who requested, approved or cancelled them.
+    ///
+    /// The list comes from the objects in the cluster. `reprieve history` reads the backup store, which
+    /// also records deleted objects, lifted holds and lost clusters.
+    History(crate::cli::history::Query),
+    /// List, place or lift legal holds.
+    ///
+    /// A Site under a legal hold cannot be deleted or released, and its backups do not expire.
+    LegalHold(legal_hold::Args),
+    /// Show which objects are missing, changed or new since a backup.
+    ///
+    /// Names the fields that differ, and never prints their values.
+    Diff(dry_run::DiffArgs),
     /// Restore Sites, Apps or individual objects, and show the progress.
     Restore(restore::Args),
     /// Roll the volumes of an existing Site back to a backup, after a preview and confirmation.
@@ -117,9 +149,30 @@ enum Exit {
 #[error("interrupted")]
 struct Interrupted;
 
+fn command() -> clap::Command {
+    Cli::command().mut_subcommands(output::with_flag)
+}
+
+/// Parses the arguments. Where a command expects a kind, `site/acme` stands for `site site/acme`.
+fn parse(mut args: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
+    command().try_get_matches_from(&args).or_else(|error| {
+        let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) else {
+            return Err(error);
+        };
+        let position = args.iter().position(|arg| arg == value.as_str());
+        let (Some((resource, _)), Some(at)) = (kinds::split(value), position) else {
+            return Err(error);
+        };
+        args.insert(at, resource.kind.to_lowercase().into());
+        command().try_get_matches_from(args)
+    })
+}
+
 /// Runs the plugin.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let matches = parse(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
+    output::select(&matches);
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if let Command::Adopt(args) = &cli.command {
         return adopt::main(args).unwrap_or_else(|error| fail(&error));
     }
@@ -145,7 +198,24 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
     let session = async || cli.session.open().await;
     match &cli.command {
         Command::Plan(args) => request::plan(&session().await?, args).await,
-        Command::Request(args) => request::request(&session().await?, args).await,
+        Command::Request(args) => {
+            request::request(&session().await?, args, RequestAction::Delete, &[]).await
+        }
+        Command::Erase(args) => {
+            request::request(&session().await?, args, RequestAction::Erase, &[]).await
+        }
+        Command::Release(args) => {
+            request::request(
+                &session().await?,
+                &args.request,
+                RequestAction::Release,
+                &args.namespace,
+            )
+            .await
+        }
+        Command::History(query) => history::history(&session().await?, query).await,
+        Command::LegalHold(args) => legal_hold::legal_hold(&session().await?, args).await,
+        Command::Diff(args) => dry_run::diff(&session().await?, args).await,
         Command::Approve(args) => approve::approve(&session().await?, args).await,
         Command::Reject(args) => approve::reject(&session().await?, args).await,
         Command::Cancel(args) => approve::cancel(&session().await?, args).await,
@@ -167,11 +237,28 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory as _;
 
     #[test]
     fn argument_definitions_are_valid() {
-        Cli::command().debug_assert();
+        command().debug_assert();
+    }
+
+    #[test]
+    fn accepts_the_habits_of_kubectl() {
+        for line in [
+            "plan site/acme sites.reprieve.dev/globex --retention 72h --request-timeout 5s",
+            "request --reason site/acme Site/globex --not-before 2027-03-31 -o json",
+            "restore dreq/one -o yaml",
+            "restore site -l tier=gold --at 2026-12-25 --object secret/payment",
+            "approve deletionrequest.reprieve.dev/one -o json",
+            "backup get acme -o json",
+            "backup site/acme -o name",
+            "status -o json",
+            "history --since 90d -o csv",
+        ] {
+            let args = std::iter::once("plugin").chain(line.split(' ')).map(OsString::from);
+            Cli::from_arg_matches(&parse(args.collect()).expect(line)).expect(line);
+        }
     }
 
     #[test]

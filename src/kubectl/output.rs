@@ -1,13 +1,18 @@
-//! Prints objects in kubectl's output formats.
+//! The flag `-o`. With `json`, `yaml` or `name`, standard output has only the command's result, and the
+//! text for people goes to standard error.
 
 use std::fmt::Debug;
+use std::sync::OnceLock;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::files::yaml;
+
+const FLAG: &str = "format";
+static FORMAT: OnceLock<Format> = OnceLock::new();
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
@@ -18,34 +23,75 @@ pub enum Format {
     Name,
 }
 
-#[derive(Clone, Debug, clap::Args)]
-#[group(skip)]
-pub struct Args {
-    /// Output format.
-    #[arg(short = 'o', long = "output", value_enum, value_name = "FORMAT")]
-    pub format: Option<Format>,
+/// Like `print!`, for text for people.
+macro_rules! show {
+    ($($text:tt)*) => {
+        if $crate::kubectl::output::is_for_programs() { eprint!($($text)*) } else { print!($($text)*) }
+    };
 }
 
-/// Prints the objects if `format` is machine-readable. Returns whether it printed them.
-pub fn print<K>(objects: &[K], format: Option<Format>) -> Result<bool>
+/// Like `println!`, for text for people.
+macro_rules! say {
+    ($($text:tt)*) => { $crate::kubectl::output::show!("{}\n", format_args!($($text)*)) };
+}
+
+pub(super) use {say, show};
+
+/// Adds the flag to a command and its subcommands, unless it has formats of its own or no result.
+pub fn with_flag(command: clap::Command) -> clap::Command {
+    if ["adopt", "complete", "completion", "history"].contains(&command.get_name()) {
+        return command;
+    }
+    let flag =
+        clap::Arg::new(FLAG).short('o').long("output").value_name("FORMAT").help("Output format");
+    command.arg(flag.value_parser(clap::value_parser!(Format))).mut_subcommands(with_flag)
+}
+
+/// Remembers the format of the command that runs.
+pub fn select(matches: &clap::ArgMatches) {
+    match (matches.subcommand(), matches.try_get_one::<Format>(FLAG)) {
+        (Some((_, inner)), _) => select(inner),
+        (None, Ok(Some(format))) => _ = FORMAT.set(*format),
+        (None, _) => {}
+    }
+}
+
+pub fn is_wide() -> bool {
+    FORMAT.get() == Some(&Format::Wide)
+}
+
+pub fn is_for_programs() -> bool {
+    FORMAT.get().is_some_and(|format| *format != Format::Wide)
+}
+
+/// Prints the objects if the format is for programs. Returns whether it printed them.
+pub fn print<K>(objects: &[K]) -> Result<bool>
 where
     K: Resource<DynamicType = ()> + Serialize + Debug,
 {
-    let Some(format) = format else { return Ok(false) };
-    match (format, objects) {
-        (Format::Wide, _) => return Ok(false),
-        (Format::Json, [one]) => println!("{}", serde_json::to_string_pretty(one)?),
-        (Format::Json, all) => {
-            let list = json!({ "apiVersion": "v1", "kind": "List", "items": all });
-            println!("{}", serde_json::to_string_pretty(&list)?);
-        }
-        (Format::Yaml, all) => print!("{}", yaml(all)),
-        (Format::Name, all) => {
+    match (FORMAT.get(), objects) {
+        (Some(Format::Yaml), all) => print!("{}", yaml(all)),
+        (Some(Format::Name), all) => {
             for object in all {
                 let kind = K::kind(&()).to_lowercase();
                 println!("{kind}.{}/{}", K::group(&()), object.name_any());
             }
         }
+        (_, [one]) => return print_value(one),
+        (_, all) => {
+            return print_value(&json!({ "apiVersion": "v1", "kind": "List", "items": all }));
+        }
+    }
+    Ok(true)
+}
+
+/// Like [`print`], for a result that is not an object of the cluster.
+pub fn print_value(value: &impl Serialize) -> Result<bool> {
+    match FORMAT.get() {
+        None | Some(Format::Wide) => return Ok(false),
+        Some(Format::Json) => println!("{}", serde_json::to_string_pretty(value)?),
+        Some(Format::Yaml) => print!("{}", yaml(&[value])),
+        Some(Format::Name) => bail!("this command does not support -o name. Use json or yaml"),
     }
     Ok(true)
 }

@@ -1,4 +1,4 @@
-//! The `plan` and `request` commands, which preview and request a deletion.
+//! The `plan` and `request` commands, which preview and request a deletion, and `release` and `erase`.
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -8,14 +8,15 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::draft::{Confirmation, Draft, state};
-use super::output::{self, Format, print};
+use super::output::{is_wide, print, say, show};
 use super::session::Session;
 use super::view::plan;
 use super::view::terms::terms;
 use super::{Exit, Interrupted, ids, status};
 use crate::api::format::counted;
-use crate::api::{DeletionRequest, RequestState, names};
+use crate::api::{DeletionRequest, RequestAction, RequestState, Time, names};
 use crate::cli::terminal::{confirm, is_interactive};
+use crate::cli::times;
 
 /// How long the operator may take to reconcile a confirmed request.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,8 +25,15 @@ const RECONCILE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct PlanArgs {
     #[command(flatten)]
     scope: Scope,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct ReleaseArgs {
     #[command(flatten)]
-    output: output::Args,
+    pub request: RequestArgs,
+    /// Release only this namespace of the Site. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    pub namespace: Vec<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -38,9 +46,12 @@ pub struct RequestArgs {
     /// Reference to the ticket in which the deletion was agreed.
     #[arg(long, value_name = "TICKET")]
     ticket: Option<String>,
-    /// Name of the DeletionRequest. Default: a generated name that starts with `delete-`.
+    /// Name of the DeletionRequest. Default: a generated name, such as `delete-x7k2p`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// Print the plan and request nothing.
+    #[arg(long, conflicts_with_all = ["yes", "wait"])]
+    dry_run: bool,
     /// Submit the request without prompting.
     #[arg(short, long)]
     yes: bool,
@@ -57,9 +68,14 @@ struct Scope {
     /// Maximum number of Sites or Apps to delete. Default: the policy's limit.
     #[arg(long, value_name = "NUMBER")]
     max_entities: Option<i64>,
-    /// Retention window in seconds, from the hold to the purge. Default: the policy's window.
-    #[arg(long, value_name = "SECONDS")]
+    /// Retention window from the hold to the purge, in seconds or as a duration such as 72h. Default: the
+    /// policy's window.
+    #[arg(long, visible_alias = "retention", value_name = "DURATION", value_parser = times::seconds)]
     retention_seconds: Option<i64>,
+    /// Delete nothing before this time: `2027-03-31`, `2027-03-31 18:00` or `90d` from now. The targets
+    /// stay in service until one retention window before it.
+    #[arg(long, value_name = "TIME", value_parser = times::ahead)]
+    not_before: Option<Time>,
     /// Name of an alert that is expected and must not cancel the deletion. Can be repeated.
     #[arg(long, value_name = "NAME")]
     expect_alert: Vec<String>,
@@ -93,7 +109,7 @@ impl Scope {
             "spec": {
                 "target": { "kind": self.targets.kind(), "ids": ids }, "reason": reason, "ticket": ticket,
                 "maxEntities": self.max_entities, "retentionSeconds": self.retention_seconds,
-                "expectedAlerts": self.expect_alert, "draft": true,
+                "expectedAlerts": self.expect_alert, "draft": true, "notBeforeTime": self.not_before,
                 "tenantMessage": self.tenant_message.as_ref().filter(|text| !text.trim().is_empty()),
             },
         });
@@ -120,39 +136,59 @@ async fn create_planned_draft<'a>(
 pub async fn plan(session: &Session, args: &PlanArgs) -> Result<Exit> {
     let reason = "a preview by kubectl reprieve plan";
     let manifest = args.scope.manifest(session, None, reason, None).await?;
-    let (draft, request) = create_planned_draft(session, &manifest, false).await?;
+    preview(session, &manifest).await
+}
+
+async fn preview(session: &Session, manifest: &DeletionRequest) -> Result<Exit> {
+    let (draft, request) = create_planned_draft(session, manifest, false).await?;
     let outcome = draft.remove().await?;
     let refused = state(&request) == RequestState::Refused;
-    let format = args.output.format;
-    if !print(std::slice::from_ref(&request), format)? {
-        print!("{}", plan::plan(&request, &session.reader, format == Some(Format::Wide)));
+    if !print(std::slice::from_ref(&request))? {
+        show!("{}", plan::plan(&request, &session.reader, is_wide()));
         if refused {
-            println!("{}", status::message(&request));
+            say!("{}", status::message(&request));
         } else {
-            println!("\n{}\n{outcome}", terms(&request));
+            say!("\n{}\n{outcome}", terms(&request));
         }
     }
     Ok(if refused { Exit::Unsuccessful } else { Exit::Success })
 }
 
-pub async fn request(session: &Session, args: &RequestArgs) -> Result<Exit> {
-    if !args.yes && !is_interactive() {
+pub async fn request(
+    session: &Session,
+    args: &RequestArgs,
+    action: RequestAction,
+    namespaces: &[String],
+) -> Result<Exit> {
+    if !args.yes && !args.dry_run && !is_interactive() {
         bail!(
             "cannot prompt for confirmation without a terminal. Review the plan with `kubectl \
-             reprieve plan`, then pass --yes"
+             reprieve plan` or --dry-run, then pass --yes"
         );
     }
     let (name, ticket) = (args.name.as_deref(), args.ticket.as_deref());
-    let manifest = args.scope.manifest(session, name, &args.reason, ticket).await?;
+    let mut manifest = args.scope.manifest(session, name, &args.reason, ticket).await?;
+    if action != RequestAction::Delete {
+        manifest.spec.action = Some(action);
+        manifest.spec.namespaces = Some(namespaces.to_vec()).filter(|all| !all.is_empty());
+        manifest.metadata.generate_name = Some(format!("{action:?}-").to_lowercase());
+    }
+    if args.dry_run {
+        return preview(session, &manifest).await;
+    }
     let (draft, request) = create_planned_draft(session, &manifest, args.yes).await?;
-    print!("{}", plan::plan(&request, &session.reader, false));
+    show!("{}", plan::plan(&request, &session.reader, false));
     if request.has_ended() {
-        println!("{}", status::message(&request));
+        say!("{}", status::message(&request));
+        print(&[request])?;
         return Ok(Exit::Unsuccessful);
     }
-    println!("\n{}", terms(&request));
+    say!("\n{}", terms(&request));
     let entities = counted(request.spec.target.ids.len(), request.spec.target.kind);
-    let question = format!("Request the deletion of {entities}?");
+    let question = match action {
+        RequestAction::Delete => format!("Request the deletion of {entities}?"),
+        _ => format!("Request to {} {entities}?", action.verb()),
+    };
     // An error means that the terminal is closed, which counts as no.
     let agreed = args.yes
         || matches!(tokio::task::spawn_blocking(move || confirm(&question)).await, Ok(Ok(true)));
@@ -165,7 +201,7 @@ pub async fn request(session: &Session, args: &RequestArgs) -> Result<Exit> {
         Ok(Confirmation::Confirmed(confirmed)) => confirmed,
         Ok(Confirmation::Outdated(why)) => {
             let outcome = draft.remove().await?;
-            println!("Not confirmed, because {why}. Run the command again.\n{outcome}");
+            say!("Not confirmed, because {why}. Run the command again.\n{outcome}");
             return Ok(Exit::Unsuccessful);
         }
         Err(error) => return Err(draft.abandon(error).await),
@@ -191,14 +227,16 @@ async fn report_submission(
     };
     let live = session.wait_until(&name, RECONCILE_TIMEOUT, is_reconciled).await?;
     match state(&live) {
-        RequestState::Planning | RequestState::AwaitingApproval => println!(
+        RequestState::Planning | RequestState::AwaitingApproval => say!(
             "deletionrequest/{name} is awaiting approval. To approve it: kubectl reprieve approve \
              {name}"
         ),
-        other => println!("deletionrequest/{name} is {other:?}: {}", status::message(&live)),
+        other => say!("deletionrequest/{name} is {other:?}: {}", status::message(&live)),
     }
-    if live.has_ended() && state(&live) != RequestState::Completed {
-        return Ok(Exit::Unsuccessful);
+    let has_failed = live.has_ended() && state(&live) != RequestState::Completed;
+    if wait && !has_failed {
+        return status::follow_request(session, &name).await;
     }
-    if wait { status::follow_request(session, &name).await } else { Ok(Exit::Success) }
+    print(&[live])?;
+    Ok(if has_failed { Exit::Unsuccessful } else { Exit::Success })
 }

@@ -1,21 +1,26 @@
 //! The `restore` command: creates a Restore and shows its progress.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
-use chrono::{DateTime, Local, NaiveDateTime, TimeZone as _, Utc};
+use anyhow::{Result, bail};
 use kube::ResourceExt as _;
-use kube::api::PostParams;
 use serde_json::json;
 
-use super::Exit;
-use super::output::{self, print};
-use super::session::{Session, with_operation};
+use super::ids::{Selection, Table};
+use super::output::{is_for_programs, print, say, show};
+use super::restore_object::{create, selector};
+use super::session::Session;
 use super::view::advice::with_flags;
 use super::view::overview::progress;
-use crate::api::format::quoted;
-use crate::api::{ConditionType, Conditions as _, Restore, RestoreStatus, Time, names};
+use super::{Exit, dry_run, kinds};
+use crate::api::{
+    Backup, ConditionType, Conditions as _, DeletionRequest, Restore, RestoreStatus, Site,
+    SiteState, TargetKind, Time, names,
+};
+use crate::cli::terminal::is_interactive;
+use crate::cli::times;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Source {
@@ -38,19 +43,38 @@ enum Source {
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// What to restore.
-    #[arg(value_enum, value_name = "SOURCE")]
+    #[arg(value_enum, value_name = "SOURCE", ignore_case = true)]
     source: Source,
     /// IDs of Sites or Apps, names of Backups, or the name of a DeletionRequest.
     #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// Use the newest backup taken at or before this time: `2026-11-20T06:00:00Z`, or `2026-11-20
-    /// 07:00` in your local time zone.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    /// File with one ID per line, or a table (CSV, TSV, .xlsx). Use - for standard input.
+    #[arg(short, long, value_name = "FILE", conflicts_with = "names")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    table: Table,
+    /// Label selector for the Sites or Apps that exist now.
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with_all = ["names", "file"])]
+    selector: Option<String>,
+    /// Use the newest backup taken at or before this time: `2026-11-20T06:00:00Z`, `2026-11-20 07:00` or
+    /// `2026-11-20` in your local time zone, or `24h` ago.
+    #[arg(long, value_name = "TIME", value_parser = times::at)]
     at: Option<Time>,
     /// Restore only this object into an existing Site, from the newest backup that has it. Use
-    /// KIND/NAME with the kind spelled as in a manifest, such as Secret/payment. Can be repeated.
-    #[arg(long, value_name = "OBJECT")]
-    object: Vec<String>,
+    /// KIND/NAME, such as secret/payment, KIND/NAMESPACE/NAME or KIND. Can be repeated.
+    #[arg(long, value_name = "OBJECT", value_parser = selector)]
+    object: Vec<serde_json::Value>,
+    /// Overwrite the objects that --object names with their versions in the backup. The Site is backed up
+    /// first.
+    #[arg(long, requires = "object")]
+    revert: bool,
+    /// Show what would be created, skipped or refused, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not show a preview and ask before writing into a Site that is in service. Without a terminal, the
+    /// command never asks.
+    #[arg(short, long, conflicts_with = "dry_run")]
+    yes: bool,
     /// Also restore Sites that a DeletionRequest has purged.
     #[arg(long)]
     include_purged: bool,
@@ -68,12 +92,9 @@ pub struct Args {
     /// Name of the Restore. Default: a generated name that starts with `restore-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Do not wait for the restore to finish.
+    /// Do not wait for the restore to finish. With -o, the command never waits.
     #[arg(long)]
     no_wait: bool,
-    /// With -o, the command prints the created Restore and does not wait.
-    #[command(flatten)]
-    output: output::Args,
 }
 
 /// The flags for `spec.data` of a Restore.
@@ -118,48 +139,11 @@ fn class_pair(text: &str) -> Result<(String, String)> {
     }
 }
 
-/// Creates a Restore, unless an older CRD would drop the fields that protect its volumes.
-pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
-    let (restore, operation): (Restore, _) = (serde_json::from_value(restore)?, "create a Restore");
-    if restore.spec.data.is_some() || restore.spec.rollback.is_some() {
-        let params = PostParams { dry_run: true, ..PostParams::default() };
-        let stored =
-            with_operation(session.all::<Restore>().create(&params, &restore).await, operation)?;
-        if (&stored.spec.data, &stored.spec.rollback)
-            != (&restore.spec.data, &restore.spec.rollback)
-        {
-            bail!("the Restore CRD in this cluster is too old for this command. Upgrade Reprieve");
-        }
-    }
-    session.create(&restore, operation).await
-}
-
-/// Parses an RFC 3339 time, or a date and time in the local time zone.
-pub fn time(text: &str) -> Result<Time> {
-    if let Ok(time) = DateTime::parse_from_rfc3339(text) {
-        return Ok(time.to_utc().into());
-    }
-    let text = text.trim().replace('T', " ");
-    let local = ["%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M"]
-        .iter()
-        .find_map(|format| NaiveDateTime::parse_from_str(&text, format).ok());
-    let local = local.ok_or_else(|| {
-        anyhow!("expected a time such as 2026-11-20T06:00:00Z or 2026-11-20 07:00")
-    })?;
-    let time = Local.from_local_datetime(&local).single();
-    let time = time.ok_or_else(|| {
-        anyhow!(
-            "this local time is skipped or repeated by a clock change. Use UTC, such as \
-             2026-11-20T06:00:00Z"
-        )
-    })?;
-    Ok(time.with_timezone(&Utc).into())
-}
-
 pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
-    let refs = || args.names.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>();
-    let ids = json!({ "ids": args.names, "atTime": args.at });
-    let source = match (args.source, &args.names[..]) {
+    let names = args.resolved(session).await?;
+    let refs = || names.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>();
+    let ids = json!({ "ids": names, "atTime": args.at });
+    let source = match (args.source, &names[..]) {
         (Source::All, []) => json!({ "store": "All" }),
         (Source::All, _) => {
             bail!("`restore all` restores every Site in the backup store and takes no names")
@@ -174,8 +158,6 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
     if args.at.is_some() && !matches!(args.source, Source::Site | Source::App) {
         bail!("--at can be used only with `restore site` and `restore app`");
     }
-    let include: Vec<_> =
-        args.object.iter().map(|object| selector(object)).collect::<Result<_>>()?;
     let mut restore = json!({
         "apiVersion": names::API_VERSION, "kind": "Restore",
         "metadata": { "name": args.name, "generateName": "restore-" },
@@ -190,29 +172,62 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
     if args.load_dumps {
         restore["spec"]["data"]["loadDumps"] = json!(true);
     }
-    if !include.is_empty() {
-        restore["spec"]["include"] = json!(include);
+    if !args.object.is_empty() {
+        restore["spec"]["include"] = json!(args.object);
+        restore["spec"]["revert"] = json!(args.revert);
+    }
+    let asks = !args.yes && is_interactive() && !is_for_programs();
+    if args.dry_run || asks && is_in_service(session, args.source, &names).await? {
+        let exit = dry_run::preview(session, restore["spec"].clone(), args.dry_run).await?;
+        if args.dry_run || exit == Exit::Unsuccessful {
+            return Ok(exit);
+        }
     }
     let created = create(session, restore).await?;
-    if print(std::slice::from_ref(&created), args.output.format)? {
+    if print(std::slice::from_ref(&created))? {
         return Ok(Exit::Success);
     }
     let name = created.name_any();
-    println!("restore/{name} created");
+    say!("restore/{name} created");
     if args.no_wait { Ok(Exit::Success) } else { follow(session, &name).await }
 }
 
-/// Converts `Secret/payment` to an entry of the Restore's `spec.include`.
-fn selector(object: &str) -> Result<serde_json::Value> {
-    match object.split_once('/') {
-        Some((kind, name)) if !kind.is_empty() && !name.is_empty() => {
-            Ok(json!({ "kind": kind, "name": name }))
+impl Args {
+    /// Returns the IDs or the object names that the source needs.
+    async fn resolved(&self, session: &Session) -> Result<Vec<String>> {
+        let (file, selector) = (self.file.clone(), self.selector.clone());
+        let selection = Selection { ids: self.names.clone(), file, selector };
+        let is_listed = selection.file.is_none() && selection.selector.is_none();
+        match self.source {
+            _ if is_listed && self.names.is_empty() => Ok(vec![]),
+            Source::Site => selection.ids(session, TargetKind::Site, &self.table).await,
+            Source::App => selection.ids(session, TargetKind::App, &self.table).await,
+            _ if !is_listed => bail!(
+                "--file and --selector can be used only with `restore site` and `restore app`"
+            ),
+            Source::Backup => self.names.iter().map(|it| kinds::name::<Backup>(it)).collect(),
+            _ => self.names.iter().map(|it| kinds::name::<DeletionRequest>(it)).collect(),
         }
-        _ => bail!(
-            "invalid --object {}: expected KIND/NAME, such as Secret/payment",
-            quoted(object, 60)
-        ),
     }
+}
+
+/// Whether the restore would write into a Site that is in service.
+async fn is_in_service(session: &Session, source: Source, names: &[String]) -> Result<bool> {
+    let of_backups: Vec<String> = match source {
+        Source::App => return Ok(true),
+        Source::Request | Source::All => return Ok(false),
+        Source::Site => vec![],
+        Source::Backup => {
+            let named = session.list(|it: &Backup| names.contains(&it.name_any())).await?;
+            named.into_iter().map(|it| it.spec.site_ref.name).collect()
+        }
+    };
+    let is_target = |site: &Site| {
+        let state = site.status.as_ref().and_then(|status| status.state);
+        matches!(state, Some(SiteState::Active | SiteState::Degraded))
+            && (names.contains(&site.spec.id) || of_backups.contains(&site.name_any()))
+    };
+    Ok(!session.list(is_target).await?.is_empty())
 }
 
 /// Prints the progress whenever it changes, until the Restore ends. An interrupt does not stop the
@@ -227,7 +242,7 @@ pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
         let reader = session.reader.refreshed();
         if progress(&live, &reader) != printed {
             printed = progress(&live, &reader);
-            println!("{}  {printed}", reader.clock());
+            say!("{}  {printed}", reader.clock());
         }
         if live.has_ended() {
             return Ok(report_result(&live));
@@ -237,7 +252,7 @@ pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
 
 pub fn report_result(restore: &Restore) -> Exit {
     let status = restore.status.clone().unwrap_or_default();
-    print!("{}", describe_result(&status));
+    show!("{}", describe_result(&status));
     if status.conditions.is_true(ConditionType::Succeeded) {
         Exit::Success
     } else {
@@ -270,14 +285,6 @@ fn describe_result(status: &RestoreStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parses_zoned_and_local_times() {
-        assert_eq!(time("2026-11-20T07:00:00+01:00").unwrap().to_string(), "2026-11-20T06:00:00Z");
-        let local = Local.with_ymd_and_hms(2026, 11, 20, 7, 0, 0).unwrap().to_utc();
-        assert_eq!(time("2026-11-20 07:00").unwrap(), Time::from(local));
-        assert!(time("20.11.2026").unwrap_err().to_string().contains("2026-11-20 07:00"));
-    }
 
     #[test]
     fn prints_a_single_failure_once_and_with_flags() {

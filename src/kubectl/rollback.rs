@@ -7,15 +7,19 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
-use super::restore::{DataArgs, create, follow, report_result, time};
+use super::output::{print, say, show};
+use super::restore::{DataArgs, follow, report_result};
+use super::restore_object::create;
 use super::session::{Session, with_operation};
 use super::view::reader::Reader;
-use super::{Exit, Interrupted};
+use super::{Exit, Interrupted, kinds};
 use crate::api::format::quoted;
 use crate::api::{
-    Backup, Consistency, Restore, RollbackStage, RollbackStatus, RollbackVolume, Time, names,
+    Backup, Consistency, Restore, RollbackStage, RollbackStatus, RollbackVolume, TargetKind, Time,
+    names,
 };
 use crate::cli::terminal::{Interrupt, confirm, is_interactive};
+use crate::cli::times;
 
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -26,10 +30,10 @@ pub struct Args {
     id: Option<String>,
     /// Use the newest backup taken at or before this time: `2026-11-20T06:00:00Z`, or `2026-11-20
     /// 07:00` in your local time zone. Default: the newest backup.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = times::at)]
     at: Option<Time>,
     /// Use this Backup.
-    #[arg(long, value_name = "NAME", conflicts_with = "at")]
+    #[arg(long, value_name = "NAME", conflicts_with = "at", value_parser = kinds::name::<Backup>)]
     backup: Option<String>,
     /// Roll back only this PVC. Can be repeated. Default: every PVC that has a snapshot.
     #[arg(long, value_name = "NAMESPACE/NAME", value_parser = claim)]
@@ -89,12 +93,14 @@ pub async fn rollback(session: &Session, args: &Args) -> Result<Exit> {
     if let Some(exit) = reviewed? {
         return Ok(exit);
     }
-    println!("restore/{name} confirmed");
-    if args.no_wait { Ok(Exit::Success) } else { follow(session, &name).await }
+    say!("restore/{name} confirmed");
+    let exit = if args.no_wait { Exit::Success } else { follow(session, &name).await? };
+    print(&[session.wait_until(&name, Duration::ZERO, |_: &Restore| true).await?])?;
+    Ok(exit)
 }
 
 async fn spec(session: &Session, args: &Args) -> Result<Value> {
-    let id = args.id.as_deref().unwrap_or_default();
+    let id = &kinds::id(session, TargetKind::Site, args.id.as_deref().unwrap_or_default()).await?;
     let source = match &args.backup {
         None => json!({ "sites": { "ids": [id], "atTime": args.at } }),
         Some(name) => {
@@ -122,7 +128,7 @@ async fn spec(session: &Session, args: &Args) -> Result<Value> {
 }
 
 async fn undo_spec(session: &Session, name: &str) -> Result<Value> {
-    let name = name.strip_prefix("restore/").unwrap_or(name);
+    let name = kinds::named::<Restore>(name).unwrap_or(name);
     let earlier: Restore = with_operation(session.all().get(name).await, "read the Restore")?;
     let Some(plan) = earlier.status.and_then(|status| status.rollback) else {
         bail!("Restore {name} is not a rollback. To list Restores, run `kubectl get restores`");
@@ -153,13 +159,14 @@ async fn review(session: &Session, name: &str, args: &Args) -> Result<Option<Exi
     let Some(plan) = plan_of(&live) else {
         bail!("timed out waiting for the plan. Check `kubectl reprieve doctor`");
     };
-    print!("{}", describe(&plan, &session.reader));
+    show!("{}", describe(&plan, &session.reader));
     if args.dry_run {
+        print(&[live])?;
         return Ok(Some(Exit::Success));
     }
     let question = format!("Roll back Site {}?", plan.site);
     if !args.yes && !tokio::task::spawn_blocking(move || confirm(&question)).await?? {
-        println!("Nothing was changed.");
+        say!("Nothing was changed.");
         return Ok(Some(Exit::Unsuccessful));
     }
     let change = json!({ "spec": { "rollback": { "confirm": plan.digest } } });
@@ -173,7 +180,7 @@ async fn review(session: &Session, name: &str, args: &Args) -> Result<Option<Exi
     if plan_of(&live)
         .is_some_and(|now| now.stage == RollbackStage::Planned && now.digest != plan.digest)
     {
-        println!(
+        say!(
             "The Site changed while you were reading the plan. Nothing was changed. Run the command again."
         );
         return Ok(Some(Exit::Unsuccessful));

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
 use serde::de::DeserializeOwned;
@@ -12,9 +14,12 @@ use serde_json::Value;
 
 use super::MANAGER;
 use super::view::advice::with_flags;
+use super::view::health::LEASE_TIMEOUT_SECONDS;
 use super::view::reader::Reader;
+use crate::api::names;
 use crate::cli::kubeconfig::Connection;
-use crate::cluster::{During as _, Error};
+use crate::cli::times;
+use crate::cluster::{During as _, Error, list_where};
 
 /// The delay between two reads while waiting for an object.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -24,15 +29,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 pub struct Args {
     #[command(flatten)]
     cluster: Connection,
-    /// Timeout for each response from the API server, in seconds.
-    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 30)]
-    request_timeout: u64,
+    /// Timeout for each response from the API server, in seconds or with a unit. 0 means no timeout.
+    #[arg(long, global = true, value_name = "DURATION", default_value = "30s", value_parser = times::seconds)]
+    request_timeout: i64,
 }
 
 impl Args {
     pub async fn open(&self) -> Result<Session> {
         let mut config = self.cluster.config("kubectl").await?;
-        config.read_timeout = Some(Duration::from_secs(self.request_timeout));
+        config.read_timeout = Some(Duration::from_secs(self.request_timeout.unsigned_abs()))
+            .filter(|it| !it.is_zero());
         let client = Client::try_from(config)?;
         Ok(Session { client, reader: Reader::from_environment() })
     }
@@ -91,6 +97,28 @@ impl Session {
         }
     }
 
+    pub async fn list<K>(&self, wanted: impl Fn(&K) -> bool + Send + Sync) -> Result<Vec<K>>
+    where
+        K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
+    {
+        with_advice(list_where(&self.all(), &format!("list the {}s", K::kind(&())), wanted).await)
+    }
+
+    /// Returns a sentence if the operator's Lease shows that no operator is running.
+    pub async fn operator_down(&self) -> Option<String> {
+        let leases: Api<Lease> = Api::namespaced(self.client.clone(), names::OPERATOR_NAMESPACE);
+        let lease = leases.get(names::LEASE).await.ok()?.spec?;
+        let (reader, renewed) =
+            (self.reader.refreshed(), (&meta::Time(lease.renew_time?.0)).into());
+        let is_released = lease.holder_identity.is_none_or(|holder| holder.is_empty());
+        (is_released || reader.now.seconds_since(renewed) > LEASE_TIMEOUT_SECONDS).then(|| {
+            format!(
+                "The operator has been down since {}. See docs/runbooks/operator-down.md",
+                reader.time(renewed)
+            )
+        })
+    }
+
     /// Returns the caller's authenticated user name.
     pub async fn user(&self) -> Result<String> {
         let review = self.create(&SelfSubjectReview::default(), "look up your user name").await?;
@@ -136,6 +164,7 @@ fn missing_role(message: &str) -> Option<(&str, &'static str)> {
         ("get" | "list" | "watch", _) => "reprieve-viewer",
         (_, "deletionrequests") => "reprieve-requester",
         (_, "backups" | "restores" | "restoredrills") => "reprieve-restorer",
+        (_, "sites") => "reprieve-site-admin",
         (_, "deletionpolicies") => "reprieve-policy-admin",
         _ => return None,
     };

@@ -13,8 +13,10 @@ use kube::runtime::{WatchStreamExt as _, reflector};
 use kube::{Api, Resource};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::Exit;
+use super::output::{is_for_programs, print, print_value, say, show};
 use super::session::{Session, with_advice, with_operation};
 use super::view::advice::with_flags;
 use super::view::overview::{Facts, overview};
@@ -24,14 +26,28 @@ use crate::cluster::{chain, events, list_where};
 
 #[derive(Debug, clap::Args)]
 pub struct WatchArgs {
-    /// Seconds between updates.
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..))]
-    interval: u64,
+    /// Time between updates, in seconds or with a unit.
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = crate::cli::times::seconds)]
+    interval: i64,
 }
 
 pub async fn status(session: &Session) -> Result<Exit> {
-    print!("{}", overview(&observe(session).await?, &session.reader));
+    let (facts, down) = (observe(session).await?, session.operator_down().await);
+    if let Some(down) = &down {
+        say!("! {down}. The status below is stale, and no request proceeds or is cancelled.");
+    }
+    if !print_value(&as_value(&facts, down.is_some()))? {
+        show!("{}", overview(&facts, &session.reader));
+    }
     Ok(Exit::Success)
+}
+
+fn as_value(facts: &Facts, is_down: bool) -> Value {
+    let site = |site: &Site| json!({ "name": site.metadata.name, "id": site.spec.id, "state": site.status.as_ref().and_then(|it| it.state) });
+    json!({
+        "operatorDown": is_down, "sites": facts.sites.iter().map(site).collect::<Vec<_>>(),
+        "deletionRequests": facts.requests, "restores": facts.restores, "restoreDrills": facts.drills,
+    })
 }
 
 /// Redraws the screen on a terminal. Otherwise appends the status each time it changes.
@@ -54,16 +70,22 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
         if let Some(error) = sites.last_error() {
             text += &format!("\n! This status may be stale: {error}\n");
         }
-        if in_place {
-            println!(
+        let down = session.operator_down().await;
+        if let Some(down) = &down {
+            text += &format!("\n! {down}\n");
+        }
+        if is_for_programs() {
+            _ = text != last && print_value(&as_value(&facts, down.is_some()))?;
+        } else if in_place {
+            say!(
                 "\x1b[H\x1b[J{text}\nUpdated every {}. Press Ctrl-C to exit.",
-                duration(args.interval as i64)
+                duration(args.interval.max(1))
             );
         } else if text != last {
-            println!("{text}");
+            say!("{text}");
         }
         last = text;
-        tokio::time::sleep(Duration::from_secs(args.interval)).await;
+        tokio::time::sleep(Duration::from_secs(args.interval.max(1).unsigned_abs())).await;
     }
 }
 
@@ -137,9 +159,10 @@ pub async fn follow_request(session: &Session, name: &str) -> Result<Exit> {
         let live = update.await?;
         if message(&live) != printed {
             printed = message(&live);
-            println!("{}  {printed}", session.reader.refreshed().clock());
+            say!("{}  {printed}", session.reader.refreshed().clock());
         }
         if live.has_ended() {
+            print(std::slice::from_ref(&live))?;
             let state = live.status.and_then(|status| status.state);
             let completed = state == Some(RequestState::Completed);
             return Ok(if completed { Exit::Success } else { Exit::Unsuccessful });

@@ -1,14 +1,16 @@
 //! The restore controller. It restores deleted sites and lost namespaces from their archives, then
 //! reads every object back and compares it with the backup.
 //!
-//! This controller must not overwrite or delete existing objects. The exception is a confirmed
-//! [`rollback`], which replaces PVCs and keeps their volumes.
+//! This controller must not overwrite or delete existing objects. The exceptions are a confirmed
+//! [`rollback`], which replaces PVCs and keeps their volumes, and a [`site::revert`] of named objects.
 
 mod archive;
 mod decide;
+mod dry_run;
 mod estimate;
 #[cfg(test)]
 mod fixtures;
+mod history;
 mod job;
 mod memory_budget;
 pub(crate) mod metrics;
@@ -81,8 +83,14 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
     let Some(mut facts) = observe::observe(ctx, &reconciler.store, &name).await? else {
         return Ok(Action::await_change());
     };
+    if facts.restore.spec.dry_run {
+        return dry_run::reconcile(reconciler.context(&uid, &facts.restore), facts).await;
+    }
+    let idle = history::record(ctx, &reconciler.store, &facts.restore).await;
     if facts.restore.spec.rollback.is_some() {
-        return rollback::reconcile(ctx, &reconciler.store, facts).await;
+        let has_ended = facts.restore.has_ended();
+        let action = rollback::reconcile(ctx, &reconciler.store, facts).await?;
+        return Ok(if has_ended { idle } else { action });
     }
     let had_ended = facts.restore.has_ended();
     let began = facts.restore.status.as_ref().is_some_and(|status| status.start_time.is_some());
@@ -119,7 +127,7 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
     if decision.requeue.is_none() {
         reconciler.forget(&uid).await;
     }
-    Ok(decision.requeue.map_or_else(Action::await_change, Action::requeue))
+    Ok(decision.requeue.map_or(idle, Action::requeue))
 }
 
 /// A failure is only logged, because housekeeping removes them too.
@@ -170,6 +178,7 @@ impl Reconciler {
             include_purged: restore.spec.include_purged
                 || restore.spec.source.deletion_request_ref.is_some(),
             whole_store: restore.spec.source.store.is_some(),
+            revert: restore.spec.revert,
             accept_data_loss: restore.spec.accept_data_loss,
             run_hooks: restore.spec.run_hooks.unwrap_or(restore.spec.include.is_none()),
             reserved: ReservedVolumes::default(),

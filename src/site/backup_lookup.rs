@@ -67,6 +67,8 @@ impl BackupLookup {
         let purges = self.store.purges_of(id).await;
         let purges = purges.map(|found| found.good).unwrap_or_default();
         let purge = match purges.iter().find(|purge| purge.uid == newest.site.uid) {
+            // A released Site has lost nothing, so it can be adopted again.
+            Some(purge) if purge.details.released && !lost => return StoreLookup::NoBackups,
             Some(purge) => Some(PurgeFacts {
                 request: purge.request.clone(),
                 is_sole_purge: is_sole_purge(ctx, purge).await,

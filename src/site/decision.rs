@@ -75,6 +75,10 @@ pub(super) fn why_paused(site: &Site) -> Option<Paused> {
             (DeletionPhase::Purging, _) => {
                 (SiteState::Purging, format!("being purged by DeletionRequest {request}"))
             }
+            (DeletionPhase::Releasing, _) => (
+                SiteState::PendingDeletion,
+                format!("being released from Reprieve by DeletionRequest {request}"),
+            ),
             (DeletionPhase::Held, Some(end)) => (
                 SiteState::PendingDeletion,
                 format!(

@@ -32,10 +32,10 @@ struct Outcome {
 }
 
 impl Outcome {
-    /// Returns `None` for a drill's Restore, which does not affect live Sites.
+    /// Returns `None` for a drill or a dry run, which do not affect live Sites.
     fn of(restore: &Restore) -> Option<Self> {
         let status = restore.status.as_ref();
-        restore.spec.source.drill.is_none().then(|| Self {
+        (restore.spec.source.drill.is_none() && !restore.spec.dry_run).then(|| Self {
             restore: restore.name_any(),
             ended: status.and_then(|status| status.completion_time),
             failures: status.map(|status| status.failures.clone()).unwrap_or_default(),

@@ -212,7 +212,7 @@ fn shrank(before: Size, now: Size) -> bool {
 /// second.
 pub(super) fn is_purging_or_restoring(site: &Site) -> bool {
     let deletion = site.status.as_ref().and_then(|s| s.deletion.as_ref());
-    deletion.is_some_and(|d| d.phase == DeletionPhase::Purging)
+    deletion.is_some_and(|d| d.phase != DeletionPhase::Held)
         || site.annotations().contains_key(names::ANNOTATION_RESTORE)
 }
 

@@ -14,6 +14,7 @@ mod facts;
 mod failed_restores;
 mod hook_validation;
 mod inventory;
+mod legal_hold;
 mod lost_namespace;
 mod observe;
 mod owners;
@@ -52,6 +53,8 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let (fleet, controllers) = Fleet::start(&ctx, &down);
     let inventories = Inventories::default();
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
+    let holds =
+        legal_hold::run(ctx.clone(), store.clone(), controllers.sites.store(), down.clone());
     let reconciler = Reconciler {
         ctx: ctx.clone(),
         fleet: fleet.clone(),
@@ -66,7 +69,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     });
     let apps = app::run(ctx.clone(), fleet.clone(), controllers.apps, down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
-    spawn_all([sites.boxed(), apps.boxed(), counted.boxed()]).await;
+    spawn_all([sites.boxed(), apps.boxed(), counted.boxed(), holds.boxed()]).await;
 }
 
 #[derive(Clone)]

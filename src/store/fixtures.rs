@@ -151,6 +151,7 @@ pub fn purge(uid: &str, request: &str) -> Purge {
         site: None,
         external: vec![],
         external_count: None,
+        details: Default::default(),
     }
 }
 

@@ -82,6 +82,23 @@ pub fn restored(id: &str, restore_uid: &str) -> String {
     format!("{}/{}.json", restored_of(id), segment(restore_uid))
 }
 
+pub const LEGAL_HOLDS: &str = "ledger/legal-holds";
+
+pub fn legal_holds_of(id: &str) -> String {
+    format!("{LEGAL_HOLDS}/{}", segment(id))
+}
+
+pub const ERASE_ORDERS: &str = "ledger/erase-orders";
+pub const ERASURES: &str = "ledger/erased";
+
+/// The path of a document about one purge, in [`ERASE_ORDERS`] or [`ERASURES`].
+pub fn of_purge(directory: &str, id: &str, uid: &str) -> String {
+    format!("{directory}/{}/{}.json", segment(id), segment(uid))
+}
+
+pub const ENDED_REQUESTS: &str = "ledger/requests";
+pub const ENDED_RESTORES: &str = "ledger/restores";
+
 pub const POLICIES: &str = "policies";
 
 pub fn policy(name: &str, uid: &str) -> String {

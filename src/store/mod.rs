@@ -14,6 +14,11 @@
 //! policies/<name>/<uid>.json            the latest spec of a DeletionPolicy, see [`policies`]
 //! ledger/purged/<id>/<uid>.json         a purged Site or App, see [`ledger`]
 //! ledger/restored/<id>/<uid>.json       a later restore of it
+//! ledger/erase-orders/<id>/<uid>.json   an approved order to erase its backups, see [`erasure`]
+//! ledger/erased/<id>/<uid>.json         its erasure record
+//! ledger/legal-holds/<id>/<n>.json      a placed or lifted legal hold, see [`legal_holds`]
+//! ledger/requests/<uid>.json            an ended DeletionRequest, see [`history`]
+//! ledger/restores/<uid>.json            an ended Restore
 //! retention/<id>/<archive>.keep.json    a raised `keepUntilTime`
 //! retention/<id>/<archive>.hold.json    a hold that prevents expiry
 //! restores/<uid>.json                   the backups that a Restore selected
@@ -77,7 +82,9 @@ pub use documents::messages::{DeliveredMessage, DeliveredSite, DeliveryRecord};
 pub use documents::policies::StoredPolicy;
 pub use documents::records::{Record, Records};
 pub use documents::timings::{CheckedEstimate, FillTiming, RunTimings, SiteTiming};
-pub use documents::{Documents, drills, ledger, messages, policies, records, timings};
+pub use documents::{
+    Documents, drills, erasure, history, ledger, legal_holds, messages, policies, records, timings,
+};
 pub use error::{Damage, StoreError};
 pub use ownership::{Ownership, Role, SeenOwner};
 pub use pages::PageFiles;

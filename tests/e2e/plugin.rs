@@ -116,7 +116,7 @@ async fn requests_approves_and_restores_from_the_command_line() {
     let live = stage.admin.get("dreq two");
     let digest = live["status"]["plan"]["digest"].as_str().expect("a digest");
     let approve = ["approve", "two", "--digest", digest];
-    alice.expect_run(&approve, 1, &["(alice)", "requested"]);
+    alice.expect_run(&approve, 1, &["cannot approve", "reprieve-approver"]);
     bob.expect_run(&["approve", "two"], 1, &["terminal", "--digest"]);
     bob.expect_run(&["approve", "two", "--digest=sha256:0"], 1, &["--digest", digest]);
     std::thread::scope(|scope| {
@@ -151,7 +151,7 @@ async fn requests_approves_and_restores_from_the_command_line() {
     let restore = ["restore", "request", "last"];
     bob.expect_run(&restore, 1, &["--clusterrole=reprieve-restorer --user=bob"]);
     admin.expect_run(&restore, 0, &["1 of 1 Site"]);
-    admin.expect_run(&["backup", "site-9"], 1, &["ID site-9"]);
+    admin.expect_run(&["backup", "site-9"], 1, &["no Site", "site-9"]);
     admin.expect_run(&["backup", "site-1"], 0, &["verified"]);
     admin.expect_run(&["backup", "ls", "site-1"], 0, &["KEPT UNTIL", "acme-1"]);
     admin.expect_run(&["backup", "ls", "-o", "wide"], 0, &["SIGNED", "sha256:"]);

@@ -29,18 +29,18 @@ fn wait_for(mut is_done: impl FnMut() -> bool, failure: impl Fn() -> String) {
 }
 
 /// The plugin, run by `script` from util-linux, which provides the terminal.
-struct Terminal {
+pub struct Terminal {
     script: Child,
     dir: tempfile::TempDir,
 }
 
 impl Terminal {
-    fn is_available() -> bool {
+    pub fn is_available() -> bool {
         let version = Command::new("script").arg("--version").stdin(Stdio::null()).output();
         version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("util-linux"))
     }
 
-    fn start(kubeconfig: &Path, args: &str) -> Self {
+    pub fn start(kubeconfig: &Path, args: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let line = format!("echo $$ > pid; exec '{PLUGIN}' {args}");
         let script = Command::new("script")
@@ -70,11 +70,11 @@ impl Terminal {
     }
 
     #[track_caller]
-    fn shows(&self, text: &str) {
+    pub fn shows(&self, text: &str) {
         wait_for(|| self.screen().contains(text), || format!("no {text:?}: {}", self.screen()));
     }
 
-    fn send_keys(&mut self, keys: &str) {
+    pub fn send_keys(&mut self, keys: &str) {
         let input = self.script.stdin.as_mut().expect("stdin is piped");
         input.write_all(keys.as_bytes()).expect("script reads");
     }
@@ -87,7 +87,7 @@ impl Terminal {
 
     /// Waits for the exit code and returns the output.
     #[track_caller]
-    fn exits(mut self, code: i32) -> String {
+    pub fn exits(mut self, code: i32) -> String {
         let ended = || self.script.try_wait().expect("a status").is_some();
         wait_for(ended, || "the plugin did not exit".to_owned());
         let status = self.script.wait().expect("a status");
@@ -210,7 +210,7 @@ async fn nothing_happens_until_the_requester_confirms() {
     admin.wait_until("dreq real", "one approval", |live| {
         live["status"]["approvals"][0]["user"] == "bob"
     });
-    for (keys, code) in [(CTRL_C, 3), ("1\n", 0)] {
+    for (keys, code) in [(CTRL_C, 3), ("7\n", 3), ("1\n", 0)] {
         assert!(admin.get("dreq real")["status"]["approvals"][1].is_null());
         let mut terminal = Terminal::start(&carol, "approve real");
         terminal.shows("number of Sites");

@@ -4,7 +4,7 @@
 use kube::{Resource, ResourceExt};
 use reprieve::api::{
     BackupStatus, ConditionStatus, ConditionType, Conditions, DeletionPhase, DeletionRequest,
-    Reason, names,
+    LegalHold, Reason, names,
 };
 use reprieve::deletion::facts::SiteFacts;
 use reprieve::deletion::plan::digest::digest;
@@ -71,6 +71,8 @@ pub enum Fault {
     Scale,
     /// A user sets the volume's reclaim policy to Delete, removing the guard for that if necessary.
     Reclaim,
+    /// A legal hold is placed on a Site.
+    LegalHold,
 }
 
 impl Model {
@@ -125,6 +127,7 @@ impl Model {
                 | Fault::App
                 | Fault::Scale
                 | Fault::Reclaim
+                | Fault::LegalHold
                 | Fault::ArchiveLost => self.scope.requests.iter().map(Vec::len).sum(),
                 _ => 1,
             };
@@ -320,6 +323,13 @@ impl Model {
                 let mut live = (*self.site(state.sites[index]?)).clone();
                 live.backups.last_mut()?.status.as_mut()?.location = Some(LOST.to_owned());
                 state.sites[index] = Some(self.put_site(live));
+                Some(())
+            }
+            Fault::LegalHold => {
+                let mut live = (*self.site(state.sites[index]?)).clone();
+                live.site.spec.legal_hold = Some(LegalHold { reason: "a lawsuit".to_owned() });
+                state.sites[index] = Some(self.put_site(live));
+                self.touched(state, bit(index, Part::Site));
                 Some(())
             }
             Fault::Recreate => {

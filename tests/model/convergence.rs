@@ -55,6 +55,15 @@ impl Model {
         if env.policy != Policy::Stricter {
             env.policy = Policy::Base;
         }
+        for site in 0..SITES.len() {
+            let held = state.sites[site]
+                .map(|id| self.site(id))
+                .filter(|it| it.site.spec.legal_hold.is_some());
+            if let Some(mut live) = held.map(|live| (*live).clone()) {
+                live.site.spec.legal_hold = None;
+                state.sites[site] = Some(self.put_site(live));
+            }
+        }
         // Users undo changes that block a purge in progress, because the request reports them.
         for site in 0..SITES.len() {
             let Some(id) = state.sites[site] else { continue };

@@ -29,8 +29,9 @@ pub const I6: u16 = 1 << 5;
 pub const I7: u16 = 1 << 6;
 pub const I8: u16 = 1 << 7;
 pub const I12: u16 = 1 << 8;
+pub const I13: u16 = 1 << 9;
 
-pub const NAMES: [&str; 9] = ["I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I12"];
+pub const NAMES: [&str; 10] = ["I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I12", "I13"];
 
 pub fn names_of(broken: u16) -> Vec<&'static str> {
     let bits = NAMES.iter().enumerate().filter(|(i, _)| broken & (1 << i) != 0);
@@ -73,6 +74,10 @@ impl Model {
         let next = crate::reconcile::next(&plan.entities);
         let Some(entity) = next else { return violated | I1 };
         let site = index(&entity.name);
+        // I13: no DELETE, not even a later one, is decided while the Site has a legal hold.
+        let is_held =
+            observed.sites[site].is_some_and(|id| self.site(id).site.spec.legal_hold.is_some());
+        check(I13, !is_held);
         if state.ghost.first_delete[site] != NEVER {
             return violated;
         }

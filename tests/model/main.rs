@@ -1,4 +1,4 @@
-//! Exhaustively checks the invariants I1 to I8 and I12 against the pure deletion logic, in small
+//! Exhaustively checks the invariants I1 to I8, I12 and I13 against the pure deletion logic, in small
 //! scopes. See docs/model.md.
 
 mod actions;

@@ -61,6 +61,10 @@ pub enum Mutant {
     StoreBelieved,
     /// Production is treated as Development.
     Development,
+    /// Legal holds are hidden.
+    LegalHoldUnseen,
+    /// A legal hold is hidden from a purge that has started.
+    LegalHoldTooLate,
 }
 
 /// Falsifies the operator's input for this mutant.
@@ -216,6 +220,10 @@ pub fn falsify(mutant: Mutant, facts: &mut Facts, now: &mut i64) {
             if let Some(head) = plan.and_then(|p| p.head.as_mut()) {
                 head.policy.environment = Environment::Development;
             }
+        }
+        Mutant::LegalHoldTooLate if !facts.only_purging_entity => {}
+        Mutant::LegalHoldUnseen | Mutant::LegalHoldTooLate => {
+            facts.sites.values_mut().for_each(|live| live.site.spec.legal_hold = None);
         }
         Mutant::NoPreconditions
         | Mutant::LedgerOverwritten

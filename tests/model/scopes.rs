@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::actions::Fault;
 use crate::checker::{Exploration, explore, format_trace};
-use crate::invariants::{I1, I2, I3, I4, I5, I6, I7, I8, I12, names_of};
+use crate::invariants::{I1, I2, I3, I4, I5, I6, I7, I8, I12, I13, names_of};
 use crate::mutants::Mutant;
 use crate::objects::{AlertState, Policy};
 use crate::state::Scope;
@@ -265,6 +265,18 @@ fn a_lost_archive_blocks_the_purge() {
         assert_holds(scope.clone());
         assert_violates(Mutant::ArchiveUnread, I6, Scope { ends: false, ..scope });
     }
+}
+
+#[test]
+fn a_legal_hold_stops_a_request_at_every_point() {
+    for apps in [false, true] {
+        let scope = Scope { apps, ..faulty("legal hold", &[Fault::LegalHold]) };
+        assert_holds(scope.clone());
+        for mutant in [Mutant::LegalHoldUnseen, Mutant::LegalHoldTooLate] {
+            assert_violates(mutant, I13, Scope { ends: false, ..scope.clone() });
+        }
+    }
+    assert_holds(two_operators(&[Fault::LegalHold]));
 }
 
 /// Asserts that the mutant violates the invariant in this scope.

@@ -13,7 +13,7 @@ use reprieve::deletion::facts::purge_ledger;
 use reprieve::hold::workload::Disk;
 use serde_json::json;
 
-use crate::invariants::{I1, I6, I8};
+use crate::invariants::{I1, I6, I8, I13};
 use crate::mutants::Mutant;
 use crate::objects::{SITES, at, patch};
 use crate::state::{LEDGER_BIT, NEVER, Part, State, Work, Write, bit, request_bit};
@@ -200,7 +200,10 @@ impl Model {
                     Effect::AddFinalizer
                     | Effect::RemoveFinalizer
                     | Effect::Release(_)
-                    | Effect::Reserve { .. },
+                    | Effect::Reserve { .. }
+                    | Effect::Unmanage(..)
+                    | Effect::OrderErasure(..)
+                    | Effect::WakeErasure,
                 )
                 | Write::RecordPurge
                 | Write::Status => return WriteResult::Refused,
@@ -329,9 +332,9 @@ impl Model {
         violated: u16,
     ) {
         // All of the decision's violations apply at an entity's first DELETE. Later DELETEs only
-        // need to be in the plan.
+        // need to be in the plan, and free of a legal hold.
         let first = state.ghost.first_delete[index] == NEVER;
-        state.ghost.broken |= if first { violated } else { violated & I1 };
+        state.ghost.broken |= if first { violated } else { violated & (I1 | I13) };
         if first {
             state.ghost.first_delete[index] = state.env.time;
         }

@@ -23,9 +23,13 @@ spec:
       - apps
       scope: "*"
   validations:
+  - expression: "!variables.isOperator || (request.kind.kind == 'Site' ? dyn(oldObject.spec).?legalHold.?reason.orValue('') == '' : !('reprieve.dev/legal-hold' in namespaceObject.metadata.?annotations.orValue({})))"
+    message: the Site is under a legal hold
+    messageExpression: "variables.what + ' cannot be deleted, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
+    reason: Forbidden
   - expression: >-
-      (variables.isOperator && variables.phase == 'Purging') || variables.letGo ||
-      variables.emptyDuplicate
+      (variables.isOperator && variables.phase in ['Purging', 'Releasing']) ||
+      variables.letGo || variables.emptyDuplicate
     message: Sites and Apps can be deleted only through a DeletionRequest
     messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To check its progress: kubectl get dreq ' + variables.request + '. To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + '''To create one: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\"},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
     reason: Forbidden
@@ -388,6 +392,10 @@ spec:
       docs/uninstall.md
     messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because it contains the operator and the backup keys. To stop the operator: kubectl scale deployment reprieve -n reprieve-system --replicas=0. To uninstall, follow docs/uninstall.md'"
     reason: Forbidden
+  - expression: "!('reprieve.dev/legal-hold' in oldObject.metadata.?annotations.orValue({}))"
+    message: the namespace is under a legal hold
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
+    reason: Forbidden
   - expression: "'reprieve.dev/site' in variables.labels || !('reprieve.dev/drill' in variables.labels) || variables.isOperator"
     message: only the operator can delete a drill's scratch namespace
     messageExpression: "'namespace ' + oldObject.metadata.name + ' is a scratch namespace of a RestoreDrill and can be deleted only by the operator, which does so after the run. To stop the run, find the drill with kubectl get drill, then run: kubectl delete drill <name>'"
@@ -470,6 +478,16 @@ spec:
       only the operator can change the record of a Site whose deletion bypassed the
       guard
     messageExpression: "'the annotation reprieve.dev/record of namespace ' + object.metadata.name + ' can be changed only by the operator, which uses it to recreate a Site whose deletion bypassed the guard. To check the progress: kubectl describe site ' + variables.labels[?'reprieve.dev/site'].orValue('<name>') + '. See docs/runbooks/unexpected-delete.md'"
+    reason: Forbidden
+  - expression: >-
+      variables.isOperator || variables.annotationsBefore[?'reprieve.dev/legal-hold']
+      == variables.annotations[?'reprieve.dev/legal-hold']
+    message: only the operator can change the annotation that marks a legal hold
+    messageExpression: "'the annotation reprieve.dev/legal-hold of namespace ' + object.metadata.name + ' can be changed only by the operator. To place or lift a hold, see: kubectl reprieve legal-hold --help'"
+    reason: Forbidden
+  - expression: "!('reprieve.dev/legal-hold' in variables.annotationsBefore) || !('reprieve.dev/site' in variables.labelsBefore) || 'reprieve.dev/site' in variables.labels"
+    message: a namespace under a legal hold cannot be released
+    messageExpression: "'namespace ' + object.metadata.name + ' cannot be released, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
     reason: Forbidden
   - expression: >-
       request.?subResource.orValue('') != 'finalize' || !('reprieve.dev/site' in
@@ -1049,6 +1067,12 @@ spec:
     message: the requester of a deletion cannot be changed
     messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl create -f <file>'"
     reason: Forbidden
+  - expression: "!('reprieve.dev/cancelled-by' in variables.after) || variables.before[?'reprieve.dev/cancelled-by'] == variables.after[?'reprieve.dev/cancelled-by'] || (variables.after['reprieve.dev/cancelled-by'] == request.userInfo.username && variables.cancels)"
+    message: >-
+      the annotation reprieve.dev/cancelled-by must name the user who cancels the
+      DeletionRequest
+    messageExpression: "'the annotation reprieve.dev/cancelled-by can be set only to your own user name, and only together with spec.cancel. To cancel the request: kubectl reprieve cancel ' + request.name"
+    reason: Forbidden
   - expression: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true || variables.before[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username"
     message: only the requester can confirm a draft
     messageExpression: "'DeletionRequest ' + request.name + ' is a draft created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl create -f <file>'"
@@ -1060,6 +1084,10 @@ spec:
     name: after
   - expression: oldObject != null && dyn(oldObject).?spec.?draft.orValue(null) == true
     name: wasDraft
+  - expression: >-
+      oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true &&
+      dyn(object).?spec.?cancel.orValue(null) == true
+    name: cancels
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -1069,6 +1097,120 @@ metadata:
   name: reprieve-requested-by
 spec:
   policyName: reprieve-requested-by
+  validationActions:
+  - Deny
+  - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-tombstones
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - reprieve.dev
+      apiVersions:
+      - "*"
+      operations:
+      - DELETE
+      resources:
+      - deletionrequests
+      scope: "*"
+  validations:
+  - expression: "!variables.isTombstone || authorizer.group('reprieve.dev').resource('deletionrequests') .name(oldObject.metadata.name).check('delete-tombstone').allowed()"
+    message: deleting a completed DeletionRequest needs the RBAC verb delete-tombstone
+    messageExpression: "request.userInfo.username + ' cannot delete DeletionRequest ' + oldObject.metadata.name + ', because it is the record of a deletion. This needs the RBAC verb delete-tombstone on deletionrequests.reprieve.dev. Ask an administrator to run: kubectl create clusterrolebinding <name> --clusterrole=reprieve-policy-admin --user=' + request.userInfo.username"
+    reason: Forbidden
+  variables:
+  - expression: >-
+      oldObject.?status.?state.orValue('') == 'Completed' ||
+      (oldObject.?status.?state.orValue('') == 'Cancelled' && oldObject.?status.?progress.?purged.orValue(0) >
+      0)
+    name: isTombstone
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-tombstones
+spec:
+  policyName: reprieve-tombstones
+  validationActions:
+  - Deny
+  - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-legal-hold
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - reprieve.dev
+      apiVersions:
+      - "*"
+      operations:
+      - UPDATE
+      resources:
+      - sites
+      scope: "*"
+  validations:
+  - expression: >-
+      variables.reason == '' || variables.reason ==
+      variables.after.?legalHold.?reason.orValue('') || variables.mayLift
+    message: lifting a legal hold needs the RBAC verb lift-hold on the Site
+    messageExpression: "request.userInfo.username + ' cannot lift or change the legal hold of Site ' + request.name + '. This needs the RBAC verb lift-hold on sites.reprieve.dev. Keep spec.legalHold as it is, or ask an administrator to run: kubectl create clusterrolebinding <name> --clusterrole=reprieve-legal --user=' + request.userInfo.username"
+    reason: Forbidden
+  - expression: >-
+      variables.isOperator || variables.onlyHoldChanges || !variables.mayLift ||
+      variables.site.check('update').allowed()
+    message: your role allows changes only to spec.legalHold of a Site
+    messageExpression: "request.userInfo.username + ' can change only spec.legalHold of Site ' + request.name + '. For other changes, ask an administrator to run: kubectl create clusterrolebinding <name> --clusterrole=reprieve-site-admin --user=' + request.userInfo.username"
+    reason: Forbidden
+  variables:
+  - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
+    name: isOperator
+  - expression: dyn(oldObject.spec)
+    name: before
+  - expression: dyn(object.spec)
+    name: after
+  - expression: variables.before.?legalHold.?reason.orValue('')
+    name: reason
+  - expression: authorizer.group('reprieve.dev').resource('sites').name(request.name)
+    name: site
+  - expression: variables.site.check('lift-hold').allowed()
+    name: mayLift
+  - expression: >-
+      variables.before.all(k, k == 'legalHold' || k in variables.after) &&
+      variables.after.all(k, k == 'legalHold' || (k in variables.before && variables.before[k] ==
+      variables.after[k])) && object.metadata.?labels == oldObject.metadata.?labels &&
+      object.metadata.?annotations == oldObject.metadata.?annotations &&
+      object.metadata.?finalizers == oldObject.metadata.?finalizers
+    name: onlyHoldChanges
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-legal-hold
+spec:
+  policyName: reprieve-legal-hold
   validationActions:
   - Deny
   - Audit

@@ -572,6 +572,22 @@ spec:
                 x-kubernetes-validations:
                 - message: id is immutable
                   rule: self == oldSelf
+              legalHold:
+                description: |-
+                  Preserves the Site. No DeletionRequest for it or its Apps proceeds, and none of its backups
+                  expires. Removing or changing the hold requires the RBAC verb `lift-hold`. Example:
+                  `{"reason": "case 2026-117"}`.
+                nullable: true
+                properties:
+                  reason:
+                    description: "Why the data must be preserved. It is never sent to tenants. Example: `case 2026-117`."
+                    maxLength: 1024
+                    minLength: 1
+                    pattern: \S
+                    type: string
+                required:
+                - reason
+                type: object
               namespaces:
                 description: |-
                   The namespaces of the Site, 1 to 16. Defaults to one namespace with the Site's name. You can
@@ -737,6 +753,7 @@ spec:
                     enum:
                     - Held
                     - Purging
+                    - Releasing
                     type: string
                   requestRef:
                     description: The DeletionRequest that holds or purges the entity.
@@ -950,6 +967,23 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              legalHold:
+                description: >-
+                  Set once `spec.legalHold` is recorded in the backup store and enforced by the
+                  guard.
+                nullable: true
+                properties:
+                  reason:
+                    description: The recorded reason.
+                    type: string
+                  time:
+                    description: When the hold was recorded.
+                    format: date-time
+                    type: string
+                required:
+                - reason
+                - time
+                type: object
               missingVolumes:
                 description: |-
                   The PVCs whose data could not be restored, at most 100. An entry stays until a Restore finds
@@ -1414,7 +1448,7 @@ spec:
           rule: "(has(self.spec.namespaces) ? self.spec.namespaces : [self.metadata.name]).all(n, n != 'default' && n != 'reprieve-system' && !n.startsWith('kube-'))"
         - message: >-
             a namespace cannot be removed from spec.namespaces; it leaves a Site only
-            through a DeletionRequest
+            through a DeletionRequest; to keep its objects, use the action Release
           rule: "(has(oldSelf.spec.namespaces) ? oldSelf.spec.namespaces : [oldSelf.metadata.name]).all(n, n in (has(self.spec.namespaces) ? self.spec.namespaces : [self.metadata.name]) || !(has(self.status) && has(self.status.namespaces) && self.status.namespaces.exists(held, held.name == n)))"
     selectableFields:
     - jsonPath: .spec.id
@@ -1576,6 +1610,7 @@ spec:
                     enum:
                     - Held
                     - Purging
+                    - Releasing
                     type: string
                   requestRef:
                     description: The DeletionRequest that holds or purges the entity.
@@ -1805,6 +1840,15 @@ spec:
               The targets, reason and limits of a deletion. Creating a DeletionRequest starts
               a dry run.
             properties:
+              action:
+                anyOf:
+                - enum:
+                  - Delete
+                  - Release
+                  - Erase
+                description: What a DeletionRequest does to its targets.
+                nullable: true
+                type: string
               cancel:
                 description: |-
                   Set to true to cancel the request and release every entity that still exists. This cannot be
@@ -1839,6 +1883,26 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              namespaces:
+                description: |-
+                  Releases only these namespaces, at most 15. The Site keeps its other namespaces. Requires the
+                  action `Release` and one ID. Example: `["monitoring"]`.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 15
+                minItems: 1
+                nullable: true
+                type: array
+                x-kubernetes-list-type: set
+              notBeforeTime:
+                description: |-
+                  Nothing is purged, released or erased before this time, which must be within five years. The
+                  targets stay in service until one retention window before it. Example: `2027-03-31T22:00:00Z`.
+                format: date-time
+                nullable: true
+                type: string
               override:
                 description: |-
                   Allows a deletion that would otherwise be refused, and raises the quorum. It is required for
@@ -1933,6 +1997,14 @@ spec:
                 create a new one
               rule: "self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)"
             - message: >-
+                action, notBeforeTime and namespaces are immutable; cancel this DeletionRequest
+                and create a new one
+              rule: "(has(self.action) ? self.action : 'Delete') == (has(oldSelf.action) ? oldSelf.action : 'Delete') && has(self.notBeforeTime) == has(oldSelf.notBeforeTime) && (!has(self.notBeforeTime) || self.notBeforeTime == oldSelf.notBeforeTime) && has(self.namespaces) == has(oldSelf.namespaces) && (!has(self.namespaces) || self.namespaces == oldSelf.namespaces)"
+            - message: "the actions Release and Erase require target.kind: Site"
+              rule: "!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'"
+            - message: "namespaces requires action: Release and exactly one ID"
+              rule: "!has(self.namespaces) || has(self.action) && self.action == 'Release' && self.target.ids.size() == 1"
+            - message: >-
                 a confirmed DeletionRequest cannot become a draft; cancel it and create a new
                 one
               rule: "!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)"
@@ -1968,6 +2040,21 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              cancellation:
+                description: Who set `spec.cancel`, and why.
+                nullable: true
+                properties:
+                  reason:
+                    description: The annotation `reprieve.dev/cancel-reason`.
+                    nullable: true
+                    type: string
+                  user:
+                    description: |-
+                      The authenticated name of the user who cancelled the request. Before Kubernetes 1.36, it is
+                      known only if the user has used the plugin.
+                    nullable: true
+                    type: string
+                type: object
               completionTime:
                 description: When the request ended.
                 format: date-time
@@ -2015,6 +2102,25 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              erased:
+                description: |-
+                  The purged Sites whose last backup, data key and retained volume are gone. The backup store has
+                  an erasure record for each.
+                items:
+                  description: A purged Site whose data no longer exists in Reprieve.
+                  properties:
+                    id:
+                      description: The ID of the Site.
+                      type: string
+                    time:
+                      description: When the operator confirmed the erasure.
+                      format: date-time
+                      type: string
+                  required:
+                  - id
+                  - time
+                  type: object
+                type: array
               message:
                 description: >-
                   A human-readable message that says what the request is waiting for, or how it
@@ -2118,6 +2224,10 @@ spec:
                           - name
                           - objects
                           type: object
+                        backups:
+                          description: For the action `Erase`, the number of backups to destroy. Not in the digest.
+                          format: int64
+                          type: integer
                         bytes:
                           default: 0
                           description: >-
@@ -2439,6 +2549,14 @@ spec:
                       the digest.
                     nullable: true
                     properties:
+                      action:
+                        description: What a DeletionRequest does to its targets.
+                        enum:
+                        - Delete
+                        - Release
+                        - Erase
+                        nullable: true
+                        type: string
                       expectedAlerts:
                         description: The names of the expected alerts, sorted.
                         items:
@@ -2454,6 +2572,11 @@ spec:
                         description: The maximum number of entities that the request may delete.
                         format: int64
                         type: integer
+                      notBeforeTime:
+                        description: The `notBeforeTime` of the request.
+                        format: date-time
+                        nullable: true
+                        type: string
                       policy:
                         description: |-
                           The spec of the DeletionPolicy when the plan was computed. Stricter values that are set
@@ -4296,8 +4419,9 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It never overwrites an existing object. With `spec.rollback`,
-          it replaces the volumes of an existing Site instead, and keeps the previous ones.
+          by reading it back. It overwrites an object only if `spec.revert` is set and
+          `spec.include` names it. With `spec.rollback`, it replaces the volumes of an existing
+          Site instead, and keeps the previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -4348,6 +4472,12 @@ spec:
                     nullable: true
                     type: object
                 type: object
+              dryRun:
+                description: |-
+                  If true, nothing is restored. `status.report` says what would be created, skipped or refused.
+                  Defaults to false. Immutable.
+                nullable: true
+                type: boolean
               exclude:
                 description: |-
                   Skips the matching objects, for example unneeded objects that the cluster rejects. Excluding
@@ -4363,7 +4493,7 @@ spec:
                       nullable: true
                       type: string
                     kind:
-                      description: "The kind, spelled as in a manifest. Example: `Deployment`."
+                      description: "The kind, in upper or lower case. Example: `Deployment`."
                       maxLength: 63
                       minLength: 1
                       nullable: true
@@ -4392,7 +4522,7 @@ spec:
               include:
                 description: |-
                   Restores only the matching objects into existing Sites, for example a deleted Secret.
-                  Existing objects are not changed. Without `atTime`, the newest backup that has the objects
+                  Existing objects are changed only with `revert`. Without `atTime`, the newest backup that has the objects
                   is used. If unset, all objects are restored. Example: `[{"kind": "Secret", "name":
                   "payment"}]`.
                 items:
@@ -4406,7 +4536,7 @@ spec:
                       nullable: true
                       type: string
                     kind:
-                      description: "The kind, spelled as in a manifest. Example: `Deployment`."
+                      description: "The kind, in upper or lower case. Example: `Deployment`."
                       maxLength: 63
                       minLength: 1
                       nullable: true
@@ -4445,7 +4575,7 @@ spec:
                   - Fail
                   - Skip
                 description: |-
-                  What happens if an object exists and differs from the backup. The object is never
+                  What happens if an object exists and differs from the backup. The object is not
                   overwritten. `Fail` restores the rest of the Site and reports the Site as failed. `Skip`
                   reports the object in `status.notices`. Defaults to `Fail`. Immutable.
                 nullable: true
@@ -4459,6 +4589,48 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              report:
+                description: |-
+                  Makes a dry run list the backups of one Site, or show what has changed since one of them.
+                  Example: `{"type": "Diff"}`.
+                nullable: true
+                properties:
+                  fromBackup:
+                    description: >-
+                      For `Diff`, the name of the backup to start from. It replaces
+                      `source.sites.atTime`.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  toBackup:
+                    description: For `Diff`, the name of the backup to compare with, instead of the Site.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  toTime:
+                    description: >-
+                      For `Diff`, compares with the newest backup at or before this time, instead of
+                      the Site.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  type:
+                    description: |-
+                      `Backups` lists the catalogue up to `source.sites.atTime`, newest first and at most 1000
+                      entries. `Diff` compares the backup at that time with the Site, or with another backup.
+                    enum:
+                    - Backups
+                    - Diff
+                    type: string
+                required:
+                - type
+                type: object
+              revert:
+                description: |-
+                  If true, the objects that `include` names are overwritten with their versions in the backup.
+                  The Site is backed up first. PVCs cannot be reverted. Defaults to false. Immutable.
+                nullable: true
+                type: boolean
               rollback:
                 description: |-
                   Rolls the volumes of one existing Site back to the backup. The workloads that use them are
@@ -4734,6 +4906,16 @@ spec:
                 rollback requires exactly one Site ID or Backup as the source, and no include
                 or exclude
               rule: "!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
+            - message: dryRun and revert are immutable; create a new Restore
+              rule: >-
+                (has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) &&
+                (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)
+            - message: dryRun cannot be used with rollback, which shows its own plan, or with a drill
+              rule: "!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)"
+            - message: "report requires dryRun: true and exactly one ID in source.sites"
+              rule: "!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1"
+            - message: revert requires include, with a kind and a name in every entry
+              rule: "!(has(self.revert) && self.revert) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -5098,6 +5280,122 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              report:
+                description: The result of a dry run.
+                nullable: true
+                properties:
+                  backups:
+                    description: The listed or compared backups.
+                    items:
+                      description: A backup in the store's catalogue.
+                      properties:
+                        dataBytes:
+                          description: The size of its volume data and dumps in the store, in bytes.
+                          format: int64
+                          type: integer
+                        held:
+                          description: True if the backup does not expire, because of a loss or a legal hold.
+                          type: boolean
+                        keepUntilTime:
+                          description: The backup is kept at least until this time.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        loss:
+                          description: The objects and volumes of the previous backup that this one lacks.
+                          nullable: true
+                          type: string
+                        name:
+                          description: The name of the backup.
+                          type: string
+                        objects:
+                          description: The number of objects.
+                          format: int64
+                          type: integer
+                        site:
+                          description: The name of its Site.
+                          type: string
+                        time:
+                          description: When the backup was taken.
+                          format: date-time
+                          type: string
+                      required:
+                      - name
+                      - objects
+                      - site
+                      - time
+                      type: object
+                    type: array
+                  counts:
+                    description: The number of objects by kind and outcome. The counts are complete.
+                    items:
+                      description: The number of objects of one kind with one outcome.
+                      properties:
+                        count:
+                          description: The number of objects.
+                          format: int64
+                          type: integer
+                        kind:
+                          description: "The kind, with its API group. Example: `Deployment.apps`."
+                          type: string
+                        outcome:
+                          description: The outcome.
+                          enum:
+                          - Refuse
+                          - Create
+                          - Revert
+                          - Run
+                          - Skip
+                          - Missing
+                          - Changed
+                          - New
+                          - Unchanged
+                          type: string
+                      required:
+                      - count
+                      - kind
+                      - outcome
+                      type: object
+                    type: array
+                  objects:
+                    description: |-
+                      At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are
+                      listed for each kind and outcome, apart from refusals and warnings.
+                    items:
+                      description: An object in the report of a dry run.
+                      properties:
+                        message:
+                          description: The cause of the outcome, or the fields that differ.
+                          type: string
+                        object:
+                          description: The object, as `Kind.group/namespace/name`.
+                          type: string
+                        outcome:
+                          description: The outcome.
+                          enum:
+                          - Refuse
+                          - Create
+                          - Revert
+                          - Run
+                          - Skip
+                          - Missing
+                          - Changed
+                          - New
+                          - Unchanged
+                          type: string
+                        warning:
+                          description: True if restoring the object grants permissions or runs something again.
+                          type: boolean
+                      required:
+                      - object
+                      - outcome
+                      type: object
+                    type: array
+                  olderBackups:
+                    description: The number of older backups that are not listed.
+                    format: int64
+                    type: integer
+                type: object
               rollback:
                 description: The plan and the progress of a rollback.
                 nullable: true

@@ -72,6 +72,12 @@ pub struct PlanHead {
     /// unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<String>,
+    /// The action of the request. Unset for `Delete`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub action: Option<RequestAction>,
+    /// The `notBeforeTime` of the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_before_time: Option<Time>,
     /// The retention window, in seconds.
     pub retention_seconds: i64,
     /// The maximum number of entities that the request may delete.
@@ -147,6 +153,9 @@ pub struct PlanEntity {
     /// The size of that data, in bytes. Not in the digest.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub stored_bytes: i64,
+    /// For the action `Erase`, the number of backups to destroy. Not in the digest.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub backups: i64,
     /// The volumes and their protection, with unprotected volumes first. Truncated to fit the
     /// status. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -314,7 +323,7 @@ pub enum EntityPhase {
     Purging,
     /// The entity has been deleted.
     Purged,
-    /// The entity was released and returned to its previous state.
+    /// The entity was released: from its hold, or from Reprieve if the action is `Release`.
     Released,
 }
 
@@ -354,4 +363,27 @@ pub struct RefusalCount {
     pub reason: String,
     /// The number of IDs.
     pub count: i64,
+}
+
+/// What a DeletionRequest does to its targets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum RequestAction {
+    /// Holds the targets for the retention window, then purges them.
+    #[default]
+    Delete,
+    /// Removes the Site and App objects. The namespaces and all other objects stay.
+    Release,
+    /// Destroys the backups of purged Sites after the retention window.
+    Erase,
+}
+
+impl RequestAction {
+    /// Returns the verb to put before the targets in a message.
+    pub fn verb(self) -> &'static str {
+        match self {
+            Self::Delete => "delete",
+            Self::Release => "release",
+            Self::Erase => "erase the backups of",
+        }
+    }
 }

@@ -5,7 +5,7 @@ use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::plan::{Plan, TargetKind};
+use super::plan::{Plan, RequestAction, TargetKind};
 use crate::api::condition::Condition;
 use crate::api::nullable;
 use crate::api::time::Time;
@@ -80,12 +80,33 @@ use crate::api::time::Time;
 #[x_kube(
     validation = Rule::new("self.target == oldSelf.target && self.reason == oldSelf.reason && has(self.tenantMessage) == has(oldSelf.tenantMessage) && (!has(self.tenantMessage) || self.tenantMessage == oldSelf.tenantMessage) && has(self.ticket) == has(oldSelf.ticket) && (!has(self.ticket) || self.ticket == oldSelf.ticket) && has(self.maxEntities) == has(oldSelf.maxEntities) && (!has(self.maxEntities) || self.maxEntities == oldSelf.maxEntities) && has(self.retentionSeconds) == has(oldSelf.retentionSeconds) && (!has(self.retentionSeconds) || self.retentionSeconds == oldSelf.retentionSeconds) && has(self.override) == has(oldSelf.override) && (!has(self.override) || self.override == oldSelf.override) && (has(self.expectedAlerts) && self.expectedAlerts.size() > 0 ? has(oldSelf.expectedAlerts) && self.expectedAlerts == oldSelf.expectedAlerts : !has(oldSelf.expectedAlerts) || oldSelf.expectedAlerts.size() == 0)").message("spec is immutable except for cancel and draft; cancel this DeletionRequest and create a \
          new one"),
+    validation = Rule::new("(has(self.action) ? self.action : 'Delete') == (has(oldSelf.action) ? oldSelf.action : 'Delete') && has(self.notBeforeTime) == has(oldSelf.notBeforeTime) && (!has(self.notBeforeTime) || self.notBeforeTime == oldSelf.notBeforeTime) && has(self.namespaces) == has(oldSelf.namespaces) && (!has(self.namespaces) || self.namespaces == oldSelf.namespaces)").message("action, notBeforeTime and namespaces are immutable; cancel this DeletionRequest and create a new one"),
+    validation = Rule::new("!has(self.action) || self.action == 'Delete' || self.target.kind == 'Site'").message("the actions Release and Erase require target.kind: Site"),
+    validation = Rule::new("!has(self.namespaces) || has(self.action) && self.action == 'Release' && self.target.ids.size() == 1").message("namespaces requires action: Release and exactly one ID"),
     validation = Rule::new("!(has(self.draft) && self.draft) || (has(oldSelf.draft) && oldSelf.draft)").message("a confirmed DeletionRequest cannot become a draft; cancel it and create a new one")
 )]
 pub struct DeletionRequestSpec {
     /// The entities to delete, as explicit IDs of one kind. Selectors and wildcards are not
     /// supported.
     pub target: Target,
+    /// What happens after the approval. `Delete` holds and purges the targets. `Release` removes Sites
+    /// from Reprieve and keeps their namespaces and objects. `Erase` destroys the backups of purged
+    /// Sites before they expire, and requires the override quorum. Defaults to `Delete`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub action: Option<RequestAction>,
+    /// Releases only these namespaces, at most 15. The Site keeps its other namespaces. Requires the
+    /// action `Release` and one ID. Example: `["monitoring"]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 15),
+        inner(length(min = 1, max = 63)),
+        extend("x-kubernetes-list-type" = "set")
+    )]
+    pub namespaces: Option<Vec<String>>,
+    /// Nothing is purged, released or erased before this time, which must be within five years. The
+    /// targets stay in service until one retention window before it. Example: `2027-03-31T22:00:00Z`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_before_time: Option<Time>,
     /// The reason for the deletion, shown to approvers. It is never sent to tenants. Example:
     /// `contract ended on 31 March`.
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"\S"))]
@@ -137,6 +158,18 @@ pub struct DeletionRequestSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub draft: bool,
+}
+
+impl DeletionRequestSpec {
+    /// Returns `action` or its default.
+    pub fn action(&self) -> RequestAction {
+        self.action.unwrap_or_default()
+    }
+
+    /// Whether the action is `Delete`.
+    pub fn deletes(&self) -> bool {
+        self.action() == RequestAction::Delete
+    }
 }
 
 /// The entities to delete.
@@ -231,6 +264,9 @@ pub struct DeletionRequestStatus {
     /// The rejections. A single rejection ends the request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejections: Vec<Rejection>,
+    /// Who set `spec.cancel`, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancellation: Option<Cancellation>,
     /// The retention window, during which the entities are held.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionWindow>,
@@ -243,6 +279,10 @@ pub struct DeletionRequestStatus {
     /// When the request ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
+    /// The purged Sites whose last backup, data key and retained volume are gone. The backup store has
+    /// an erasure record for each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erased: Vec<Erased>,
 }
 
 /// A one-word summary of the state of a DeletionRequest.
@@ -252,8 +292,8 @@ pub enum RequestState {
     Planning,
     /// The plan is ready and its digest needs approval.
     AwaitingApproval,
-    /// The request is approved but not yet held, because the policy lacks a setting that the purge
-    /// requires. The message names it.
+    /// The request is approved but not yet held. It waits for `notBeforeTime`, or for a policy
+    /// setting that the purge requires. The message says which.
     Approved,
     /// The request is approved. The entities are backed up and then held for the retention window.
     Held,
@@ -316,6 +356,29 @@ pub struct Rejection {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// When the operator first observed the rejection.
+    pub time: Time,
+}
+
+/// The cancellation of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Cancellation {
+    /// The authenticated name of the user who cancelled the request. Before Kubernetes 1.36, it is
+    /// known only if the user has used the plugin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The annotation `reprieve.dev/cancel-reason`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// A purged Site whose data no longer exists in Reprieve.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Erased {
+    /// The ID of the Site.
+    pub id: String,
+    /// When the operator confirmed the erasure.
     pub time: Time,
 }
 

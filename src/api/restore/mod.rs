@@ -2,6 +2,7 @@
 
 pub mod data;
 pub mod drill;
+pub mod dry_run;
 pub mod report;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::data::{RestoreData, Rollback, RollbackStatus};
+use self::dry_run::{DryRunReport, ReportOptions};
 use self::report::{
     EstimateBasis, ObjectCounts, RestoreFailure, SiteCounts, StageEstimate, VerifiedSite,
 };
@@ -36,7 +38,7 @@ use crate::api::time::Time;
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new Restore"),
     doc = "A Restore recreates deleted Sites and Apps, lost namespaces or individual objects from \
          backups. It restores several Sites in parallel and verifies every object by reading it \
-         back. It never overwrites an existing object. With `spec.rollback`, it replaces the volumes of \
+         back. It overwrites an object only if `spec.revert` is set and `spec.include` names it. With `spec.rollback`, it replaces the volumes of \
          an existing Site instead, and keeps the previous ones.",
     printcolumn(
         name = "Sites",
@@ -101,6 +103,10 @@ use crate::api::time::Time;
 #[x_kube(validation = Rule::new("(has(self.data) && has(self.data.from)) == (has(oldSelf.data) && has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from == oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) == (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) && has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) && (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) == (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps)").message("data is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) && has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) && (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims == oldSelf.rollback.claims)").message("only rollback.confirm can be changed; create a new Restore"))]
 #[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("rollback requires exactly one Site ID or Backup as the source, and no include or exclude"))]
+#[x_kube(validation = Rule::new("(has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) && (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)").message("dryRun and revert are immutable; create a new Restore"))]
+#[x_kube(validation = Rule::new("!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)").message("dryRun cannot be used with rollback, which shows its own plan, or with a drill"))]
+#[x_kube(validation = Rule::new("!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1").message("report requires dryRun: true and exactly one ID in source.sites"))]
+#[x_kube(validation = Rule::new("!(has(self.revert) && self.revert) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))").message("revert requires include, with a kind and a name in every entry"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.
     #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill)").message("source is immutable; create a new Restore"))]
@@ -110,13 +116,13 @@ pub struct RestoreSpec {
     #[serde(default = "default_parallelism", deserialize_with = "parallelism")]
     #[schemars(range(min = 1, max = 64))]
     pub parallelism: i32,
-    /// What happens if an object exists and differs from the backup. The object is never
+    /// What happens if an object exists and differs from the backup. The object is not
     /// overwritten. `Fail` restores the rest of the Site and reports the Site as failed. `Skip`
     /// reports the object in `status.notices`. Defaults to `Fail`. Immutable.
     #[serde(default, deserialize_with = "nullable::or_default")]
     pub on_conflict: OnConflict,
     /// Restores only the matching objects into existing Sites, for example a deleted Secret.
-    /// Existing objects are not changed. Without `atTime`, the newest backup that has the objects
+    /// Existing objects are changed only with `revert`. Without `atTime`, the newest backup that has the objects
     /// is used. If unset, all objects are restored. Example: `[{"kind": "Secret", "name":
     /// "payment"}]`.
     #[serde(
@@ -135,6 +141,30 @@ pub struct RestoreSpec {
     )]
     #[schemars(length(min = 1, max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     pub exclude: Option<Vec<ObjectSelector>>,
+    /// If true, the objects that `include` names are overwritten with their versions in the backup.
+    /// The Site is backed up first. PVCs cannot be reverted. Defaults to false. Immutable.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub revert: bool,
+    /// If true, nothing is restored. `status.report` says what would be created, skipped or refused.
+    /// Defaults to false. Immutable.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub dry_run: bool,
+    /// Makes a dry run list the backups of one Site, or show what has changed since one of them.
+    /// Example: `{"type": "Diff"}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub report: Option<ReportOptions>,
     /// Allows restoring Sites that a DeletionRequest has purged when the source refers to their
     /// backups or IDs instead of that request. This is opt-in so that an old Restore manifest in
     /// Git cannot undo a purge. Defaults to false.
@@ -189,7 +219,7 @@ pub struct ObjectSelector {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub group: Option<String>,
-    /// The kind, spelled as in a manifest. Example: `Deployment`.
+    /// The kind, in upper or lower case. Example: `Deployment`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub kind: Option<String>,
@@ -211,7 +241,7 @@ impl ObjectSelector {
             |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|of| of == is);
         let own = if (group, kind) == ("", "Namespace") { Some(name) } else { namespace };
         field_matches(&self.group, group)
-            && field_matches(&self.kind, kind)
+            && self.kind.as_ref().is_none_or(|of| of.eq_ignore_ascii_case(kind))
             && field_matches(&self.name, name)
             && self.namespace.as_deref().is_none_or(|of| own == Some(of))
     }
@@ -415,6 +445,9 @@ pub struct RestoreStatus {
     /// restores record hooks in the Site's `status.restoreHooks`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub drill_hooks: BTreeMap<String, RestoreHooks>,
+    /// The result of a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub report: Option<DryRunReport>,
     /// The plan and the progress of a rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackStatus>,

@@ -75,6 +75,8 @@ pub struct Needed {
     pub backups: BTreeMap<String, Option<Time>>,
     /// A running Restore. It may read any archive, so nothing expires.
     pub restore: Option<String>,
+    /// Whether the Site's spec or the store has a legal hold.
+    pub legal_hold: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -107,7 +109,7 @@ pub fn may_have_expired(archives: &SiteArchives, purges: &Purges, now: Time) -> 
 
 pub fn decide(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time) -> Verdict {
     // An unreadable entry might be the newest backup.
-    if !archives.listing.refused.is_empty() || needed.restore.is_some() {
+    if !archives.listing.refused.is_empty() || needed.restore.is_some() || needed.legal_hold {
         return Verdict::default();
     }
     let entries = &archives.listing.entries;

@@ -2,6 +2,7 @@
 
 mod act;
 pub mod decide;
+pub(super) mod erase;
 mod generations;
 mod history_limit;
 mod observe;
@@ -97,6 +98,10 @@ impl Sweep<'_> {
             // Read this after the Backups, because a Backup is deleted only after its extended time
             // is in the store.
             facts.needed.extra = store.extra_retention(directory).await.map_err(expiry_error)?;
+            if let Some(entry) = archives.listing.entries.first() {
+                let hold = store.legal_hold(&entry.site.id).await.map_err(expiry_error)?;
+                facts.needed.legal_hold |= hold.is_some();
+            }
             let verdict = decide(archives, &facts.owner, &facts.needed, now);
             for location in verdict.leftovers {
                 act::delete_leftover(store, &location).await?;

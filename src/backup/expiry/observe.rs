@@ -6,7 +6,7 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
 use super::decide::{self, Needed, Owner, Purges};
-use crate::api::{Backup, EntityPhase, Site, TargetKind, Time};
+use crate::api::{Backup, DeletionRequest, EntityPhase, RequestState, Site, TargetKind, Time};
 use crate::backup::lists::{open_requests, requests, running_restore};
 use crate::cluster::{
     Context, During, Error, Result, api_server_time, by_name, escape_selector_value,
@@ -69,7 +69,12 @@ pub struct Open {
 pub async fn open(ctx: &Context) -> Result<Open> {
     let (restore, all) = tokio::try_join!(running_restore(ctx), open_requests(ctx))?;
     let (mut needed, mut requests) = (Needed { restore, ..Needed::default() }, BTreeSet::new());
-    for request in all {
+    // A request can wait for its date for months. Its hold takes new backups.
+    let is_scheduled = |request: &DeletionRequest| {
+        let state = request.status.as_ref().and_then(|status| status.state);
+        request.spec.not_before_time.is_some() && state == Some(RequestState::Approved)
+    };
+    for request in all.into_iter().filter(|request| !is_scheduled(request)) {
         requests.extend(request.uid());
         needed.ids.extend(request.spec.target.ids);
         let plan = request.status.and_then(|status| status.plan);
@@ -106,6 +111,7 @@ pub async fn site(
     let names = due.map(|entry| entry.backup.clone()).collect();
     let backups: Vec<Backup> = by_name(&Api::all(ctx.client.clone()), &names, "Backups").await?;
     let mut needed = open.needed.clone();
+    needed.legal_hold = site.as_ref().is_some_and(|site| site.spec.legal_hold.is_some());
     for backup in &backups {
         let status = backup.status.clone().unwrap_or_default();
         let location = status.location.unwrap_or_default();

@@ -9,21 +9,14 @@ use crate::api::{ClaimContent, ClaimRule, Reason, names};
 use crate::cluster::objects::key::ObjectKey;
 use crate::store::Summary;
 
-/// Kinds whose objects come and go in normal operation.
-const TRANSIENT: [&str; 3] = ["Pod", "Job.batch", "VolumeSnapshot.snapshot.storage.k8s.io"];
 /// The objects of an empty namespace: the Namespace, two ServiceAccounts and a RoleBinding.
 const PER_NAMESPACE: u64 = 4;
 /// Maximum number of kinds or PVCs that a message names.
 const MAX_NAMED: usize = 5;
 
-fn lasting(summary: &Summary) -> impl Iterator<Item = (&String, u64)> {
-    let all = summary.kinds.iter().map(|(kind, count)| (kind, *count));
-    all.filter(|(kind, _)| !TRANSIENT.contains(&kind.as_str()))
-}
-
 /// Counts the objects that are expected to last.
 pub fn size(summary: &Summary) -> u64 {
-    lasting(summary).map(|(_, count)| count).sum()
+    summary.lasting().map(|(_, count)| count).sum()
 }
 
 fn is_empty(summary: &Summary) -> bool {
@@ -33,15 +26,11 @@ fn is_empty(summary: &Summary) -> bool {
 /// Reports a loss of more than a quarter of the objects, or of all of the tenant's objects. Each
 /// kind is counted separately, so that new objects of one kind cannot hide the loss of another.
 pub fn objects_lost(before: &Summary, now: &Summary) -> Option<(Reason, String)> {
-    let fewer = |(kind, count): (&String, u64)| {
-        let lost = count.saturating_sub(now.kinds.get(kind).copied().unwrap_or(0));
-        (lost > 0).then(|| (lost, format!("{lost} {kind}")))
-    };
-    let mut kinds: Vec<(u64, String)> = lasting(before).filter_map(fewer).collect();
-    kinds.sort_by(|a, b| b.cmp(a));
+    let kinds = before.lost_in(now);
     let (lost, total) = (kinds.iter().map(|(lost, _)| lost).sum::<u64>(), size(before));
     let emptied = is_empty(now) && !is_empty(before);
-    let kinds: Vec<String> = kinds.into_iter().map(|(_, text)| text).collect();
+    let kinds: Vec<String> =
+        kinds.into_iter().map(|(lost, kind)| format!("{lost} {kind}")).collect();
     (lost * 4 > total || emptied).then(|| {
         let message = format!("lacks {lost} of {total} objects ({})", listed(&kinds, MAX_NAMED));
         (Reason::ObjectsLost, message)

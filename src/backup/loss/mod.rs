@@ -34,8 +34,7 @@ impl Tally {
         live: Option<&JsonText>,
         object: impl FnOnce() -> Value,
     ) {
-        let kind = format!("{}.{}", key.kind, key.group);
-        *self.kinds.entry(kind.trim_end_matches('.').to_owned()).or_default() += 1;
+        *self.kinds.entry(key.qualified_kind()).or_default() += 1;
         if key.is_pvc() {
             let object = live.and_then(JsonText::read).unwrap_or_else(object);
             self.claims.push(Claim::of(key, &object, state));

@@ -108,6 +108,9 @@ pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
 
 /// Checks whether an existing Site is held or not completely restored.
 fn by_site_state(site: &Site, facts: &Facts) -> Option<Blocker> {
+    if site.spec.legal_hold.is_some() {
+        return needed(format!("Site {} is under a legal hold", site.name_any()));
+    }
     let status = site.status.as_ref();
     let active = status.is_some_and(|s| s.state == Some(SiteState::Active) && s.deletion.is_none());
     let restoring = site.annotations().contains_key(names::ANNOTATION_RESTORE);

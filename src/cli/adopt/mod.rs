@@ -12,11 +12,12 @@ use kube::{Client, ResourceExt};
 use serde_json::{Value, json};
 
 use self::observe::without_sources;
-use self::plan::{Candidate, Plan, Rules, plan};
+use self::plan::{Candidate, Plan, Rules, is_add_on, plan};
 use crate::api::format::{counted, quoted};
 use crate::api::{Site, names};
 use crate::cli::files::yaml;
 use crate::cli::kubeconfig::Connection;
+use crate::cli::permissions::require;
 use crate::cli::terminal::{confirm, listen_for_interrupts};
 use crate::cluster::During;
 use crate::cluster::runtime::schedule::Schedule;
@@ -49,6 +50,9 @@ pub struct Args {
     /// The DeletionPolicy for the new Sites.
     #[arg(long, value_name = "NAME", default_value = names::DEFAULT_POLICY)]
     policy: String,
+    /// Also adopt the namespaces of well-known cluster add-ons, such as cert-manager or monitoring.
+    #[arg(long)]
+    include_system: bool,
     /// Create the Sites without asking for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -69,6 +73,7 @@ impl Args {
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Format {
     Yaml,
+    Json,
 }
 
 /// Shows the planned Sites and creates them. Exits with 0 if every selected namespace can belong to
@@ -100,7 +105,11 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         schedule: args.schedule().map(str::to_owned),
         policy: args.policy.clone(),
     };
-    let (candidates, known) =
+    if args.output.is_none() {
+        require::<Site>(&client, "create", "", "reprieve-site-admin").await?;
+        require::<Namespace>(&client, "list", "", "reprieve-site-admin").await?;
+    }
+    let (mut candidates, known) =
         observe::observe(&client, &args.selector, args.site_label.as_deref()).await?;
     if candidates.is_empty() {
         let selector = quoted(&args.selector, 200);
@@ -109,11 +118,23 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
              namespaces --show-labels`"
         ));
     }
+    for skipped in candidates.extract_if(.., |it| is_add_on(&it.name) && !args.include_system) {
+        eprintln!(
+            "Skipped: namespace {} belongs to a cluster add-on. To adopt it, add --include-system",
+            skipped.name
+        );
+    }
     let plan = plan(&rules, candidates, &known);
     let code = if plan.refused.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-    if args.output.is_some() {
+    if let Some(format) = args.output {
         eprint!("{}", refusals(&plan));
-        print!("{}", yaml(&manifests(&plan)));
+        match format {
+            Format::Yaml => print!("{}", yaml(&manifests(&plan))),
+            Format::Json => println!(
+                "{:#}",
+                json!({ "apiVersion": "v1", "kind": "List", "items": manifests(&plan) })
+            ),
+        }
         return Ok(code);
     }
     print!("{}{}", table(&plan), refusals(&plan));

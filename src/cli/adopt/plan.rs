@@ -56,6 +56,19 @@ pub struct Plan {
     pub refused: Vec<(String, String)>,
 }
 
+/// Whether a namespace has the usual name of a cluster add-on. The names that the schema reserves are
+/// refused instead.
+pub fn is_add_on(namespace: &str) -> bool {
+    const NAMES: &str = "argo-rollouts argocd calico-apiserver calico-system cert-manager cilium cnpg-system \
+        crossplane-system external-dns external-secrets falco flux-system gatekeeper-system gmp-public gmp-system \
+        ingress-nginx istio-ingress istio-system karpenter keda kubernetes-dashboard kyverno linkerd \
+        local-path-storage logging longhorn-system metallb-system monitoring observability olm openshift \
+        rook-ceph tigera-operator traefik velero";
+    const PREFIXES: [&str; 5] = ["cattle-", "gke-", "knative-", "linkerd-", "openshift-"];
+    NAMES.split(' ').any(|name| name == namespace)
+        || PREFIXES.iter().any(|prefix| namespace.starts_with(prefix))
+}
+
 pub fn plan(rules: &Rules, candidates: Vec<Candidate>, known: &Known) -> Plan {
     let mut plan = Plan::default();
     let mut groups: BTreeMap<String, Vec<Candidate>> = BTreeMap::new();

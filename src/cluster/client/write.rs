@@ -177,12 +177,27 @@ pub async fn delete_if_unchanged<K>(api: &Api<K>, target: &ObjectVersion) -> Res
 where
     K: Resource + Clone + DeserializeOwned + Debug,
 {
+    delete_with(api, target, DeleteParams::background()).await
+}
+
+/// Like [`delete_if_unchanged`], but the garbage collector keeps the objects that this one owns.
+pub async fn orphan_if_unchanged<K>(api: &Api<K>, target: &ObjectVersion) -> Result<bool>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
+    delete_with(api, target, DeleteParams::orphan()).await
+}
+
+async fn delete_with<K>(api: &Api<K>, target: &ObjectVersion, params: DeleteParams) -> Result<bool>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
     let params = DeleteParams {
         preconditions: Some(Preconditions {
             uid: Some(target.uid.clone()),
             resource_version: Some(target.resource_version.clone()),
         }),
-        ..DeleteParams::background()
+        ..params
     };
     match api.delete(&target.name, &params).await {
         Ok(_) => Ok(true),

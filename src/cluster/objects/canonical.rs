@@ -26,7 +26,8 @@ const CLUSTER_METADATA: [&str; 8] = [
 ];
 
 /// Annotations that the operator or a Kubernetes controller regenerates.
-const DERIVED_ANNOTATIONS: [&str; 12] = [
+const DERIVED_ANNOTATIONS: [&str; 13] = [
+    names::ANNOTATION_LEGAL_HOLD,
     names::ANNOTATION_REPLACES_VOLUME,
     names::ANNOTATION_PURGE,
     names::ANNOTATION_RESTORE,

@@ -49,6 +49,11 @@ impl ObjectKey {
         self.group == group && self.kind == kind
     }
 
+    /// Returns the kind with its API group, such as `Deployment.apps`.
+    pub fn qualified_kind(&self) -> String {
+        format!("{}.{}", self.kind, self.group).trim_end_matches('.').to_owned()
+    }
+
     pub fn is_pvc(&self) -> bool {
         self.is("", "PersistentVolumeClaim")
     }

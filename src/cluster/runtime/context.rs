@@ -7,7 +7,7 @@ use chrono::{TimeDelta, Utc};
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::{Mutex, Notify, OnceCell};
 
 use crate::api::Time;
 use crate::cluster::client::clock::api_server_time;
@@ -17,6 +17,7 @@ use crate::cluster::objects::discovery::{Kinds, discover};
 use crate::cluster::objects::pages::Lists;
 use crate::cluster::runtime::event_record::EventRecord;
 use crate::cluster::runtime::guard_state::Guard;
+use crate::cluster::runtime::history::History;
 use crate::cluster::runtime::metrics::{Metrics, WarningLabels};
 use crate::cluster::runtime::schedule::hash;
 
@@ -46,6 +47,9 @@ pub struct Context {
     pub lists: Lists,
     pub metrics: Arc<Metrics>,
     pub guard: Arc<Guard>,
+    /// Wakes the housekeeping when the backups of a purged Site are to be erased.
+    pub erase_ordered: Arc<Notify>,
+    pub history: Arc<History>,
     pub concurrency: u16,
     recorders: Arc<[Recorder]>,
     kinds: Arc<Mutex<Option<Discovered>>>,
@@ -79,6 +83,8 @@ impl Context {
             metrics,
             concurrency,
             guard: Arc::default(),
+            erase_ordered: Arc::default(),
+            history: Arc::default(),
             recorders,
             kinds: Arc::default(),
             api_time: Arc::default(),

@@ -7,6 +7,7 @@ pub mod event_record;
 pub mod guard;
 pub mod guard_state;
 pub mod guard_watch;
+pub mod history;
 pub mod leader_election;
 pub mod metric_set;
 pub mod metrics;

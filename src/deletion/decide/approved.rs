@@ -3,10 +3,10 @@
 
 use super::decision::{Decision, end, evaluate_gates, progress, requested_ending, seal};
 use super::hold::hold;
-use super::{purge, release};
+use super::{erase, purge, release, unmanage};
 use crate::api::{
     Approval, ConditionType, DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason,
-    RequestState, Time,
+    RequestAction, RequestState, Time,
 };
 use crate::cluster::EventRecord;
 use crate::deletion::facts::Facts;
@@ -27,7 +27,20 @@ pub(super) fn decide(facts: &Facts, mut status: DeletionRequestStatus, now: Time
         return end(facts, status, ending, now);
     };
     let mut events = vec![];
-    update_plan(facts, &mut plan, now, &mut events);
+    let action = facts.request.spec.action();
+    // An erasure has nothing to undo in its window. No facts are read then, so no gate is evaluated.
+    if action == RequestAction::Erase
+        && status.state == Some(RequestState::Held)
+        && let Some(ending) = requested_ending(facts, &status)
+    {
+        let message = format!("{}; nothing was erased", ending.message);
+        return end(facts, status, Ending { message, ..ending }, now);
+    }
+    match action {
+        RequestAction::Delete => update_plan(facts, &mut plan, now, &mut events),
+        RequestAction::Erase => erase::update_plan(facts, &mut plan, now),
+        RequestAction::Release => {}
+    }
     // A started purge is finished regardless of the gates. When no other entity is pending, keep
     // the digest, approvals and conditions that authorized it.
     let has_pending = pending(facts, &plan).next().is_some();
@@ -82,14 +95,19 @@ pub(super) fn decide(facts: &Facts, mut status: DeletionRequestStatus, now: Time
     }
     let changed = unmet_condition(&status, ConditionType::ScopeValid)
         .map(|(reason, message)| Ending { state: RequestState::Cancelled, reason, message });
-    let alert = cancelling_alert(&input).map(|message| Ending {
-        state: RequestState::Cancelled,
-        reason: Reason::CancelledByAlert,
-        message: format!("cancelled because {message}"),
-    });
+    let alert =
+        cancelling_alert(&input).filter(|_| action != RequestAction::Release).map(|message| {
+            Ending {
+                state: RequestState::Cancelled,
+                reason: Reason::CancelledByAlert,
+                message: format!("cancelled because {message}"),
+            }
+        });
     let ending = recorded_ending(&status).or_else(|| requested_ending(facts, &status)).or(changed);
     let ending = ending.or(alert);
     let mut decision = match ending {
+        _ if action == RequestAction::Release => unmanage::decide(&input, status, ending),
+        _ if action == RequestAction::Erase => erase::decide(&input, status, ending),
         Some(ending) => release::release(&input, status, ending),
         None if state == RequestState::Held => hold(&input, status),
         None => purge::purge(&input, status),

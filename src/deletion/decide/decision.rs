@@ -4,21 +4,23 @@ use std::time::Duration;
 
 use kube::{Resource, ResourceExt};
 
-use super::step::{Step, mark};
+use super::step::{Step, UnmanageStep, mark};
+use crate::api::format::quoted;
 use crate::api::{
     ConditionStatus, ConditionType, Conditions, Deletion, DeletionPhase, DeletionRequestStatus,
     EntityPhase, Plan, PlanEntity, PlanHead, Progress, Reason, RequestState, Time, names,
 };
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::deletion::facts::entity::LiveEntity;
-use crate::deletion::facts::request::{Ending, rejections, unmet_condition};
+use crate::deletion::facts::request::{Ending, cancellation, rejections, unmet_condition};
 use crate::deletion::facts::{Facts, count};
-use crate::deletion::gates::GATES;
-use crate::deletion::gates::approvals::record_rejections;
+use crate::deletion::gates::approvals::record_objections;
 use crate::deletion::gates::input::{GateInput, Verdict, window_end};
-use crate::deletion::gates::token::PurgeToken;
+use crate::deletion::gates::token::{EraseToken, PurgeToken, ReleaseToken};
+use crate::deletion::gates::{GATES, gates_of};
 use crate::deletion::plan::digest::digest;
 use crate::hold::workload::Edit;
+use crate::store::erasure::EraseOrder;
 
 /// The requeue interval of an open request. The guard and the alerts can change at any time.
 pub(super) const REQUEUE_IDLE: Duration = Duration::from_secs(10);
@@ -67,11 +69,20 @@ pub enum Effect {
     },
     /// Perform one step of a purge, authorized by the token from the gates.
     Purge(PurgeToken, Step),
+    /// Perform one step of the release from Reprieve of the Site with this UID.
+    Unmanage(ReleaseToken, String, UnmanageStep),
+    /// Store the order on which the housekeeping erases backups.
+    OrderErasure(EraseToken, EraseOrder),
+    /// Make the housekeeping carry out the stored orders now.
+    WakeErasure,
 }
 
 impl Effect {
     pub fn deletes(&self) -> bool {
-        matches!(self, Self::Purge(_, step) if step.is_delete())
+        match self {
+            Self::Purge(_, step) => step.is_delete(),
+            other => matches!(other, Self::Unmanage(..) | Self::OrderErasure(..)),
+        }
     }
 }
 
@@ -129,7 +140,7 @@ pub(super) fn evaluate_gates(
 ) -> Vec<EventRecord> {
     let generation = input.facts.request.metadata.generation;
     let mut events = vec![];
-    for (type_, gate) in GATES {
+    for (type_, gate) in gates_of(input.facts.request.spec.action()) {
         let Verdict { status: gate_status, reason, message } = gate(input);
         let before = status.conditions.get(type_).map(|c| (c.reason.clone(), c.message.clone()));
         let same_reason = before.as_ref().is_some_and(|(old, _)| old == reason.as_str());
@@ -209,10 +220,13 @@ pub(super) fn set_progress_conditions(
 
 pub(super) fn requested_ending(facts: &Facts, status: &DeletionRequestStatus) -> Option<Ending> {
     if facts.request.spec.cancel {
+        let known = status.cancellation.clone().or_else(|| cancellation(facts));
+        let (user, why) = known.map(|it| (it.user, it.reason)).unwrap_or_default();
+        let why = why.map(|why| format!(": {}", quoted(&why, 200))).unwrap_or_default();
         return Some(Ending {
             state: RequestState::Cancelled,
             reason: Reason::CancelledByUser,
-            message: "cancelled by spec.cancel".to_owned(),
+            message: format!("cancelled by {}{why}", user.as_deref().unwrap_or("spec.cancel")),
         });
     }
     if facts.request.meta().deletion_timestamp.is_some() {
@@ -242,7 +256,7 @@ pub(super) fn end(
 ) -> Decision {
     let generation = facts.request.metadata.generation;
     let Ending { state, reason, message } = ending;
-    record_rejections(facts, &mut status);
+    record_objections(facts, &mut status);
     if let Some((reason, _)) = unmet_condition(&status, ConditionType::Approved) {
         let why = format!(
             "no approvals are needed because the request is {}",

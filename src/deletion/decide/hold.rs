@@ -32,16 +32,12 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
     effects.extend(retain_and_quarantine(input, &status, &mut events));
     effects.extend(backups(input));
     let mut requeue = REQUEUE_IDLE;
-    if backed_up && all_held && status.retention.is_none() && clocks_disagree(input).is_none() {
-        // Start the window only after every entity is backed up and observed as held. The clocks
-        // must agree, because a slow clock would start the window too early.
-        let start_time = input.now.max(input.facts.api_time);
-        let end_time = start_time.plus_seconds(input.head.retention_seconds);
-        events.push(EventRecord::normal(
-            Reason::Held,
-            format!("backed up and held until {end_time}"),
-        ));
-        status.retention = Some(RetentionWindow { start_time, end_time });
+    // Start the window only after every entity is backed up and observed as held.
+    let starts = backed_up && all_held && status.retention.is_none();
+    if let Some(window) = new_window(input).filter(|_| starts) {
+        let text = format!("backed up and held until {}", window.end_time);
+        events.push(EventRecord::normal(Reason::Held, text));
+        status.retention = Some(window);
         requeue = Duration::ZERO;
     }
     let missing = first_closed(&status);
@@ -69,4 +65,13 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
     });
     set_progress_conditions(input, &mut status, !effects.is_empty() || !backed_up, None);
     Decision { effects, status, events, requeue: Some(requeue) }
+}
+
+/// Returns a window that starts now. The clocks must agree, because a slow clock would start it too
+/// early.
+pub(super) fn new_window(input: &GateInput<'_>) -> Option<RetentionWindow> {
+    let start_time = input.now.max(input.facts.api_time);
+    let end_time = start_time.plus_seconds(input.head.retention_seconds);
+    let end_time = end_time.max(input.head.not_before_time.unwrap_or(end_time));
+    clocks_disagree(input).is_none().then_some(RetentionWindow { start_time, end_time })
 }

@@ -6,12 +6,14 @@ mod approved;
 pub mod decision;
 #[cfg(test)]
 mod draft_tests;
+mod erase;
 mod hold;
 mod protection;
 mod purge;
 mod release;
 mod site_steps;
 pub mod step;
+mod unmanage;
 
 use std::time::Duration;
 
@@ -24,7 +26,7 @@ use self::decision::{
 use crate::api::format::counted;
 use crate::api::{
     ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Plan, PlanHead, Progress,
-    Reason, RequestState, Time, names,
+    Reason, RequestAction, RequestState, Time, names,
 };
 use crate::cluster::{EventRecord, clock_skew};
 use crate::deletion::facts::request::{Ending, first_requester, just_confirmed, unmet_condition};
@@ -38,6 +40,8 @@ use crate::deletion::plan::{Refused, Scope, scope, summary, totals};
 
 /// The maximum time that a draft waits for its confirmation.
 const DRAFT_SECONDS: i64 = 900;
+/// The interval at which a request that waits for its date is planned again.
+const SCHEDULED_SECONDS: i64 = 60;
 
 pub fn decide(facts: &Facts, now: Time) -> Decision {
     let mut decision = decide_by_state(facts, now);
@@ -114,8 +118,8 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
         events.push(EventRecord::normal(
             if before.is_some() { Reason::PlanChanged } else { Reason::Planned },
             format!(
-                "would delete {} for {}: {digest}{}",
-                summary::size(facts.request.spec.target.kind, &plan.entities),
+                "would {} for {}: {digest}{}",
+                summary::effect(&facts.request.spec, &plan.entities),
                 summary::tenants_and_retention(&plan),
                 if before.is_some() {
                     "; approvals of the previous plan are no longer valid"
@@ -166,9 +170,13 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
     let draft = facts.request.spec.draft;
     let expiry = head.policy.quorum.expires_after_seconds;
     // A plan that keeps changing must not keep a draft open.
+    let start = head.not_before_time.map(|date| date.plus_seconds(-head.retention_seconds));
     let (since, expiry) = match draft {
         true => (facts.created(), expiry.min(DRAFT_SECONDS)),
-        false => (plan.planned_time, expiry),
+        // An approved request does not expire while it waits for its date.
+        false => {
+            (plan.planned_time.max(start.filter(|_| missing_approvals(&input).is_none())), expiry)
+        }
     };
     // Never expire a request by a clock that may be wrong.
     if clocks_disagree(&input).is_none() && now.seconds_since(since.unwrap_or(now)) >= expiry {
@@ -183,9 +191,21 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
         return end(facts, status, ending, now);
     }
     let mut requeue = REQUEUE_IDLE;
-    if missing.is_none() && purge_blocker.is_none() {
+    let is_ready = missing.is_none() && purge_blocker.is_none();
+    // Require both clocks, as for the retention window.
+    if let Some(start) = start.filter(|start| is_ready && now.min(facts.api_time) < *start) {
+        status.state = Some(RequestState::Approved);
+        status.message = Some(format!(
+            "{}: approved; nothing changes until {start}, because of spec.notBeforeTime",
+            summary::names(&plan.entities)
+        ));
+        requeue = Duration::from_secs(
+            start.seconds_since(now).clamp(1, SCHEDULED_SECONDS).unsigned_abs(),
+        );
+    } else if is_ready {
         status.state = Some(RequestState::Held);
-        status.message = Some(format!("{}: approved; backing up", summary::names(&plan.entities)));
+        let next = if facts.request.spec.deletes() { "; backing up" } else { "" };
+        status.message = Some(format!("{}: approved{next}", summary::names(&plan.entities)));
         status.progress =
             Some(Progress { total: count(plan.entities.len()), ..Default::default() });
         requeue = Duration::ZERO;
@@ -218,7 +238,12 @@ fn plan(facts: &Facts, scope: &Scope, before: Option<&Plan>, now: Time) -> Plan 
     let mut head = PlanHead {
         request_uid: facts.request_uid(),
         requested_by: first_requester(facts),
-        retention_seconds: spec.retention_seconds.unwrap_or(policy.spec.retention.default_seconds),
+        action: spec.action.filter(|_| !spec.deletes()),
+        not_before_time: spec.not_before_time,
+        retention_seconds: match spec.action() {
+            RequestAction::Release => 0,
+            _ => spec.retention_seconds.unwrap_or(policy.spec.retention.default_seconds),
+        },
         max_entities: spec.max_entities.unwrap_or(policy.spec.blast_radius.max_entities),
         expected_alerts,
         policy_name: policy.name.clone(),

@@ -283,6 +283,12 @@ pub(super) fn resume(
     entity: &PlanEntity,
     live: LiveEntity<'_>,
 ) -> Progressed {
+    if let Some(hold) = live.legal_hold() {
+        let why = format!(
+            "{entity} {hold}, so nothing more is deleted; the purge resumes when it is lifted"
+        );
+        return (vec![], None, Some(why));
+    }
     let Some(token) = finish(input, entity) else {
         let why = format!("part of {entity} is being deleted, but not by this request");
         return (vec![], None, Some(why));

@@ -16,7 +16,7 @@ use crate::cluster::EventRecord;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::external::object::ExternalObject;
 use crate::deletion::facts::request::{Ending, recorded_ending};
-use crate::deletion::gates::approvals::record_rejections;
+use crate::deletion::gates::approvals::record_objections;
 use crate::deletion::gates::input::GateInput;
 use crate::hold::workload::{Edit, HeldKind, HeldObject};
 
@@ -145,7 +145,7 @@ pub(super) fn release(
         let fails = ConditionStatus::False;
         let type_ = ConditionType::Succeeded;
         status.conditions.set(type_, fails, reason, message, generation, input.now);
-        record_rejections(input.facts, &mut status);
+        record_objections(input.facts, &mut status);
         effects.clear();
         events.clear();
         requeue = Duration::ZERO;

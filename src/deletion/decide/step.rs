@@ -1,10 +1,10 @@
-//! The steps of a purge, and the reasons for taking none. Pure.
+//! The steps of a purge or a release from Reprieve, and the reasons for taking none. Pure.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
 use serde_json::json;
 
-use crate::api::{Deletion, DeletionPhase, ObjectRef, names};
+use crate::api::{Deletion, DeletionPhase, NamespaceRef, ObjectRef, names};
 use crate::cluster::ObjectVersion;
 use crate::deletion::facts::OwnObject;
 use crate::deletion::facts::finalizers::WithFinalizers;
@@ -30,9 +30,26 @@ pub enum Step {
     FinishSite(ObjectVersion, Vec<String>),
 }
 
+/// One step of a release from Reprieve. The namespace is `None` for the Site, and set for an App.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Next {
-    Steps(Vec<Step>),
+pub enum UnmanageStep {
+    /// Set or clear `status.deletion`.
+    Mark(Option<String>, ObjectVersion, Option<Deletion>),
+    /// Delete the Site or App, and keep the objects that it owns.
+    Orphan(Option<String>, ObjectVersion),
+    /// Remove our finalizer, leaving these finalizers.
+    Finish(Option<String>, ObjectVersion, Vec<String>),
+    /// Remove the Site's label and the adopt annotation from a namespace.
+    Unlabel(ObjectVersion),
+    /// Replace the Site's `status.namespaces`.
+    SetOwned(ObjectVersion, Vec<NamespaceRef>),
+    /// Replace the Site's `spec.namespaces`.
+    SetListed(ObjectVersion, Vec<String>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Next<S = Step> {
+    Steps(Vec<S>),
     /// Wait for the described deletion to finish.
     Wait(String),
     /// Wait for a third-party finalizer. The message says how to remove it.
@@ -42,7 +59,7 @@ pub(crate) enum Next {
 }
 
 /// Describes the finalizers that a terminating object is waiting for.
-pub(super) fn finalizers_of<K: Resource<DynamicType = ()>>(object: &K) -> Next {
+pub(super) fn finalizers_of<K: Resource<DynamicType = ()>, S>(object: &K) -> Next<S> {
     let (kind, meta) = (K::kind(&()), object.meta());
     let resource = format!("{}.{}", K::plural(&()), K::group(&()));
     match WithFinalizers::of(&kind, resource, meta) {

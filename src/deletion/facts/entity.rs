@@ -8,9 +8,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 
 use super::{AppFacts, Facts, SiteFacts};
+use crate::api::format::quoted;
 use crate::api::{
-    App, AppliedObject, Deletion, DeletionPhase, DeletionPolicySpec, NamespaceRef, PlanApp,
-    PlanEntity, TargetKind, Time, names,
+    App, AppliedObject, Deletion, DeletionPhase, DeletionPolicySpec, DeletionRequest, NamespaceRef,
+    PlanApp, PlanEntity, Reason, TargetKind, Time, names,
 };
 use crate::cluster::ObjectVersion;
 use crate::hold::workload::{HeldKind, HeldObject};
@@ -70,8 +71,24 @@ impl<'a> LiveEntity<'a> {
         }
     }
 
-    /// Returns why the entity cannot be planned for deletion, as a predicate to follow its name.
-    pub(crate) fn inactive_reason(self, request_uid: &str) -> Option<String> {
+    /// Describes the legal hold on the entity's Site, as a predicate to follow the entity's name. A
+    /// hold counts until the operator has recorded that it was lifted.
+    pub(crate) fn legal_hold(self) -> Option<String> {
+        let site = &self.site().site;
+        let recorded = site.status.as_ref().and_then(|status| status.legal_hold.as_ref());
+        let wanted = site.spec.legal_hold.as_ref().map(|hold| &hold.reason);
+        let reason = wanted.or(recorded.map(|hold| &hold.reason))?;
+        Some(format!("is under a legal hold ({})", quoted(reason, 200)))
+    }
+
+    /// Returns why the request cannot proceed with this entity, as a predicate to follow its name.
+    pub(crate) fn blocker(self, request: &DeletionRequest) -> Option<(Reason, String)> {
+        let hold = self.legal_hold().map(|why| (Reason::LegalHold, why));
+        hold.or_else(|| Some((Reason::EntityNotActive, self.inactive_reason(request)?)))
+    }
+
+    fn inactive_reason(self, request: &DeletionRequest) -> Option<String> {
+        let request_uid = request.metadata.uid.as_deref().unwrap_or_default();
         let annotations = self.meta().annotations.as_ref();
         let annotation = |key| annotations.and_then(|all| all.get(key));
         if let Some(deletion) = self.deletion().filter(|d| d.request_uid != request_uid) {
@@ -91,9 +108,10 @@ impl<'a> LiveEntity<'a> {
             return Some("is already being deleted without passing the gates".to_owned());
         }
         match self {
-            Self::Site(site) => site.namespace_mismatch(),
+            // A release needs no backup, and it must be able to undo a wrong list of namespaces.
+            Self::Site(site) => site.namespace_mismatch().filter(|_| request.spec.deletes()),
             Self::App(_, site) => {
-                let why = Self::Site(site).inactive_reason(request_uid)?;
+                let why = Self::Site(site).inactive_reason(request)?;
                 Some(format!("cannot be deleted because its Site {} {why}", site.site.name_any()))
             }
         }

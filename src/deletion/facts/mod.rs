@@ -5,6 +5,7 @@ pub mod api_backends;
 pub(crate) mod backup;
 mod disks;
 pub mod entity;
+pub(crate) mod erasable;
 pub mod external;
 pub mod final_snapshot;
 pub mod finalizers;
@@ -30,11 +31,12 @@ use crate::api::{
 };
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 use crate::hold::workload::{Claim, HeldObject};
+use crate::store::erasure::PurgedSite;
 
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub request: DeletionRequest,
-    /// The entities that have each ID. Only set during planning.
+    /// The entities that have each ID. Only set during planning, and for the action `Erase`.
     pub holders: HashMap<String, Vec<EntityRef>>,
     /// Maps an unknown ID that is the name of a Site to that Site's ID.
     pub names_for_ids: BTreeMap<String, String>,
@@ -44,6 +46,8 @@ pub struct Facts {
     pub apps: BTreeMap<(String, String), AppFacts>,
     /// The remaining workloads of planned Sites that disappeared without a purge, by Site name.
     pub left_behind: BTreeMap<String, Vec<HeldObject>>,
+    /// For the action `Erase`, what the store knows about each ID that was purged.
+    pub purged: BTreeMap<String, PurgedSite>,
     /// The existing policies that these Sites refer to, by name.
     pub policies: BTreeMap<String, PolicyFacts>,
     pub others: Vec<OpenRequest>,
@@ -71,6 +75,7 @@ impl Facts {
             sites: BTreeMap::new(),
             apps: BTreeMap::new(),
             left_behind: BTreeMap::new(),
+            purged: BTreeMap::new(),
             policies: BTreeMap::new(),
             others: vec![],
             guard: GuardState::default(),
@@ -103,6 +108,8 @@ pub enum PriorPurge {
     Yes(String),
     /// The ledger cannot be read for this reason.
     Unknown(String),
+    /// The store records this legal hold, although the Site does not show it yet.
+    LegalHold(String),
 }
 
 /// The result of reading the archive that a purge depends on, in this reconcile.

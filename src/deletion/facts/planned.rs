@@ -7,11 +7,49 @@ use super::entity::LiveEntity;
 use super::finalizers::WithFinalizers;
 use super::{SiteFacts, count};
 use crate::api::{
-    App, AppliedObject, EntityPhase, NamespaceRef, PlanApp, PlanApplied, PlanEntity, PlanServed,
-    PlanSite, Protection, TargetKind, VolumeProtection,
+    App, AppliedObject, DeletionRequestSpec, EntityPhase, NamespaceRef, PlanApp, PlanApplied,
+    PlanEntity, PlanServed, PlanSite, Protection, TargetKind, VolumeProtection, names,
 };
 use crate::cluster::objects::digest::digest_of;
 use crate::hold::workload::{Claim, HeldObject};
+
+/// Returns the entry of a Site with nothing in it.
+pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity {
+    PlanEntity {
+        kind: TargetKind::Site,
+        id: id.to_owned(),
+        name: name.to_owned(),
+        uid: uid.to_owned(),
+        tenant: tenant.to_owned(),
+        priority: Default::default(),
+        namespaces: vec![],
+        apps: vec![],
+        site: None,
+        applied: None,
+        objects: 0,
+        bytes: 0,
+        claims: 0,
+        unprotected: 0,
+        stored_claims: 0,
+        stored_bytes: 0,
+        backups: 0,
+        disks: vec![],
+        external: vec![],
+        external_count: 0,
+        runs_on: vec![],
+        scratch: vec![],
+        finalizers: vec![],
+        serves: vec![],
+        last_backup: None,
+        last_drill: None,
+        phase: EntityPhase::Planned,
+        wave: None,
+        backup: None,
+        initial_backup: None,
+        purged_time: None,
+        approved_digest: None,
+    }
+}
 
 impl SiteFacts {
     pub fn planned(&self) -> PlanEntity {
@@ -52,6 +90,23 @@ impl<'a> LiveEntity<'a> {
             .map(|backend| &backend.summary)
     }
 
+    /// Returns the entry for this request. A release covers only namespaces and Apps.
+    pub(crate) fn planned_for(self, spec: &DeletionRequestSpec) -> PlanEntity {
+        let mut all = self.planned();
+        if spec.deletes() {
+            return all;
+        }
+        let is_named = |name: &String| spec.namespaces.as_ref().is_none_or(|it| it.contains(name));
+        let is_owned = |name: &String| {
+            let mut live = self.site().namespaces.iter().filter(|it| it.name_any() == *name);
+            live.any(|it| it.labels().get(names::LABEL_SITE) == Some(&all.name))
+        };
+        all.namespaces.retain(|it| is_named(&it.name) && is_owned(&it.name));
+        all.apps.retain(|app| is_named(&app.namespace) && is_owned(&app.namespace));
+        let site = bare(&all.id, &all.name, &all.uid, &all.tenant);
+        PlanEntity { namespaces: all.namespaces, apps: all.apps, priority: all.priority, ..site }
+    }
+
     pub(crate) fn planned(self) -> PlanEntity {
         let is_lost = |d: &VolumeProtection| d.protection == Protection::None;
         let mut disks: Vec<VolumeProtection> =
@@ -60,37 +115,22 @@ impl<'a> LiveEntity<'a> {
         let site = self.site();
         let status = site.site.status.as_ref();
         let mut entity = PlanEntity {
-            kind: TargetKind::Site,
-            id: site.site.spec.id.clone(),
-            name: self.meta().name.clone().unwrap_or_default(),
-            uid: self.uid(),
-            tenant: site.site.spec.tenant.name.clone(),
-            priority: site.site.spec.priority,
-            namespaces: vec![],
-            apps: vec![],
-            site: None,
-            applied: None,
-            objects: 0,
-            bytes: 0,
             claims: count(self.claims().count()),
             unprotected: count(disks.iter().filter(|d| is_lost(d)).count()),
-            stored_claims: 0,
-            stored_bytes: 0,
             disks,
-            external: vec![],
-            external_count: 0,
             runs_on: self.still_running().map(HeldObject::path).collect(),
             scratch: self.workloads().filter(|w| w.scratch).map(HeldObject::path).collect(),
             finalizers: self.with_finalizers().map(WithFinalizers::describe).collect(),
             serves: self.serves().map(|backend| backend.summary.clone()).collect(),
             last_backup: status.and_then(|s| s.last_backup.clone()),
             last_drill: status.and_then(|s| s.last_drill.clone()),
-            phase: EntityPhase::Planned,
-            wave: None,
-            backup: None,
-            initial_backup: None,
-            purged_time: None,
-            approved_digest: None,
+            priority: site.site.spec.priority,
+            ..bare(
+                &site.site.spec.id,
+                self.meta().name.as_deref().unwrap_or_default(),
+                &self.uid(),
+                &site.site.spec.tenant.name,
+            )
         };
         self.record_external(&mut entity);
         self.record_stored(&mut entity);

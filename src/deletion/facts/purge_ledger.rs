@@ -87,6 +87,7 @@ pub(crate) fn trace<'a>(
     now: Time,
 ) -> Option<Trace> {
     let mut all: Vec<Trace> = requests
+        .filter(|request| request.spec.deletes())
         .flat_map(|request| {
             let plan = request.status.as_ref().and_then(|s| s.plan.as_ref());
             let entities = plan.map_or(&[][..], |plan| &plan.entities);

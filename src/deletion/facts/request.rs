@@ -4,8 +4,8 @@ use kube::{Resource, ResourceExt};
 
 use super::Facts;
 use crate::api::{
-    ConditionStatus, ConditionType, Conditions, DeletionRequest, DeletionRequestStatus,
-    EntityPhase, PlanEntity, Reason, Rejection, RequestState, names,
+    Cancellation, ConditionStatus, ConditionType, Conditions, DeletionRequest,
+    DeletionRequestStatus, EntityPhase, PlanEntity, Reason, Rejection, RequestState, names,
 };
 
 /// Returns the requester from the annotation that admission checks.
@@ -47,6 +47,15 @@ pub(crate) fn rejections(facts: &Facts) -> Vec<Rejection> {
             time: facts.api_time,
         })
         .collect()
+}
+
+/// Returns who set `spec.cancel` and why, if either is known. Admission checks the user name.
+pub(crate) fn cancellation(facts: &Facts) -> Option<Cancellation> {
+    let text = |key| Some(facts.request.annotations().get(key)?.chars().take(1024).collect());
+    let (user, reason): (Option<String>, _) =
+        (text(names::ANNOTATION_CANCELLED_BY), text(names::ANNOTATION_CANCEL_REASON));
+    let is_known = user.is_some() || reason.is_some();
+    (facts.request.spec.cancel && is_known).then_some(Cancellation { user, reason })
 }
 
 /// Whether this status was written for a draft.

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies};
-use crate::api::{Approval, DeletionRequestStatus, PlanEntity, Reason, names};
+use crate::api::{Approval, DeletionRequestStatus, PlanEntity, Reason, RequestAction, names};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::matchers::anchored_regex;
-use crate::deletion::facts::request::{rejections, requester, requesters};
+use crate::deletion::facts::request::{cancellation, rejections, requester, requesters};
 use crate::deletion::facts::{Facts, count};
 use crate::deletion::plan::summary;
 
@@ -122,7 +122,8 @@ fn check_approver(user: &str, facts: &Facts, patterns: &BTreeSet<String>) -> Res
 /// Returns the quorum under the stricter of the planned and the current policy. Adds one if the
 /// requester is a ServiceAccount or unknown, because the real author may be an approver.
 pub(crate) fn approvals_required(input: &GateInput<'_>) -> i64 {
-    let overridden = input.facts.request.spec.r#override.is_some();
+    let spec = &input.facts.request.spec;
+    let overridden = spec.r#override.is_some() || spec.action() == RequestAction::Erase;
     let base = effective_policies(input)
         .iter()
         .map(|p| if overridden { p.quorum.override_approvals } else { p.quorum.approvals })
@@ -133,8 +134,9 @@ pub(crate) fn approvals_required(input: &GateInput<'_>) -> i64 {
     base + i64::from(anonymous)
 }
 
-/// Copies the rejections into the status, where a GitOps sync cannot remove them.
-pub(crate) fn record_rejections(facts: &Facts, status: &mut DeletionRequestStatus) {
+/// Copies the rejections and the cancellation into the status, where a GitOps sync cannot remove them.
+pub(crate) fn record_objections(facts: &Facts, status: &mut DeletionRequestStatus) {
+    status.cancellation = status.cancellation.take().or_else(|| cancellation(facts));
     if status.rejections.is_empty() {
         status.rejections = rejections(facts);
     }

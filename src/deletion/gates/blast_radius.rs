@@ -6,7 +6,7 @@ use super::input::{GateInput, Verdict, effective_policies, pending_entities, pol
 use super::rate_limit;
 use super::stored_data;
 use crate::api::format::{counted, duration};
-use crate::api::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestState};
+use crate::api::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestAction, RequestState};
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::count;
 use crate::deletion::facts::request::next_entity;
@@ -61,71 +61,10 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
             ),
         );
     }
-    if spec.r#override.is_none()
-        && let Some((entity, claim)) = first_unprotected(input)
+    if spec.deletes()
+        && let Some(closed) = check_override(input, count <= soft, soft)
     {
-        let snapshot = match &claim.snapshot {
-            ClaimSnapshot::NotReady(name) => format!("its snapshot {name} is not ready"),
-            _ => "it has no snapshot".to_owned(),
-        };
-        let disk = match claim.volume() {
-            Some(_) => "is being deleted",
-            None => "is missing or bound to another PVC",
-        };
-        let claim = &claim.name;
-        return Verdict::closed(
-            Reason::OverrideRequired,
-            format!(
-                "PVC {claim} of {entity} is unprotected because its volume {disk} and {snapshot}; \
-                 to delete it anyway, {}",
-                advice(input, "set spec.override.justification")
-            ),
-        );
-    }
-    if spec.r#override.is_none()
-        && let Some(loss) =
-            first_unretainable(input).or_else(|| stored_data::first_uncopyable(input))
-    {
-        let fix = advice(input, "set spec.override.justification");
-        return Verdict::closed(
-            Reason::OverrideRequired,
-            format!("{loss}; to delete it anyway, {fix}"),
-        );
-    }
-    // Check only the first plan, because the requester cannot foresee what a later plan needs.
-    let is_new = input.state == RequestState::Planning;
-    if spec.r#override.is_none()
-        && is_new
-        && let Some((entity, backend)) = first_cluster_dependency(input)
-    {
-        return Verdict::closed(
-            Reason::OverrideRequired,
-            format!(
-                "{entity} runs a backend that the whole cluster depends on; after it stops, the \
-                 API server will refuse {} ({}); move the backend or, to delete it anyway, {}",
-                backend.requests,
-                backend.name,
-                advice(input, "set spec.override.justification")
-            ),
-        );
-    }
-    if spec.r#override.is_some()
-        && is_new
-        && count <= soft
-        && first_unprotected(input).is_none()
-        && first_cluster_dependency(input).is_none()
-        && !may_lose_external(input)
-        && !stored_data::may_need_override(input)
-    {
-        return Verdict::closed(
-            Reason::OverrideNotNeeded,
-            format!(
-                "this request does not need spec.override, which is only for more than {}, an \
-                 unprotected volume, external data, or a backend that the whole cluster depends \
-                 on; recreate the request without it",
-                counted(soft, kind)
-            ),
-        );
+        return closed;
     }
     let own = spec.max_entities.unwrap_or(soft);
     if count > own {
@@ -140,7 +79,7 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
     let retention = input.head.retention_seconds;
     let (min, max) =
         (input.head.policy.retention.minimum_seconds, input.head.policy.retention.maximum_seconds);
-    if !(min..=max).contains(&retention) {
+    if !(min..=max).contains(&retention) && spec.action() != RequestAction::Release {
         return Verdict::closed(
             Reason::RetentionOutOfBounds,
             format!(
@@ -152,7 +91,8 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
         );
     }
     // Check the rolling limit only before a purge, because it frees up over time.
-    let next = next_entity(&input.plan.entities).filter(|_| input.state == RequestState::Purging);
+    let purges = input.state == RequestState::Purging && spec.deletes();
+    let next = next_entity(&input.plan.entities).filter(|_| purges);
     if let Some(entity) = next.filter(|e| pending_entities(input).any(|(u, _)| u.uid == e.uid))
         && let Some((reason, message)) = rate_limit::blocker(input, entity)
     {
@@ -166,6 +106,79 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
             None => message,
         },
     )
+}
+
+/// Closes the gate if a deletion lacks an override for what it would lose, or has a needless one.
+fn check_override(input: &GateInput<'_>, is_small: bool, soft: i64) -> Option<Verdict> {
+    let spec = &input.facts.request.spec;
+    let kind = spec.target.kind;
+    if spec.r#override.is_none()
+        && let Some((entity, claim)) = first_unprotected(input)
+    {
+        let snapshot = match &claim.snapshot {
+            ClaimSnapshot::NotReady(name) => format!("its snapshot {name} is not ready"),
+            _ => "it has no snapshot".to_owned(),
+        };
+        let disk = match claim.volume() {
+            Some(_) => "is being deleted",
+            None => "is missing or bound to another PVC",
+        };
+        let claim = &claim.name;
+        return Some(Verdict::closed(
+            Reason::OverrideRequired,
+            format!(
+                "PVC {claim} of {entity} is unprotected because its volume {disk} and {snapshot}; \
+                 to delete it anyway, {}",
+                advice(input, "set spec.override.justification")
+            ),
+        ));
+    }
+    if spec.r#override.is_none()
+        && let Some(loss) =
+            first_unretainable(input).or_else(|| stored_data::first_uncopyable(input))
+    {
+        let fix = advice(input, "set spec.override.justification");
+        return Some(Verdict::closed(
+            Reason::OverrideRequired,
+            format!("{loss}; to delete it anyway, {fix}"),
+        ));
+    }
+    // Check only the first plan, because the requester cannot foresee what a later plan needs.
+    let is_new = input.state == RequestState::Planning;
+    if spec.r#override.is_none()
+        && is_new
+        && let Some((entity, backend)) = first_cluster_dependency(input)
+    {
+        return Some(Verdict::closed(
+            Reason::OverrideRequired,
+            format!(
+                "{entity} runs a backend that the whole cluster depends on; after it stops, the \
+                 API server will refuse {} ({}); move the backend or, to delete it anyway, {}",
+                backend.requests,
+                backend.name,
+                advice(input, "set spec.override.justification")
+            ),
+        ));
+    }
+    if spec.r#override.is_some()
+        && is_new
+        && is_small
+        && first_unprotected(input).is_none()
+        && first_cluster_dependency(input).is_none()
+        && !may_lose_external(input)
+        && !stored_data::may_need_override(input)
+    {
+        return Some(Verdict::closed(
+            Reason::OverrideNotNeeded,
+            format!(
+                "this request does not need spec.override, which is only for more than {}, an \
+                 unprotected volume, external data, or a backend that the whole cluster depends \
+                 on; recreate the request without it",
+                counted(soft, kind)
+            ),
+        ));
+    }
+    None
 }
 
 /// Returns the first API backend that requests outside its Site depend on.

@@ -6,7 +6,7 @@ use kube::ResourceExt;
 
 use crate::api::{
     Approval, ConditionStatus, DeletionPolicySpec, DeletionRequest, EntityPhase, Plan, PlanEntity,
-    PlanHead, Reason, RequestState, RetentionWindow, Time,
+    PlanHead, Reason, RequestAction, RequestState, RetentionWindow, Time,
 };
 use crate::cluster::clock_skew;
 use crate::deletion::facts::Facts;
@@ -71,6 +71,7 @@ pub(crate) fn pending<'a>(
 ) -> impl Iterator<Item = (&'a PlanEntity, Option<LiveEntity<'a>>)> {
     plan.entities.iter().filter_map(move |entity| match entity.phase {
         EntityPhase::Purged | EntityPhase::Released => None,
+        EntityPhase::Held if facts.request.spec.action() == RequestAction::Release => None,
         EntityPhase::Purging => {
             let live = facts.live(entity)?;
             (!live.has_started(entity)).then_some((entity, Some(live)))

@@ -10,7 +10,7 @@ mod guard;
 pub(crate) mod input;
 pub(crate) mod rate_limit;
 mod retention;
-mod scope;
+pub(crate) mod scope;
 pub(crate) mod stored_data;
 pub(crate) mod token;
 
@@ -22,7 +22,7 @@ use self::guard::guard_in_place;
 use self::input::{GateInput, Verdict};
 use self::retention::retention_elapsed;
 use self::scope::scope_valid;
-use crate::api::ConditionType;
+use crate::api::{ConditionType, RequestAction};
 
 pub type Gate = (ConditionType, fn(&GateInput<'_>) -> Verdict);
 
@@ -35,6 +35,16 @@ pub const GATES: [Gate; 7] = [
     (ConditionType::RetentionElapsed, retention_elapsed),
     (ConditionType::AlertsClear, alerts_clear),
 ];
+
+/// Returns the gates of an action. A release deletes no data, and an erasure cannot have a backup.
+pub(crate) fn gates_of(action: RequestAction) -> impl Iterator<Item = Gate> {
+    use ConditionType::{AlertsClear, BackedUp, RetentionElapsed};
+    GATES.into_iter().filter(move |(type_, _)| match action {
+        RequestAction::Delete => true,
+        RequestAction::Release => !matches!(type_, BackedUp | RetentionElapsed | AlertsClear),
+        RequestAction::Erase => *type_ != BackedUp,
+    })
+}
 
 #[cfg(test)]
 mod tests;

@@ -26,7 +26,8 @@ pub(super) fn retention_elapsed(input: &GateInput<'_>) -> Verdict {
         return Verdict::closed(
             Reason::WindowRunning,
             format!(
-                "held until {end}; to stop the deletion, cancel the request: {}",
+                "{} until {end}; to stop the deletion, cancel the request: {}",
+                if input.facts.request.spec.deletes() { "held" } else { "the backups are kept" },
                 DeletionRequest::how_to_cancel(&input.facts.request.name_any())
             ),
         );

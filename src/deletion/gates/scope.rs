@@ -2,31 +2,48 @@
 
 use super::input::{GateInput, Verdict, pending_entities};
 use crate::api::format::counted;
-use crate::api::{PlanEntity, Reason};
-use crate::deletion::facts::{PriorPurge, count};
+use crate::api::{PlanEntity, Reason, RequestAction};
+use crate::deletion::facts::{Facts, PriorPurge, count};
 use crate::deletion::plan::digest::leaf_digest;
 
 pub(super) fn scope_valid(input: &GateInput<'_>) -> Verdict {
-    if let PriorPurge::Yes(why) = &input.facts.prior_purge {
-        return Verdict::closed(Reason::PurgedBefore, why.clone());
+    match &input.facts.prior_purge {
+        PriorPurge::Yes(why) => return Verdict::closed(Reason::PurgedBefore, why.clone()),
+        PriorPurge::LegalHold(why) => return Verdict::closed(Reason::LegalHold, why.clone()),
+        PriorPurge::No | PriorPurge::Unknown(_) => {}
     }
+    let request = &input.facts.request;
     for (entity, live) in pending_entities(input) {
+        if request.spec.action() == RequestAction::Erase {
+            match check_erasable(input.facts, entity) {
+                Ok(()) => continue,
+                Err((reason, why)) => return Verdict::closed(reason, why),
+            }
+        }
         let Some(live) = live else {
             let message = format!("the planned {entity} (UID {}) no longer exists", entity.uid);
             return Verdict::closed(Reason::PlanChanged, message);
         };
-        let planned = live.planned();
+        let planned = live.planned_for(&request.spec);
         if leaf_digest(&planned) != leaf_digest(entity) {
             let what = difference(entity, &planned);
             let message = format!("{entity} differs from the plan: {what}");
             return Verdict::closed(Reason::PlanChanged, message);
         }
-        if let Some(why) = live.inactive_reason(&input.facts.request_uid()) {
-            return Verdict::closed(Reason::EntityNotActive, format!("{entity} {why}"));
+        if let Some((reason, why)) = live.blocker(request) {
+            return Verdict::closed(reason, format!("{entity} {why}"));
         }
     }
     let message = format!("{}, as planned", counted(input.plan.entities.len(), "entity"));
     Verdict::open(Reason::ScopeValid, message)
+}
+
+/// Checks that the planned purge is still the last thing that happened to the entity's ID.
+pub(crate) fn check_erasable(facts: &Facts, entity: &PlanEntity) -> Result<(), (Reason, String)> {
+    match facts.erasable(&entity.id)?.purge.uid == entity.uid {
+        true => Ok(()),
+        false => Err((Reason::PlanChanged, format!("{entity} was restored and purged again"))),
+    }
 }
 
 /// Describes the first field covered by the digest that differs.

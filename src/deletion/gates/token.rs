@@ -1,9 +1,9 @@
-//! The token that permits the purge of an entity. Only this module can create one. Pure.
+//! The tokens that permit a purge, a release or an erasure. Only this module can create one. Pure.
 
 use super::input::GateInput;
 use super::rate_limit::Reservation;
-use super::{GATES, rate_limit};
-use crate::api::{DeletionPhase, EntityPhase, PlanEntity, RequestState};
+use super::{GATES, gates_of, rate_limit};
+use crate::api::{DeletionPhase, EntityPhase, PlanEntity, RequestAction, RequestState};
 use crate::deletion::facts::ArchiveState;
 use crate::deletion::facts::backup::backup_is_current;
 
@@ -39,7 +39,8 @@ fn may_begin(input: &GateInput<'_>, entity: &PlanEntity) -> bool {
     let open = GATES.iter().all(|(_, gate)| gate(input).is_open());
     let in_wave = entity.wave.is_some();
     let current = backup_is_current(live) && live.site().archive == ArchiveState::Readable;
-    input.state == RequestState::Purging && planned && held && in_wave && current && open
+    let purges = input.state == RequestState::Purging && input.facts.request.spec.deletes();
+    purges && planned && held && in_wave && current && open
 }
 
 /// Permits the completion of a purge whose first DELETE was sent, because a partly deleted entity
@@ -49,6 +50,30 @@ pub fn finish(input: &GateInput<'_>, entity: &PlanEntity) -> Option<PurgeToken> 
     let live = input.facts.live(entity)?;
     let deletion = live.deletion_by(&input.facts.request_uid())?;
     let started = deletion.phase == DeletionPhase::Purging && entity.phase == EntityPhase::Purging;
-    (started && input.state == RequestState::Purging && live.has_started(entity))
+    let may_continue = input.state == RequestState::Purging && live.legal_hold().is_none();
+    (started && may_continue && live.has_started(entity))
         .then(|| PurgeToken { entity_uid: entity.uid.clone() })
+}
+
+/// Permits the steps that release one Site from Reprieve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReleaseToken(());
+
+/// Permits the order to erase the backups of one purged Site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EraseToken(());
+
+/// A Site enters the phase `Held` of a release only while all gates are open. From then on, only a
+/// legal hold stops its release.
+pub(crate) fn permit_release(input: &GateInput<'_>, entity: &PlanEntity) -> Option<ReleaseToken> {
+    let releases = input.facts.request.spec.action() == RequestAction::Release;
+    let is_free = input.facts.live(entity)?.legal_hold().is_none();
+    (releases && is_free && entity.phase == EntityPhase::Held).then_some(ReleaseToken(()))
+}
+
+pub(crate) fn permit_erasure(input: &GateInput<'_>) -> Option<EraseToken> {
+    let action = input.facts.request.spec.action();
+    let open = gates_of(action).all(|(_, gate)| gate(input).is_open());
+    let erases = action == RequestAction::Erase && input.state == RequestState::Purging;
+    (erases && open).then_some(EraseToken(()))
 }

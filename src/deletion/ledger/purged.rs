@@ -8,6 +8,7 @@ use crate::cluster::{Context, Error, Result};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::first_requester;
 use crate::deletion::facts::{Facts, PriorPurge, count};
+use crate::store::ledger::PurgeDetails;
 use crate::store::{Identity, Purge, Store, ledger};
 
 /// Whether the purge of an entity has started and must be finished regardless of the ledger. The
@@ -18,17 +19,20 @@ pub(crate) fn purge_started(entity: &PlanEntity, live: LiveEntity<'_>) -> bool {
 
 /// Checks whether the ledger shows that this request already purged this intact entity. After an
 /// etcd restore, an executed request appears pending. It must not purge the restored entity again.
+/// Such a restore can also remove a legal hold from the Site, so this reads the store's record of it.
 pub(crate) async fn find_prior_purge(
     store: &Store,
     request_uid: &str,
     entity: &PlanEntity,
+    site_id: &str,
 ) -> PriorPurge {
     // Only the owner of the store can record a purge, so no other cluster may begin one.
     if let Err(error) = store.check_writable() {
         return PriorPurge::Unknown(error.to_string());
     }
-    let found = match store.purges_of(&entity.id).await {
-        Ok(found) => found,
+    let found = match tokio::try_join!(store.purges_of(&entity.id), store.legal_hold(site_id)) {
+        Ok((_, Some(hold))) => return PriorPurge::LegalHold(hold),
+        Ok((found, None)) => found,
         Err(error) => return PriorPurge::Unknown(error.to_string()),
     };
     let own = |purge: &&Purge| purge.uid == entity.uid && purge.request_uid == request_uid;
@@ -81,6 +85,14 @@ pub(crate) async fn record_purge(
         }),
         external: entity.external.clone(),
         external_count: Some(entity.external_count).filter(|n| *n > count(entity.external.len())),
+        details: PurgeDetails {
+            released: !request.spec.deletes(),
+            tenant: Some(entity.tenant.clone()),
+            reason: Some(request.spec.reason.clone()),
+            ticket: request.spec.ticket.clone(),
+            policy: plan.head.as_ref().map(|head| head.policy_name.clone()),
+            namespaces: entity.namespaces.iter().map(|it| it.name.clone()).collect(),
+        },
     };
     let recorded = store.record_purge(&purge).await;
     recorded.map_err(|error| Error::other(format!("record the purge of {}", entity.name), error))

@@ -29,21 +29,22 @@ pub(crate) use self::memory::Memory;
 use self::scope::{ScopeFacts, observe_planned, observe_scope};
 use crate::api::{
     DeletionPhase, DeletionPolicy, DeletionPolicySpec, DeletionRequest, EntityPhase, PlanEntity,
-    RequestState, RestoreDrill, TargetKind, Time, names,
+    RequestAction, RequestState, RestoreDrill, TargetKind, Time, names,
 };
 use crate::cluster::{
-    Context, During, GuardState, ObjectVersion, ProbeTargets, Result, api_server_time, chain,
-    observe_guard,
+    Context, During, Error, GuardState, ObjectVersion, ProbeTargets, Result, api_server_time,
+    chain, lookup, observe_guard,
 };
 use crate::deletion::facts::request::{
     end_requested, next_entity, purging_entity, recorded_ending,
 };
 use crate::deletion::facts::{
-    AppFacts, Facts, PolicyFacts, PriorPurge, SiteFacts, app_key, stored_data,
+    AppFacts, Facts, PolicyFacts, PriorPurge, SiteFacts, app_key, erasable, stored_data,
 };
 use crate::deletion::gates;
 use crate::deletion::gates::alerts::observed_cancelling_alert;
 use crate::deletion::ledger::{purged, rate_limit};
+use crate::deletion::plan::can_fit;
 use crate::store::Store;
 
 /// Reads the facts for a request. Returns `None` if the request does not exist. If this fails, no
@@ -60,6 +61,9 @@ pub(crate) async fn observe(
     let Some(request) = requests.get_opt(name).await.during(operation)? else {
         return Ok(None);
     };
+    if request.spec.action() == RequestAction::Erase && !request.has_ended() {
+        return observe_erasure(ctx, store, memory, request).await.map(Some);
+    }
     if let Some(mut facts) = purging_entity::read(ctx, store, memory, &request).await? {
         if let Some(entity) = purging_entity(&request) {
             archive::check(ctx, store, memory, &mut facts, entity).await;
@@ -147,6 +151,40 @@ pub(crate) async fn observe(
     Ok(Some(facts))
 }
 
+/// Reads the facts for a request with the action `Erase`, whose targets exist only in the store.
+async fn observe_erasure(
+    ctx: &Context,
+    store: &Store,
+    memory: &Memory,
+    request: DeletionRequest,
+) -> Result<Facts> {
+    let status = request.status.clone().unwrap_or_default();
+    let mut facts = Facts::of(request, ctx.now());
+    // A cancel must work while the store is unavailable, unless an order may have been stored.
+    let ends = end_requested(&facts.request) && status.state != Some(RequestState::Purging);
+    if !ends {
+        let ids = &facts.request.spec.target.ids;
+        // A plan with more IDs is refused, so they need not be read.
+        for id in ids.iter().take_while(|_| can_fit(ids.len())) {
+            let failed = |error| Error::other(format!("read the records of ID {id}"), error);
+            facts
+                .purged
+                .extend(store.purged_site(id).await.map_err(failed)?.map(|it| (id.clone(), it)));
+        }
+        facts.holders = lookup(&ctx.client, ids).await?;
+        facts.others = scope::other_requests(ctx, &facts.request).await?;
+        let head = status.plan.as_ref().and_then(|plan| plan.head.as_ref());
+        let names = facts.purged.values().map(|site| erasable::policy_name(site).to_owned());
+        let names: Vec<String> = names.chain(head.map(|head| head.policy_name.clone())).collect();
+        facts.policies = read_policies(ctx, facts.sites.values(), names).await?;
+        facts.guard = observe_guard(ctx, &probe_targets(&facts.request, &facts.sites, &[])).await?;
+        let (plan, is_due) = (status.plan.as_ref(), status.state == Some(RequestState::Purging));
+        facts.alerts = memory.sources.query_for_plan(ctx, plan, &facts.policies, is_due).await;
+    }
+    facts.api_time = api_server_time(&ctx.client).await?;
+    Ok(facts)
+}
+
 /// Performs the slow reads for the next entity: its live objects, its backup and the store's
 /// ledger. A failed read closes a gate instead of failing the reconcile, so that cancellations and
 /// alerts are still processed.
@@ -191,9 +229,9 @@ async fn compare(
         }
         return;
     }
-    if facts.live(next).is_some_and(|live| !purged::purge_started(next, live)) {
-        let uid = facts.request_uid();
-        let lookup = async { Ok(purged::find_prior_purge(store, &uid, next).await) };
+    if let Some(live) = facts.live(next).filter(|live| !purged::purge_started(next, *live)) {
+        let (uid, site_id) = (facts.request_uid(), live.site().site.spec.id.clone());
+        let lookup = async { Ok(purged::find_prior_purge(store, &uid, next, &site_id).await) };
         let result = with_cancellation(ctx, &memory.sources, facts, lookup).await;
         facts.prior_purge = result.unwrap_or_else(|error| PriorPurge::Unknown(chain(&error)));
     }
@@ -228,12 +266,12 @@ async fn read_last_drill(ctx: &Context) -> Result<Option<Time>> {
 async fn read_policies<'a>(
     ctx: &Context,
     sites: impl Iterator<Item = &'a SiteFacts>,
-    planned: Option<String>,
+    more: impl IntoIterator<Item = String>,
 ) -> Result<BTreeMap<String, PolicyFacts>> {
     let api: Api<DeletionPolicy> = Api::all(ctx.client.clone());
     let mut all = BTreeMap::new();
     let named = sites.map(|s| s.site.spec.policy_ref.name.clone());
-    let names: BTreeSet<String> = named.chain(planned).collect();
+    let names: BTreeSet<String> = named.chain(more).collect();
     for name in names {
         let live = api.get_opt(&name).await.during(format!("read DeletionPolicy {name}"))?;
         let policy = match live {

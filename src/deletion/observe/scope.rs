@@ -176,7 +176,10 @@ fn add(holders: &mut HashMap<String, Vec<EntityRef>>, more: HashMap<String, Vec<
     }
 }
 
-async fn other_requests(ctx: &Context, own: &DeletionRequest) -> Result<Vec<OpenRequest>> {
+pub(super) async fn other_requests(
+    ctx: &Context,
+    own: &DeletionRequest,
+) -> Result<Vec<OpenRequest>> {
     let api: Api<DeletionRequest> = Api::all(ctx.client.clone());
     let list = api.list(&ListParams::default()).await.during("list DeletionRequests")?;
     Ok(list

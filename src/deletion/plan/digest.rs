@@ -47,6 +47,7 @@ fn leaf(entity: &PlanEntity) -> Value {
         unprotected: _,
         stored_claims: _,
         stored_bytes: _,
+        backups: _,
         disks: _,
         external: _,
         external_count: _,

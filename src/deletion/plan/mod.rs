@@ -9,13 +9,15 @@ use serde_json::json;
 
 use crate::api::format::{counted, listed};
 use crate::api::{
-    PlanEntity, PlanTotals, Reason, Refusal, RefusalCount, Target, TargetKind, names,
+    PlanEntity, PlanTotals, Reason, Refusal, RefusalCount, RequestAction, Target, TargetKind, names,
 };
 use crate::cluster::EntityRef;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{just_confirmed, requester};
-use crate::deletion::facts::{Facts, OpenRequest, PolicyFacts, count};
+use crate::deletion::facts::{Facts, OpenRequest, PolicyFacts, count, erasable};
 
+/// How far ahead `notBeforeTime` can be. A later date is most likely a typing error.
+const MAX_DATE_SECONDS: i64 = 5 * 366 * 86_400;
 /// The maximum number of refused IDs that the status lists. The rest are only counted.
 const REFUSALS_SHOWN: usize = 20;
 /// The maximum number of volumes and workloads that a plan lists, to keep the status small.
@@ -60,11 +62,17 @@ pub(crate) fn scope(facts: &Facts) -> Result<Scope, Refused> {
         // The schema rejects this too. An empty list must never select everything.
         return Err(refuse_request(Reason::UnknownId, "the list of IDs is empty"));
     }
-    if are_too_many(&facts.holders, target) {
+    let erases = facts.request.spec.action() == RequestAction::Erase;
+    if are_too_many(&facts.holders, target) || erases && !can_fit(ids.len()) {
         return Err(too_large(ids.len(), ids.len() * MIN_ENTITY_BYTES, None));
     }
+    check_date(facts)?;
     for id in ids {
-        match entity(facts, target.kind, id) {
+        let found = match facts.request.spec.action() {
+            RequestAction::Delete | RequestAction::Release => entity(facts, target.kind, id),
+            RequestAction::Erase => purged_entity(facts, id),
+        };
+        match found {
             Ok((entity, policy)) => {
                 policies.insert(&policy.name, policy);
                 entities.push(entity);
@@ -102,6 +110,17 @@ pub(crate) fn scope(facts: &Facts) -> Result<Scope, Refused> {
             ))
         }
     }
+}
+
+/// Compares with the creation time, so that the date of an open request can pass.
+fn check_date(facts: &Facts) -> Result<(), Refused> {
+    let Some(date) = facts.request.spec.not_before_time else { return Ok(()) };
+    let problem = match date.seconds_since(facts.created().unwrap_or(facts.api_time)) {
+        ..0 => "in the past",
+        0..=MAX_DATE_SECONDS => return Ok(()),
+        _ => "more than five years ahead",
+    };
+    Err(refuse_request(Reason::InvalidDate, &format!("spec.notBeforeTime {date} is {problem}")))
 }
 
 /// Resolves an ID to exactly one entity of the declared kind.
@@ -185,31 +204,66 @@ fn entity<'a>(
             format!("{} is not the entity whose deletion bypassed the guard", holder.describe());
         return Err((Reason::EntityNotActive, message));
     }
-    if let Some(why) = live.inactive_reason(&facts.request_uid()) {
-        return Err((Reason::EntityNotActive, format!("{} {why}", holder.describe())));
+    if let Some((reason, why)) = live.blocker(&facts.request) {
+        return Err((reason, format!("{} {why}", holder.describe())));
     }
-    let site = live.site();
-    let name = &site.site.spec.policy_ref.name;
-    let Some(policy) = facts.policies.get(name) else {
-        let message = format!(
-            "{} refers to DeletionPolicy {name:?}, which does not exist",
-            holder.describe()
-        );
-        return Err((Reason::PolicyNotFound, message));
-    };
-    Ok((live.planned(), policy))
+    let site = &live.site().site;
+    let planned = live.planned_for(&facts.request.spec);
+    if let Some(named) = &facts.request.spec.namespaces {
+        check_namespaces(named, &planned, &site.namespace_names())
+            .map_err(|why| (Reason::InvalidNamespace, why))?;
+    }
+    Ok((planned, policy(facts, &site.spec.policy_ref.name, &holder.describe())?))
+}
+
+/// Checks that a release names only namespaces of the Site, and leaves it at least one.
+fn check_namespaces(named: &[String], site: &PlanEntity, all: &[String]) -> Result<(), String> {
+    let is_known = |name| all.contains(name) || site.namespaces.iter().any(|it| it.name == *name);
+    match named.iter().find(|name| !is_known(name)) {
+        Some(name) => Err(format!("{site} has no namespace {name:?}; it has {}", all.join(", "))),
+        None if all.iter().all(|name| named.contains(name)) => {
+            Err(format!("{site} would have no namespace left; release the whole Site instead"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Plans the erasure of the backups of this ID, or returns why they must be kept.
+fn purged_entity<'a>(
+    facts: &'a Facts,
+    id: &str,
+) -> Result<(PlanEntity, &'a PolicyFacts), (Reason, String)> {
+    let site = facts.erasable(id)?;
+    let planned = erasable::planned(site);
+    let covers =
+        |other: &&OpenRequest| is_older(other, facts) && other.target.ids.iter().any(|it| it == id);
+    if let Some(other) = facts.others.iter().find(covers) {
+        let message =
+            format!("{planned} is already covered by the open DeletionRequest {}", other.name);
+        return Err((Reason::InOtherRequest, message));
+    }
+    let policy = policy(facts, erasable::policy_name(site), &planned.to_string())?;
+    Ok((planned, policy))
+}
+
+fn policy<'a>(facts: &'a Facts, name: &str, of: &str) -> Result<&'a PolicyFacts, (Reason, String)> {
+    let message = || format!("{of} refers to DeletionPolicy {name:?}, which does not exist");
+    facts.policies.get(name).ok_or_else(|| (Reason::PolicyNotFound, message()))
+}
+
+/// A draft queues behind every confirmed request, whatever its age. Otherwise, confirming an old
+/// draft would displace a request that people are already approving.
+fn is_older(other: &OpenRequest, facts: &Facts) -> bool {
+    let own = &facts.request;
+    let queued = (own.spec.draft, just_confirmed(own), facts.created(), &facts.request_uid());
+    (false, other.just_confirmed, other.created, &other.uid) < queued
 }
 
 /// Whether an older open request covers this entity, one of a Site's Apps, or an App's Site.
 fn contains(other: &OpenRequest, facts: &Facts, id: &str, live: LiveEntity<'_>) -> bool {
-    // A draft queues behind every confirmed request, whatever its age. Otherwise, confirming an old
-    // draft would displace a request that people are already approving.
-    let own = &facts.request;
-    let queued = (own.spec.draft, just_confirmed(own), facts.created(), &facts.request_uid());
-    let older = (false, other.just_confirmed, other.created, &other.uid) < queued;
     let has = |id: &str| other.target.ids.iter().any(|i| i == id);
     let site = live.site();
-    older
+    is_older(other, facts)
         && match (live, other.target.kind) {
             (LiveEntity::Site(_), TargetKind::Site) | (LiveEntity::App(..), TargetKind::App) => {
                 has(id)

@@ -2,7 +2,7 @@
 //! reveal a wrong ID. Pure.
 
 use crate::api::format::{counted, duration, listed, quoted};
-use crate::api::{Plan, PlanEntity, TargetKind};
+use crate::api::{DeletionRequestSpec, Plan, PlanEntity, RequestAction, TargetKind};
 use crate::deletion::facts::count;
 use crate::deletion::plan::{NAMES_SHOWN, totals};
 
@@ -22,14 +22,41 @@ pub(crate) fn names(entities: &[PlanEntity]) -> String {
     listed(&entities.iter().map(name).collect::<Vec<_>>(), NAMES_SHOWN)
 }
 
-/// Describes which tenants an approval affects and how long the deletion can be cancelled.
+/// Describes which tenants an approval affects and how long the request can be cancelled.
 pub(crate) fn tenants_and_retention(plan: &Plan) -> String {
-    let held = plan.head.as_ref().map_or(0, |head| head.retention_seconds);
-    format!("{}, held for {} once approved", names(&plan.entities), duration(held))
+    let head = plan.head.as_ref();
+    let (names, window) =
+        (names(&plan.entities), duration(head.map_or(0, |it| it.retention_seconds)));
+    let terms = match head.and_then(|head| head.action).unwrap_or_default() {
+        RequestAction::Delete => format!("held for {window} once approved"),
+        RequestAction::Release => "released from Reprieve once approved".to_owned(),
+        RequestAction::Erase => format!("backups erased {window} after the approval"),
+    };
+    match head.and_then(|head| head.not_before_time) {
+        Some(date) => format!("{names}, {terms}, not before {date}"),
+        None => format!("{names}, {terms}"),
+    }
 }
 
-/// Describes the size of a plan: `2 Sites with 2 namespaces, 1 App and 9 objects`.
-pub(crate) fn size(kind: TargetKind, entities: &[PlanEntity]) -> String {
+/// Describes what a request does: `delete 2 Sites with 2 namespaces, 1 App and 9 objects`.
+pub(crate) fn effect(spec: &DeletionRequestSpec, entities: &[PlanEntity]) -> String {
+    let (totals, sites) = (totals(entities), counted(entities.len(), "Site"));
+    match (spec.action(), &spec.namespaces) {
+        (RequestAction::Delete, _) => format!("delete {}", size(spec.target.kind, entities)),
+        (RequestAction::Release, Some(some)) => {
+            format!("release the namespaces {}", some.join(", "))
+        }
+        (RequestAction::Release, None) => {
+            format!("release {sites} with {}", counted(totals.namespaces, "namespace"))
+        }
+        (RequestAction::Erase, _) => {
+            let backups: i64 = entities.iter().map(|entity| entity.backups).sum();
+            format!("erase {} of {sites}", counted(backups, "backup"))
+        }
+    }
+}
+
+fn size(kind: TargetKind, entities: &[PlanEntity]) -> String {
     let totals = totals(entities);
     // Zero means that the Site was not counted, because the Site object itself counts as one.
     let unknown = entities.iter().any(|e| e.kind == TargetKind::Site && e.objects == 0);

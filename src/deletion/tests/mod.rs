@@ -1,6 +1,7 @@
 //! Tests that span planning, gates and decisions, with the fixtures and the simulator that all
 //! deletion unit tests share.
 
+mod action_tests;
 mod backup_tests;
 mod cancel_tests;
 mod final_snapshot_tests;

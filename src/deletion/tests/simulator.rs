@@ -278,6 +278,9 @@ impl Simulator {
                 live.site.status.get_or_insert_default().deletion = Some(deletion.clone());
                 self.touch(|f| Some(&mut f.sites.get_mut(&site.name)?.site.metadata));
             }
+            Effect::Unmanage(..) | Effect::OrderErasure(..) | Effect::WakeErasure => {
+                panic!("{effect:?} is not part of a deletion")
+            }
             Effect::Edit(edit) => self.edit(edit)?,
             Effect::Release(entity) => self.release(facts, &entity.precondition)?,
             Effect::Reserve { ledger: read, text } => {

@@ -11,11 +11,13 @@ const READ: &[&str] = &["get", "list", "watch"];
 
 /// Returns the ClusterRoles for users.
 ///
-/// - `reprieve-viewer` reads all Reprieve kinds and the health of the operator and the guard. Every
+/// - `reprieve-viewer` reads all Reprieve kinds, events, and the health of the operator and the guard. Every
 ///   other role includes these permissions.
 /// - `reprieve-requester` requests and cancels deletions.
 /// - `reprieve-approver` approves and rejects deletions.
-/// - `reprieve-restorer` runs backups, restores and drills.
+/// - `reprieve-restorer` runs backups, restores and drills, and cancels deletions.
+/// - `reprieve-site-admin` creates and edits Sites, and adopts namespaces.
+/// - `reprieve-legal` places and lifts legal holds.
 /// - `reprieve-policy-admin` manages DeletionPolicies and Notifiers, and upgrades the CRDs.
 ///
 /// No role needs permission to delete a Site.
@@ -39,16 +41,50 @@ pub fn user_roles() -> Vec<ClusterRole> {
         ),
         role(
             "reprieve-restorer",
-            "Restore Sites and Apps, cancel restores, run drills, create backups and release held \
-             backups.",
+            "Restore Sites and Apps, cancel restores, run drills, create backups, release held \
+             backups and cancel DeletionRequests.",
             &[
+                ("deletionrequests", &["patch"]),
                 ("backups", &["create", "patch"]),
                 ("restores", &["create", "patch", "update", "delete"]),
                 ("restoredrills", &["create", "patch", "update", "delete"]),
             ],
         ),
+        site_admin(),
+        role(
+            "reprieve-legal",
+            "Place and lift legal holds. The guard denies other changes to Sites.",
+            &[("sites", &["patch", names::VERB_LIFT_HOLD])],
+        ),
         policy_admin(),
     ]
+}
+
+/// `adopt` annotates namespaces, and lists the labels of their objects to find other tenants.
+fn site_admin() -> ClusterRole {
+    let mut role = role(
+        "reprieve-site-admin",
+        "Create and edit Sites, and adopt namespaces. Hooks run Jobs in the namespaces of a Site, so \
+         this role gives control over every tenant.",
+        &[("sites", &["create", "patch", "update"])],
+    );
+    role.rules.get_or_insert_default().extend([
+        rule("", &["namespaces"], &["get", "list", "patch"]),
+        rule("", &["configmaps", "persistentvolumeclaims", "services"], &["list"]),
+        rule("apps", &["daemonsets", "deployments", "statefulsets"], &["list"]),
+        rule("batch", &["cronjobs"], &["list"]),
+    ]);
+    role
+}
+
+fn rule(group: &str, resources: &[&str], verbs: &[&str]) -> PolicyRule {
+    let owned = |all: &[&str]| all.iter().map(|it| (*it).to_owned()).collect();
+    PolicyRule {
+        api_groups: Some(owned(&[group])),
+        resources: Some(owned(resources)),
+        verbs: owned(verbs),
+        ..PolicyRule::default()
+    }
 }
 
 /// The `upgrade` verb only satisfies the guard. To change a CRD, a user also needs ordinary write
@@ -57,34 +93,28 @@ fn policy_admin() -> ClusterRole {
     let verbs = &["create", "patch", "update", "delete", names::VERB_WEAKEN];
     let mut role = role(
         "reprieve-policy-admin",
-        "Manage Notifiers and DeletionPolicies, including weakening a policy. Grants the upgrade \
-         verb for the Reprieve CRDs.",
-        &[("deletionpolicies", verbs), ("notifiers", &["create", "patch", "update", "delete"])],
+        "Manage Notifiers and DeletionPolicies, including weakening a policy. Delete completed \
+         DeletionRequests. Grants the upgrade verb for the Reprieve CRDs.",
+        &[
+            ("deletionpolicies", verbs),
+            ("notifiers", &["create", "patch", "update", "delete"]),
+            ("deletionrequests", &["delete", names::VERB_DELETE_TOMBSTONE]),
+        ],
     );
-    let upgrade = PolicyRule {
-        api_groups: Some(vec!["apiextensions.k8s.io".to_owned()]),
-        resources: Some(vec!["customresourcedefinitions".to_owned()]),
-        verbs: vec![names::VERB_UPGRADE.to_owned()],
-        ..PolicyRule::default()
-    };
+    let upgrade =
+        rule("apiextensions.k8s.io", &["customresourcedefinitions"], &[names::VERB_UPGRADE]);
     role.rules.get_or_insert_default().push(upgrade);
     role
 }
 
-/// Rules for checking that the operator is running and that the guard's bindings exist.
-fn health() -> [PolicyRule; 2] {
-    let rule =
-        |group: &str, resource: &str, names: Option<Vec<String>>, verbs: &[&str]| PolicyRule {
-            api_groups: Some(vec![group.to_owned()]),
-            resources: Some(vec![resource.to_owned()]),
-            resource_names: names,
-            verbs: verbs.iter().map(|verb| (*verb).to_owned()).collect(),
-            ..PolicyRule::default()
-        };
-    let lease = Some(vec![names::LEASE.to_owned(), names::STORE_LEASE.to_owned()]);
+/// Rules for reading events, and for checking that the operator is running and the guard exists.
+fn health() -> [PolicyRule; 4] {
+    let resource_names = Some(vec![names::LEASE.to_owned(), names::STORE_LEASE.to_owned()]);
     [
-        rule("coordination.k8s.io", "leases", lease, &["get"]),
-        rule("admissionregistration.k8s.io", "validatingadmissionpolicybindings", None, READ),
+        PolicyRule { resource_names, ..rule("coordination.k8s.io", &["leases"], &["get"]) },
+        rule("admissionregistration.k8s.io", &["validatingadmissionpolicybindings"], READ),
+        rule("", &["events"], READ),
+        rule("events.k8s.io", &["events"], READ),
     ]
 }
 
@@ -101,12 +131,7 @@ fn role(name: &str, description: &str, more: &[(&str, &[&str])]) -> ClusterRole 
         },
         rules: Some(
             rules
-                .map(|(resource, verbs)| PolicyRule {
-                    api_groups: Some(vec![names::GROUP.to_owned()]),
-                    resources: Some(vec![resource.to_owned()]),
-                    verbs: verbs.iter().map(|verb| (*verb).to_owned()).collect(),
-                    ..PolicyRule::default()
-                })
+                .map(|(resource, verbs)| rule(names::GROUP, &[resource], verbs))
                 .chain(health())
                 .collect(),
         ),

@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 39] {
+fn constants() -> [(&'static str, String); 43] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -35,6 +35,10 @@ fn constants() -> [(&'static str, String); 39] {
         text("$ANNOTATION_RECORD", names::ANNOTATION_RECORD),
         text("$ANNOTATION_RESTORE", names::ANNOTATION_RESTORE),
         text("$ANNOTATION_REQUESTED_BY", names::ANNOTATION_REQUESTED_BY),
+        text("$ANNOTATION_CANCELLED_BY", names::ANNOTATION_CANCELLED_BY),
+        text("$ANNOTATION_LEGAL_HOLD", names::ANNOTATION_LEGAL_HOLD),
+        text("$VERB_LIFT_HOLD", names::VERB_LIFT_HOLD),
+        text("$VERB_DELETE_TOMBSTONE", names::VERB_DELETE_TOMBSTONE),
         text("$APPROVAL_PREFIX", names::APPROVAL_PREFIX),
         text("$REJECTION_PREFIX", names::REJECTION_PREFIX),
         text("$ANNOTATION_REJECTION_REASON", names::ANNOTATION_REJECTION_REASON),

@@ -7,7 +7,7 @@ use crate::guard::policy;
 
 const CREATE_UPDATE: &[&str] = &["CREATE", "UPDATE"];
 
-/// Only the operator can delete a Site or App, and only in the phase `Purging`.
+/// Only the operator can delete a Site or App, and only in the phase `Purging` or `Releasing`.
 ///
 /// The namespace controller can delete an App in a terminating namespace once the operator has
 /// removed the App's finalizer. Otherwise a namespace whose deletion bypassed the gates would stay
@@ -49,12 +49,21 @@ pub(super) fn delete_entities() -> GuardPolicy {
             ),
         ],
         checks: &[Check {
+            what: "DELETE of a Site under a legal hold, or of one of its Apps, by the operator",
+            who: "nobody",
+            allow: "!variables.isOperator || (request.kind.kind == 'Site'
+                ? dyn(oldObject.spec).?legalHold.?reason.orValue('') == ''
+                : !('$ANNOTATION_LEGAL_HOLD' in namespaceObject.metadata.?annotations.orValue({})))",
+            message: "the Site is under a legal hold",
+            explain: "variables.what + ' cannot be deleted, because of a legal hold. To list the holds: \
+                 kubectl reprieve legal-hold'",
+        }, Check {
             what: "DELETE of a Site or an App",
-            who: "the operator, in the phase `Purging`; the namespace controller, for an App \
+            who: "the operator, in the phase `Purging` or `Releasing`; the namespace controller, for an App \
                  without the finalizer in a terminating namespace; any user, if the object has a \
                  duplicate ID and never owned anything",
-            allow: "(variables.isOperator && variables.phase == 'Purging') || variables.letGo
-                || variables.emptyDuplicate",
+            allow: "(variables.isOperator && variables.phase in ['Purging', 'Releasing'])
+                || variables.letGo || variables.emptyDuplicate",
             message: "Sites and Apps can be deleted only through a DeletionRequest",
             explain: r#"variables.request != ''
                 ? variables.what + ' can be deleted only by the operator, after DeletionRequest '

@@ -10,6 +10,7 @@ mod defaults;
 mod definition;
 mod drills;
 mod entities;
+mod legal_hold;
 mod literal;
 mod namespaces;
 mod requests;
@@ -41,6 +42,8 @@ pub fn policies() -> Vec<GuardPolicy> {
         drills::restores(),
         requests::approvals(),
         requests::requested_by(),
+        requests::tombstones(),
+        legal_hold::legal_hold(),
         requests::set_requested_by(),
         defaults::set_defaults(),
         weaken::weaken(),

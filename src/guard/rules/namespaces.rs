@@ -34,6 +34,14 @@ pub(super) fn delete_namespaces() -> GuardPolicy {
                      follow docs/uninstall.md'",
             },
             Check {
+                what: "DELETE of a namespace of a Site under a legal hold",
+                who: "nobody",
+                allow: "!('$ANNOTATION_LEGAL_HOLD' in oldObject.metadata.?annotations.orValue({}))",
+                message: "the namespace is under a legal hold",
+                explain: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a \
+                     legal hold. To list the holds: kubectl reprieve legal-hold'",
+            },
+            Check {
                 what: "DELETE of a drill's scratch namespace",
                 who: "the operator",
                 allow: "'$LABEL_SITE' in variables.labels || !('$LABEL_DRILL' in variables.labels)
@@ -140,6 +148,27 @@ pub(super) fn marks() -> GuardPolicy {
                      deletion bypassed the guard. To check the progress: kubectl describe site ' \
                      + variables.labels[?'$LABEL_SITE'].orValue('<name>') + '. See \
                      docs/runbooks/unexpected-delete.md'",
+            },
+            Check {
+                what: "Setting, changing or removing the annotation `reprieve.dev/legal-hold` on a \
+                     namespace",
+                who: "the operator",
+                allow: "variables.isOperator
+                    || variables.annotationsBefore[?'$ANNOTATION_LEGAL_HOLD']
+                        == variables.annotations[?'$ANNOTATION_LEGAL_HOLD']",
+                message: "only the operator can change the annotation that marks a legal hold",
+                explain: "'the annotation $ANNOTATION_LEGAL_HOLD of namespace ' + object.metadata.name \
+                     + ' can be changed only by the operator. To place or lift a hold, see: kubectl \
+                     reprieve legal-hold --help'",
+            },
+            Check {
+                what: "Removing the label `reprieve.dev/site` from a namespace under a legal hold",
+                who: "nobody",
+                allow: "!('$ANNOTATION_LEGAL_HOLD' in variables.annotationsBefore)
+                    || !('$LABEL_SITE' in variables.labelsBefore) || '$LABEL_SITE' in variables.labels",
+                message: "a namespace under a legal hold cannot be released",
+                explain: "'namespace ' + object.metadata.name + ' cannot be released, because of a \
+                     legal hold. To list the holds: kubectl reprieve legal-hold'",
             },
             Check {
                 what: "`/finalize` of a site namespace",

@@ -1,4 +1,4 @@
-//! Rules for the approvals, the rejections and the requester of a DeletionRequest.
+//! Rules for the approvals, rejections, requester, cancellation and record of a DeletionRequest.
 
 use super::definition::{ANNOTATIONS_AFTER, ANNOTATIONS_BEFORE, Check, Match, Mutator, Policy};
 use crate::api::names;
@@ -15,6 +15,13 @@ const ANNOTATION_WRITES: [Match; 1] = [Match {
 /// Whether the stored request is a draft. The field can be absent or null.
 const WAS_DRAFT: (&str, &str) =
     ("wasDraft", "oldObject != null && dyn(oldObject).?spec.?draft.orValue(null) == true");
+
+/// Whether this write sets `spec.cancel`.
+const CANCELS: (&str, &str) = (
+    "cancels",
+    "oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true
+        && dyn(object).?spec.?cancel.orValue(null) == true",
+);
 
 /// Validates new and changed approvals and rejections. Removing one is allowed, because GitOps
 /// tools remove annotations that they do not own. Approvals that the status has recorded stay
@@ -192,6 +199,7 @@ pub(super) fn requested_by() -> GuardPolicy {
             ANNOTATIONS_BEFORE,
             ANNOTATIONS_AFTER,
             WAS_DRAFT,
+            CANCELS,
         ],
         checks: &[
             Check {
@@ -220,6 +228,20 @@ pub(super) fn requested_by() -> GuardPolicy {
                      create a new DeletionRequest: kubectl create -f <file>'",
             },
             Check {
+                what: "Setting the annotation `reprieve.dev/cancelled-by`",
+                who: "the user that it names, together with `spec.cancel`",
+                allow: "!('$ANNOTATION_CANCELLED_BY' in variables.after)
+                    || variables.before[?'$ANNOTATION_CANCELLED_BY']
+                        == variables.after[?'$ANNOTATION_CANCELLED_BY']
+                    || (variables.after['$ANNOTATION_CANCELLED_BY'] == request.userInfo.username
+                        && variables.cancels)",
+                message: "the annotation reprieve.dev/cancelled-by must name the user who cancels the \
+                     DeletionRequest",
+                explain: "'the annotation $ANNOTATION_CANCELLED_BY can be set only to your own user name, \
+                     and only together with spec.cancel. To cancel the request: kubectl reprieve \
+                     cancel ' + request.name",
+            },
+            Check {
                 what: "Confirming a draft (setting `spec.draft` to false or removing it)",
                 who: "the requester",
                 allow: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true
@@ -236,7 +258,39 @@ pub(super) fn requested_by() -> GuardPolicy {
     .build()
 }
 
-/// Sets the requester if the caller omitted it.
+/// A request that has purged, released or erased something is the cluster's record of that.
+pub(super) fn tombstones() -> GuardPolicy {
+    Policy {
+        name: policy::TOMBSTONES,
+        matches: &[Match {
+            group: names::GROUP,
+            resources: &["deletionrequests"],
+            operations: &["DELETE"],
+        }],
+        variables: &[(
+            "isTombstone",
+            "oldObject.?status.?state.orValue('') == 'Completed'
+                || (oldObject.?status.?state.orValue('') == 'Cancelled'
+                    && oldObject.?status.?progress.?purged.orValue(0) > 0)",
+        )],
+        checks: &[Check {
+            what: "DELETE of a DeletionRequest that has completed, or has ended after a purge",
+            who: "users with the RBAC verb `delete-tombstone` on it",
+            allow: "!variables.isTombstone
+                || authorizer.group('$GROUP').resource('deletionrequests')
+                    .name(oldObject.metadata.name).check('$VERB_DELETE_TOMBSTONE').allowed()",
+            message: "deleting a completed DeletionRequest needs the RBAC verb delete-tombstone",
+            explain: "request.userInfo.username + ' cannot delete DeletionRequest ' + \
+                 oldObject.metadata.name + ', because it is the record of a deletion. This needs the \
+                 RBAC verb $VERB_DELETE_TOMBSTONE on deletionrequests.$GROUP. Ask an administrator \
+                 to run: kubectl create clusterrolebinding <name> \
+                 --clusterrole=reprieve-policy-admin --user=' + request.userInfo.username",
+        }],
+    }
+    .build()
+}
+
+/// Sets the requester, and the user who cancels, if the caller omitted them.
 ///
 /// The policy also restores annotations that an update removes: the requester, rejections, and
 /// approvals that the operator has not recorded yet. GitOps tools remove annotations that they do
@@ -256,6 +310,11 @@ pub(super) fn set_requested_by() -> GuardPolicy {
                     : oldObject.metadata.?annotations.orValue({})",
             ),
             ("annotations", "object.metadata.?annotations.orValue({})"),
+            CANCELS,
+            (
+                "namesCanceller",
+                "variables.cancels && !('$ANNOTATION_CANCELLED_BY' in variables.annotations)",
+            ),
             (
                 "unseen",
                 "variables.kept.filter(k, k.startsWith('$APPROVAL_PREFIX')
@@ -272,13 +331,17 @@ pub(super) fn set_requested_by() -> GuardPolicy {
                         || k.startsWith('$REJECTION_PREFIX') || k in variables.unseen))",
             ),
         ],
-        patch: "variables.lost.size() == 0
+        patch: "variables.lost.size() == 0 && !variables.namesCanceller
             ? []
             : (has(object.metadata.annotations)
                 ? []
                 : [JSONPatch{op: 'add', path: '/metadata/annotations', value: {}}])
               + variables.lost.map(k, JSONPatch{op: 'add', path: '/metadata/annotations/'
-                  + jsonpatch.escapeKey(k), value: variables.kept[k]})"
+                  + jsonpatch.escapeKey(k), value: variables.kept[k]})
+              + (variables.namesCanceller
+                  ? [JSONPatch{op: 'add', value: request.userInfo.username,
+                      path: '/metadata/annotations/' + jsonpatch.escapeKey('$ANNOTATION_CANCELLED_BY')}]
+                  : [])"
             .to_owned(),
     }
     .build()

@@ -38,10 +38,17 @@ impl From<Kind> for TargetKind {
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     /// Kind of the objects to delete.
-    #[arg(value_enum, value_name = "KIND")]
+    #[arg(value_enum, value_name = "KIND", ignore_case = true)]
     kind: Kind,
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    table: Table,
+}
+
+/// Where the IDs are in a file.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Table {
     /// Column of the file that contains the IDs, by heading or number. Default: the column with the
     /// heading "ID", "Site ID" or "App ID".
     #[arg(long, value_name = "COLUMN", requires = "file")]
@@ -53,16 +60,17 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Args)]
 #[group(required = true, multiple = false)]
-struct Selection {
-    /// IDs of the Sites or Apps, as shown in the ID column of `kubectl get`.
+pub struct Selection {
+    /// IDs of the Sites or Apps, as shown in the ID column of `kubectl get`. To give a name instead, write
+    /// site/NAME or app/NAMESPACE/NAME.
     #[arg(value_name = "ID")]
-    ids: Vec<String>,
+    pub ids: Vec<String>,
     /// File with one ID per line, or a table (CSV, TSV, .xlsx). Use - for standard input.
     #[arg(short, long, value_name = "FILE")]
-    file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
     /// Label selector. The request lists the IDs of the objects that match now.
     #[arg(short = 'l', long, value_name = "SELECTOR")]
-    selector: Option<String>,
+    pub selector: Option<String>,
 }
 
 impl Args {
@@ -70,36 +78,51 @@ impl Args {
         self.kind.into()
     }
 
-    /// Returns the IDs without duplicates. Prints remarks about a file to standard error.
     pub async fn ids(&self, session: &Session) -> Result<Vec<String>> {
-        let kind = self.kind();
-        let (ids, empty_error) = if let Some(selector) = &self.selection.selector {
-            let ids = match self.kind {
-                Kind::Site => {
+        self.selection.ids(session, self.kind(), &self.table).await
+    }
+}
+
+impl Selection {
+    /// Returns the IDs without duplicates. Prints remarks about a file to standard error.
+    pub async fn ids(
+        &self,
+        session: &Session,
+        kind: TargetKind,
+        table: &Table,
+    ) -> Result<Vec<String>> {
+        let (ids, empty_error) = if let Some(selector) = &self.selector {
+            let ids = match kind {
+                TargetKind::Site => {
                     ids_by_selector(session, selector, |site: &Site| &site.spec.id).await?
                 }
-                Kind::App => ids_by_selector(session, selector, |app: &App| &app.spec.id).await?,
+                TargetKind::App => {
+                    ids_by_selector(session, selector, |app: &App| &app.spec.id).await?
+                }
             };
             (ids, format!("no {kind} matches the selector {selector}"))
-        } else if let Some(path) = &self.selection.file {
+        } else if let Some(path) = &self.file {
             let in_file = |why: String| anyhow!("{}: {why}", path.display());
-            let opened = file::File::open(&read(path)?, self.sheet.as_deref()).map_err(in_file)?;
+            let opened = file::File::open(&read(path)?, table.sheet.as_deref()).map_err(in_file)?;
             let known = with_advice(list_entities(&session.client, kind, |_| true).await)?;
             let known: HashSet<String> = known.into_iter().map(|row| row.id).collect();
-            let found = opened.ids(kind, self.column.as_deref(), &known).map_err(in_file)?;
+            let found = opened.ids(kind, table.column.as_deref(), &known).map_err(in_file)?;
             for remark in found.remarks {
                 eprintln!("{}: {remark}", path.display());
             }
             (found.ids, format!("{} contains no IDs", path.display()))
         } else {
-            let mut seen = HashSet::new();
-            let ids = self.selection.ids.iter().map(|id| id.trim().to_owned());
-            (ids.filter(|id| seen.insert(id.clone())).collect(), "no IDs were given".to_owned())
+            let (mut seen, mut ids) = (HashSet::new(), vec![]);
+            for text in &self.ids {
+                let id = super::kinds::id(session, kind, text.trim()).await?;
+                ids.extend(seen.insert(id.clone()).then_some(id));
+            }
+            (ids, "no IDs were given".to_owned())
         };
         match ids.len() {
             0 => bail!("{empty_error}"),
             count if count > MAX_IDS => bail!(
-                "found {}, but a DeletionRequest accepts at most {MAX_IDS}. Split them into \
+                "found {}, but a DeletionRequest or Restore accepts at most {MAX_IDS}. Split them into \
                  several requests",
                 counted(count, "ID")
             ),

@@ -15,7 +15,9 @@ use crate::api::{DeletionRequest, RestoreDrill, RestoreSource, restore_site_comm
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
 
 /// Patterns of API fields, and their equivalents in the plugin. `NAME` stands for [`NAME`].
-const FIELDS: [(&str, &str); 15] = [
+const FIELDS: [(&str, &str); 17] = [
+    (r"spec\.notBeforeTime", "--not-before"),
+    (r"spec\.revert", "--revert"),
     (r"spec\.maxEntities", "--max-entities"),
     (r"spec\.override(\.justification)?", "--override"),
     (r"spec\.retentionSeconds", "--retention-seconds"),

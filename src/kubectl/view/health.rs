@@ -15,11 +15,11 @@ use crate::guard::{GuardKind, objects};
 /// The maximum number of names in one finding.
 const MAX_LISTED: usize = 5;
 /// The operator is considered down if its Lease is not renewed for this many seconds.
-const LEASE_TIMEOUT_SECONDS: i64 = 30;
+pub const LEASE_TIMEOUT_SECONDS: i64 = 30;
 /// The maximum age of the last successful drill, in seconds: a month plus a margin for holidays.
 const MAX_DRILL_AGE_SECONDS: i64 = 37 * 86_400;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub enum Health {
     Good,
     Bad,
@@ -27,7 +27,7 @@ pub enum Health {
     Unknown,
 }
 
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize)]
 pub struct Finding {
     pub health: Health,
     pub summary: String,

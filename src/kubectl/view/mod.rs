@@ -6,5 +6,6 @@ pub mod overview;
 pub mod plan;
 pub mod reader;
 pub mod reasons;
+pub mod report;
 pub mod store_owner;
 pub mod terms;

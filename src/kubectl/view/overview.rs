@@ -36,6 +36,9 @@ pub fn overview(facts: &Facts, reader: &Reader) -> String {
             status.state.map_or_else(|| "Planning".to_owned(), |state| format!("{state:?}"));
         let entities = counted(request.spec.target.ids.len(), request.spec.target.kind);
         let _ = write!(text, "\n{}: {state}, {entities}", request.name_any());
+        if !request.spec.deletes() {
+            let _ = write!(text, " ({:?})", request.spec.action());
+        }
         if request.spec.draft {
             text += ", unconfirmed draft";
         }

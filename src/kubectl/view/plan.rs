@@ -2,7 +2,9 @@
 
 use super::reader::Reader;
 use crate::api::format::{counted, listed, quoted};
-use crate::api::{DeletionRequest, DrillOutcome, PlanEntity, PlanTotals, TargetKind};
+use crate::api::{
+    DeletionRequest, DrillOutcome, PlanEntity, PlanTotals, RequestAction, TargetKind,
+};
 
 /// The maximum width of a tenant name in the table.
 const MAX_TENANT_WIDTH: usize = 40;
@@ -24,7 +26,23 @@ pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
             text += &format!("and {more} more\n");
         }
     }
-    if !plan.entities.is_empty() {
+    let action =
+        plan.head.as_ref().and_then(|head| head.action).filter(|it| *it != RequestAction::Delete);
+    if let Some(action) = action {
+        let is_release = action == RequestAction::Release;
+        let row = |it: &PlanEntity| {
+            let namespaces: Vec<&str> = it.namespaces.iter().map(|n| n.name.as_str()).collect();
+            let what = if is_release { namespaces.join(",") } else { it.backups.to_string() };
+            vec![it.id.clone(), quoted(&it.tenant, MAX_TENANT_WIDTH), it.name.clone(), what]
+        };
+        let head = [
+            "ID",
+            "TENANT",
+            "SITE",
+            if is_release { "NAMESPACES TO RELEASE" } else { "BACKUPS TO ERASE" },
+        ];
+        text += &reader.table(&head, plan.entities.iter().map(row).collect());
+    } else if !plan.entities.is_empty() {
         let (entity, of) = match request.spec.target.kind {
             TargetKind::Site => ("SITE", "APPS"),
             TargetKind::App => ("APP", "SITE"),

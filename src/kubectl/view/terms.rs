@@ -1,8 +1,8 @@
 //! The terms of a DeletionRequest: everything besides its targets that a requester confirms and an
 //! approver agrees to.
 
-use crate::api::DeletionRequest;
 use crate::api::format::{duration, quoted};
+use crate::api::{DeletionRequest, RequestAction};
 
 /// Enough for the longest field with every character escaped, so nothing is cut off.
 const MAX_TEXT: usize = 16_384;
@@ -33,6 +33,28 @@ pub fn terms(request: &DeletionRequest) -> String {
         ("Ticket", optional(spec.ticket.as_deref())),
         ("Message to tenants", optional(spec.tenant_message.as_deref())),
     ];
+    // The plan says what the operator will do. An older operator ignores these fields of the spec.
+    match head.action.unwrap_or_default() {
+        RequestAction::Delete => {}
+        RequestAction::Release => {
+            lines.retain(|(label, _)| *label == "Ticket" || *label == "Override");
+            lines.insert(
+                0,
+                (
+                    "Action",
+                    "release from Reprieve; the namespaces and their objects stay".to_owned(),
+                ),
+            );
+        }
+        RequestAction::Erase => {
+            lines.retain(|(label, _)| *label != "Message to tenants");
+            lines.insert(
+                0,
+                ("Action", "erase all backups; these Sites can never be restored".to_owned()),
+            );
+        }
+    }
+    lines.extend(head.not_before_time.map(|date| ("Not before", date.to_string())));
     let limit = head.policy.blast_radius.max_entities;
     if head.max_entities > limit {
         let raised = format!("{} (the policy's default is {limit})", head.max_entities);

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Audience, EntityPhase, Provider, RESTORE_STOPPED, TargetKind, Time};
+use crate::api::{
+    Audience, EntityPhase, Provider, RESTORE_STOPPED, RequestAction, TargetKind, Time,
+};
 use crate::notify::facts::{Facts, SiteRow, suspends_workloads};
 
 /// The version of the HTML. Increase it when the wording or layout changes, so that existing pages
@@ -66,6 +68,14 @@ pub fn pages(facts: &Facts, existing: &HashMap<String, Page>, now: Time) -> BTre
         for entity in entities.filter(|entity| entity.kind == TargetKind::Site) {
             let is_live = facts.site(&entity.name, &entity.uid).is_some();
             let (state, until) = match entity.phase {
+                // A released Site keeps running without Reprieve.
+                EntityPhase::Held | EntityPhase::Released
+                    if request.spec.action() == RequestAction::Release
+                        && !all.contains_key(&entity.id) =>
+                {
+                    (PageState::InService, None)
+                }
+                _ if !request.spec.deletes() => continue,
                 EntityPhase::Purged
                     if !all.contains_key(&entity.id) || is_deleted(&all, &entity.id) =>
                 {

@@ -11,7 +11,12 @@ pub struct Builtin {
 }
 
 /// Fragments that several templates share, with their placeholders.
-const FRAGMENTS: [(&str, &str); 7] = [
+const FRAGMENTS: [(&str, &str); 8] = [
+    (
+        "<VERB>",
+        "{% if action == 'Erase' %}erase the backups of{% elif namespaces %}release the namespaces \
+         {{ namespaces|join(', ') }} of{% else %}{{ action|lower }}{% endif %}",
+    ),
     ("<SITE>", "{{ tenant }} site (ID {{ id }})"),
     ("<CONTACT>", "contact us{% if supportEmail %} at {{ supportEmail }}{% endif %}"),
     (
@@ -64,18 +69,19 @@ fn templates(event: MessageEvent) -> (&'static str, &'static str) {
          If you want to keep the site, please <CONTACT> before then and ask us to cancel the deletion.";
     match event {
         MessageEvent::ApprovalNeeded => (
-            "Approval needed: delete <TARGETS>",
-            "{{ requester or 'An unknown user' }} requested the deletion of <TARGETS>. \
+            "Approval needed: <VERB> <TARGETS>",
+            "{{ requester or 'An unknown user' }} requested {% if action == 'Delete' %}the deletion of{% else %}to <VERB>{% endif %} <TARGETS>. \
              The request needs {{ approvals }} approval{{ 's' if approvals != 1 }}{% if expires %} by {{ expires|time }}{% endif %}.\n\n\
              Reason: {{ reason }}\n\
              {% if ticket %}Ticket: {{ ticket }}\n{% endif %}\
              {% if override %}Override of the policy's limits: {{ override }}\n{% endif %}\
-             Retention window: {{ retention }}{% if defaultRetention %} (the policy's default is {{ defaultRetention }}){% endif %}\n\
+             {% if notBefore %}Not before: {{ notBefore|time }}\n{% endif %}\
+             {% if action != 'Release' %}Retention window: {{ retention }}{% if defaultRetention %} (the policy's default is {{ defaultRetention }}){% endif %}\n{% endif %}\
              {% if expectedAlerts %}Expected alerts, which will not cancel the deletion: {{ expectedAlerts|join(', ') }}\n{% endif %}\
              {% if tenantMessage %}Message to tenants: {{ tenantMessage }}\n{% endif %}\
              Approved by: {% if approvedBy %}{{ approvedBy|join(', ') }}{% else %}no one yet{% endif %}\n\n\
-             {% for entity in entities %}- {{ entity.tenant }}: {{ entity.name }}, {{ entity.id }}, {{ entity.objects }} objects, \
-             {% if entity.backup %}last backup {{ entity.backup|time }}{% else %}no backup yet{% endif %}\n{% endfor %}\
+             {% for entity in entities %}- {{ entity.tenant }}: {{ entity.name }}, {{ entity.id }}{% if action == 'Delete' %}, {{ entity.objects }} objects, \
+             {% if entity.backup %}last backup {{ entity.backup|time }}{% else %}no backup yet{% endif %}{% endif %}\n{% endfor %}\
              {% if more %}- and {{ more }} more\n{% endif %}\n\
              {% if external or moreExternal %}Resources with data outside the cluster:\n\n\
              {% for resource in external %}- {{ resource.object }}: \
@@ -87,25 +93,26 @@ fn templates(event: MessageEvent) -> (&'static str, &'static str) {
              Plan digest: {{ digest }}",
         ),
         MessageEvent::RequestRefused => (
-            "Request {{ request }} refused: delete <TARGETS>",
+            "Request {{ request }} refused: <VERB> <TARGETS>",
             "DeletionRequest {{ request }} for <TARGETS> was refused. Nothing was deleted.\n\n\
              Cause: {{ why }}\n\
              Requester's reason: {{ reason }}",
         ),
         MessageEvent::RequestApproved => (
-            "{{ user }} approved {{ request }}: delete <TARGETS>",
+            "{{ user }} approved {{ request }}: <VERB> <TARGETS>",
             "{{ user }} approved DeletionRequest {{ request }} for <TARGETS>. Approvals: {{ given }} of {{ approvals }}.\n\n\
              To cancel the deletion: kubectl reprieve cancel {{ request }}",
         ),
         MessageEvent::HoldBegan => (
-            "Request {{ request }} holds <TARGETS> until {{ until|time }}",
-            "DeletionRequest {{ request }} has backed up and is holding <TARGETS>.\
-             {% if suspended %} The hold scales down the workloads.{% endif %} The purge can start after {{ until|time }}.\n\n\
+            "Request {{ request }} {% if action == 'Erase' %}keeps the backups of{% else %}holds{% endif %} <TARGETS> until {{ until|time }}",
+            "DeletionRequest {{ request }} {% if action == 'Erase' %}will erase the backups of <TARGETS> after {{ until|time }}.\
+             {% else %}has backed up and is holding <TARGETS>.\
+             {% if suspended %} The hold scales down the workloads.{% endif %} The purge can start after {{ until|time }}.{% endif %}\n\n\
              To cancel the deletion: kubectl reprieve cancel {{ request }}",
         ),
         MessageEvent::RequestCancelled => (
-            "Request {{ request }} {{ 'expired' if word == 'Expired' else 'cancelled' }}: delete <TARGETS>",
-            "DeletionRequest {{ request }} for <TARGETS> has ended early. Every target that still exists was released.\n\n\
+            "Request {{ request }} {{ 'expired' if word == 'Expired' else 'cancelled' }}: <VERB> <TARGETS>",
+            "DeletionRequest {{ request }} for <TARGETS> has ended early.{% if action == 'Delete' %} Every target that still exists was released.{% endif %}\n\n\
              Cause: {{ why }}",
         ),
         MessageEvent::WavePurged => (
@@ -199,7 +206,8 @@ pub fn example(event: MessageEvent) -> Map<String, Value> {
     let request_fields = |more: Value| {
         let mut all = json!({
             "request": "contract-ended", "kind": "Site", "count": 1, "reason": "contract ended",
-            "ticket": "OPS-1234", "tenants": "Acme Corp",
+            "ticket": "OPS-1234", "tenants": "Acme Corp", "action": "Delete", "namespaces": [],
+            "notBefore": time,
         });
         merge(&mut all, more);
         all

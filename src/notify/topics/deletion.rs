@@ -39,7 +39,8 @@ pub enum Deletion {
 }
 
 pub fn topics(facts: &Facts) -> Vec<Topic> {
-    facts.requests.iter().flat_map(|request| request_topics(facts, request)).collect()
+    let deletions = facts.requests.iter().filter(|request| request.spec.deletes());
+    deletions.flat_map(|request| request_topics(facts, request)).collect()
 }
 
 fn request_topics(facts: &Facts, request: &DeletionRequest) -> Vec<Topic> {

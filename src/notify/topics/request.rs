@@ -163,6 +163,9 @@ impl Request {
             "count": spec.target.ids.len(),
             "reason": short_line(&spec.reason),
             "ticket": spec.ticket.as_deref().map(short_line),
+            "action": spec.action(),
+            "namespaces": spec.namespaces.clone().unwrap_or_default(),
+            "notBefore": spec.not_before_time,
         });
         notification.fields.extend(common.as_object().cloned().unwrap_or_default());
         notification

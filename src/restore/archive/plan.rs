@@ -33,8 +33,7 @@ pub struct Selection {
 /// namespace.
 pub fn matches(selector: &ObjectSelector, key: &ObjectKey) -> bool {
     let inside = key.namespace.as_deref().is_some_and(|namespace| {
-        selector.kind.as_deref() == Some("Namespace")
-            && selector.selects("", "Namespace", None, namespace)
+        selector.kind.is_some() && selector.selects("", "Namespace", None, namespace)
     });
     inside || selector.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name)
 }
@@ -101,15 +100,8 @@ impl Plan {
             for selector in all {
                 let objects = keys().filter(|key| matches(selector, key)).count();
                 if objects == 0 && *of_one {
-                    let is_kind = |key: &&ObjectKey| {
-                        let kind = selector.kind.as_deref().unwrap_or_default();
-                        key.kind != kind && key.kind.eq_ignore_ascii_case(kind)
-                    };
-                    let hint =
-                        keys().find(is_kind).map(|key| format!("; write the kind as {}", key.kind));
                     messages.push(format!(
-                        "spec.{field} ({selector}) matches no object in this backup{}",
-                        hint.unwrap_or_default()
+                        "spec.{field} ({selector}) matches no object in this backup"
                     ));
                 } else if objects > 0 && field == "exclude" {
                     messages.push(format!(

@@ -165,18 +165,7 @@ impl ObjectWriter<'_> {
         live: &Value,
         seen: LiveObject,
     ) -> Written {
-        let body = transform::body(desired.expected(), self.restore);
-        let mut now = canonical_form(live.clone());
-        if let Some(metadata) = now["metadata"].as_object_mut() {
-            metadata.remove("ownerReferences");
-        }
-        // A merge patch does not need the `update` permission.
-        let mut patch = merge_diff(&now, &body).unwrap_or_else(|| json!({}));
-        for field in ["uid", "resourceVersion"] {
-            patch["metadata"][field] = live["metadata"][field].clone();
-        }
-        let (path, patch) = (self.path(kind, desired.key()), patch.to_string().into_bytes());
-        match self.send::<WriteResponse>(Method::PATCH, &path, patch).await {
+        match self.overwrite(kind, desired, live, false).await {
             Ok(answer) => Ok(WriteOutcome::Matches(answer.into_live_object())),
             Err(error) if is_transient(&error) => Err(WriteError::not_created(&error)),
             Err(error) => {
@@ -185,6 +174,29 @@ impl ObjectWriter<'_> {
                 Ok(WriteOutcome::Conflict(seen, format!("{why}: {}", describe(&error))))
             }
         }
+    }
+
+    /// Gives an object its archived content, unless it has changed since it was read.
+    pub async fn overwrite(
+        &self,
+        kind: &Kind,
+        desired: &DesiredObject<'_>,
+        live: &Value,
+        dry_run: bool,
+    ) -> kube::Result<WriteResponse> {
+        let mut body = transform::body(desired.expected(), self.restore);
+        let mut now = canonical_form(live.clone());
+        if let Some(metadata) = now["metadata"].as_object_mut() {
+            metadata.remove("ownerReferences");
+        }
+        body["apiVersion"] = now["apiVersion"].clone();
+        // A merge patch does not need the `update` permission.
+        let mut patch = merge_diff(&now, &body).unwrap_or_else(|| json!({}));
+        for field in ["uid", "resourceVersion"] {
+            patch["metadata"][field] = live["metadata"][field].clone();
+        }
+        let path = self.path(kind, desired.key()) + if dry_run { "&dryRun=All" } else { "" };
+        self.send(Method::PATCH, &path, patch.to_string().into_bytes()).await
     }
 
     /// Removes Reprieve's finalizer from an object, unless it has changed since it was read.

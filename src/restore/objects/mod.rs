@@ -1,5 +1,5 @@
 //! Creates single objects, or compares them with the backup if they exist. A user's existing
-//! objects are never overwritten.
+//! objects are overwritten only by a revert.
 
 pub mod client;
 mod create;

@@ -149,6 +149,18 @@ impl<'a> Recorded<'a> {
         Ok(None)
     }
 
+    /// Describes the copy or the snapshot of a PVC's volume, if the job's backups have one.
+    pub async fn describe_copy(
+        &self,
+        claim: &str,
+        volume: &str,
+    ) -> Result<Option<String>, WriteError> {
+        if let Some((stored, _)) = self.stored(claim, Some(volume)).await? {
+            return Ok(Some(format!("a copy of its data from {}", stored.data.time)));
+        }
+        Ok(self.snapshot(claim, Some(volume)).await?.map(|_| "a snapshot of it".to_owned()))
+    }
+
     pub fn source(&self) -> DataSource {
         self.options.from.unwrap_or_default()
     }

@@ -221,7 +221,7 @@ impl RestoreContext {
 }
 
 /// Restricts the plan to the App's objects. The rest of the site keeps running.
-fn restrict_to_app(job: &Job, app: &CataloguedApp, plan: &mut Plan) -> Result<(), Interrupted> {
+pub fn restrict_to_app(job: &Job, app: &CataloguedApp, plan: &mut Plan) -> Result<(), Interrupted> {
     let keys = plan.index.objects_of_app(&key(app));
     if keys.is_empty() {
         return Err(failed(job, Reason::ArchiveInvalid, NOT_IN_ARCHIVE));

@@ -44,6 +44,8 @@ pub struct RestoreContext {
     pub include_purged: bool,
     /// Whether the source is the whole backup store. Such a Restore leaves intact sites unchanged.
     pub whole_store: bool,
+    /// Whether the objects that the selection names are overwritten.
+    pub revert: bool,
     pub accept_data_loss: bool,
     pub run_hooks: bool,
     pub reserved: ReservedVolumes,
@@ -212,9 +214,15 @@ impl RestoreContext {
             self.store.effective_purge(&job.site.id, &job.site.uid).await.map_err(unavailable)?;
         let Some(purge) = purge else { return Ok(None) };
         Ok(Some(format!(
-            "the site was purged by DeletionRequest {} at {}; to restore it anyway, use \
-             {{\"deletionRequestRef\":{{\"name\":\"{}\"}}}} or set includePurged: true",
-            purge.request, purge.time, purge.request
+            "the site was {} by DeletionRequest {} at {}; to restore it anyway, {}set includePurged: true",
+            purge.verb(),
+            purge.request,
+            purge.time,
+            match purge.details.released {
+                true => String::new(),
+                false =>
+                    format!("use {{\"deletionRequestRef\":{{\"name\":\"{}\"}}}} or ", purge.request),
+            }
         )))
     }
 

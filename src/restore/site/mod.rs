@@ -13,6 +13,7 @@ pub mod read_back;
 pub mod reader;
 pub mod readiness;
 pub mod recreated;
+pub mod revert;
 pub mod stage;
 pub mod status;
 pub mod verify;
@@ -154,6 +155,7 @@ impl RestoreContext {
             self.stages.set(&job.name, SiteStage::Creating);
             terminating::release(self, &writer, job, plan, &states).await?;
             adopted::adopt(self, &writer, job, plan, &states).await?;
+            let mut notices = self.revert_named(&writer, job, &live, plan).await?;
             let seen = match prepared.fresh {
                 true => None,
                 false => Some(verify::find_existing(&writer, plan).await?),
@@ -162,7 +164,6 @@ impl RestoreContext {
                 Some(seen) if existed => self.purged_apps(plan, seen).await?,
                 _ => HashSet::new(),
             };
-            let mut notices = vec![];
             for key in &purged {
                 let why =
                     "not restored, because it belongs to an App that was purged after the backup";

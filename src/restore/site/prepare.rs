@@ -9,6 +9,7 @@ use super::attempt::{Interrupted, Preparation, Prepared, Seen};
 use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
 use super::verify;
+use crate::api::format::listed;
 use crate::api::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, EntityRef, Pages, Result, lookup};
@@ -151,9 +152,9 @@ impl RestoreContext {
             let loads_dumps =
                 !self.whole_store && self.hooks_of(&live).iter().any(|it| it.dump.is_some());
             if intact
-                && !loads_dumps
-                && !self.lacks_objects(job, &live, &mut plan).await?
-                && let Some(verified) = self.evaluate_volumes(job, &live, &plan).await?
+                && !(loads_dumps || self.revert)
+                && let Some(changed) = self.only_changed(job, &live, &mut plan).await?
+                && let Some(verified) = self.evaluate_volumes(job, &live, &plan, &changed).await?
             {
                 return Ok(Preparation::Verified(verified));
             }
@@ -265,13 +266,13 @@ impl RestoreContext {
         Err(Interrupted::failed(job, Reason::SiteLives, why))
     }
 
-    /// Whether a Site that has all its namespaces lacks an object of its backup.
-    async fn lacks_objects(
+    /// Returns the objects that differ from the backup, or `None` if the Site lacks an object.
+    async fn only_changed(
         &self,
         job: &Job,
         live: &Site,
         plan: &mut Plan,
-    ) -> Result<bool, Interrupted> {
+    ) -> Result<Option<Vec<String>>, Interrupted> {
         plan.surviving_namespaces = Some(live.namespace_names().into_iter().collect());
         let kinds = self.kinds_for(plan).await?;
         let since = self.created.to_string();
@@ -287,7 +288,13 @@ impl RestoreContext {
                 && !plan.index.is_revision(key)
                 && !item.ended
         };
-        Ok(plan.items().any(missing) || !plan.index.unreadable.is_empty())
+        if plan.items().any(missing) || !plan.index.unreadable.is_empty() {
+            return Ok(None);
+        }
+        let changed = seen.iter().filter(|(key, it)| !it.same && !plan.index.is_revision(key));
+        let mut changed: Vec<String> = changed.map(|(key, _)| key.to_string()).collect();
+        changed.sort();
+        Ok(Some(changed))
     }
 
     /// Decides the outcome for a Site that lacks no object, based on its volumes. Returns `None` if
@@ -297,6 +304,7 @@ impl RestoreContext {
         job: &Job,
         live: &Site,
         plan: &Plan,
+        changed: &[String],
     ) -> Result<Option<VerifiedSite>, Interrupted> {
         let volumes = self.volumes(plan).await?;
         let lacking: Vec<_> =
@@ -315,9 +323,17 @@ impl RestoreContext {
             return Err(Interrupted::Failed(failures));
         }
         if live.status.as_ref().is_none_or(|status| status.missing_volumes.is_empty()) {
+            let changed = match changed {
+                [] => String::new(),
+                _ => format!(
+                    "; different from the backup: {}; to overwrite an object, name it in `spec.include` \
+                     and set spec.revert",
+                    listed(changed, 5)
+                ),
+            };
             let why = format!(
                 "the Site already has all its namespaces and every object of backup {}; nothing \
-                 was changed",
+                 was changed{changed}",
                 job.backup.name
             );
             return Err(Interrupted::failed(job, Reason::SiteLives, why));

@@ -28,6 +28,10 @@ pub async fn load_choice(
     restore: &Restore,
     request: Option<&DeletionRequest>,
 ) -> Option<Result<Choice, SourceError>> {
+    // A report chooses its own backups.
+    if restore.spec.report.is_some() {
+        return None;
+    }
     if let Some(apps) = request.map(purged_apps).filter(|apps| !apps.is_empty()) {
         return Some(choose_once(store, restore, choose_for_request(store, &apps)).await);
     }
@@ -57,6 +61,9 @@ async fn choose_once(
             why.push_str(&format!("; {}", notice.message));
         }
         return Err(SourceError::Refused(Reason::NothingToRestore, why));
+    }
+    if restore.spec.dry_run {
+        return Ok(choice);
     }
     store.record_restore_selection(&uid, &choice).await.map_err(|error| store_error(&error))
 }

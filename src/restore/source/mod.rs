@@ -115,7 +115,7 @@ fn scope_of_request(facts: &Facts, name: &str) -> Result<RestoreScope, SourceErr
     }
     let entities = status.plan.unwrap_or_default().entities;
     let purged: Vec<_> = entities.into_iter().filter(|e| e.phase == EntityPhase::Purged).collect();
-    if purged.is_empty() {
+    if purged.is_empty() || !request.spec.deletes() {
         return Err(nothing_to_restore(format!("DeletionRequest {name} did not purge anything")));
     }
     if purged.iter().any(|entity| entity.kind == TargetKind::App)

@@ -145,6 +145,7 @@ fn purge(id: &str, uid: &str) -> Purge {
         site: None,
         external: vec![],
         external_count: None,
+        details: Default::default(),
     }
 }
 

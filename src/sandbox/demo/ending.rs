@@ -38,7 +38,7 @@ pub(super) async fn purge(stage: &mut Scenario<'_>, name: &str) -> Result<Durati
 
     let started = Instant::now();
     let mut max_concurrent = 0;
-    let limit = Duration::from_secs(180);
+    let limit = Duration::from_secs(360);
     let is_done = |s: &DeletionRequestStatus| s.state == Some(RequestState::Completed);
     let purged = |s: &DeletionRequestStatus| {
         max_concurrent = phases(s, EntityPhase::Purging).max(max_concurrent);

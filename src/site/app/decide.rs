@@ -112,6 +112,10 @@ fn paused(facts: &Facts) -> Option<(AppState, Reason, String)> {
             DeletionPhase::Held => {
                 (AppState::PendingDeletion, format!("held by DeletionRequest {request}"))
             }
+            DeletionPhase::Releasing => (
+                AppState::PendingDeletion,
+                format!("being released from Reprieve by DeletionRequest {request}"),
+            ),
             DeletionPhase::Purging => {
                 (AppState::Purging, format!("being purged by DeletionRequest {request}"))
             }

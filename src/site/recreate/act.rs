@@ -79,6 +79,9 @@ async fn open_request(ctx: &Context, key: &Key, live: &Live, name: &str) -> Resu
     let spec = DeletionRequestSpec {
         target: Target { kind: key.kind, ids: vec![live.id.clone()] },
         reason: reason(key.kind, &key.name, terminating),
+        action: None,
+        namespaces: None,
+        not_before_time: None,
         tenant_message: None,
         ticket: None,
         max_entities: None,

@@ -193,7 +193,7 @@ async fn owning_site_state(
     let is_busy = |site: &Site| {
         let deletion = site.status.as_ref().and_then(|s| s.deletion.as_ref());
         site.meta().deletion_timestamp.is_some()
-            || deletion.is_some_and(|d| d.phase == DeletionPhase::Purging)
+            || deletion.is_some_and(|d| d.phase != DeletionPhase::Held)
     };
     Ok(match site {
         Some(site) if is_busy(&site) => OwningSite::Busy,

@@ -151,7 +151,7 @@ fn is_cluster_local(location: &str) -> bool {
 
 /// Whether a Restore, or a notification about it, writes this file.
 fn is_note(location: &str) -> bool {
-    [layout::RESTORED, layout::TIMINGS, layout::MESSAGES]
+    [layout::RESTORED, layout::ENDED_RESTORES, layout::TIMINGS, layout::MESSAGES]
         .iter()
         .any(|prefix| location.starts_with(prefix))
         || location == layout::PAGE_KEY

@@ -84,6 +84,27 @@ pub struct Summary {
     pub peak: Option<String>,
 }
 
+/// Kinds whose objects come and go in normal operation.
+const TRANSIENT: [&str; 3] = ["Pod", "Job.batch", "VolumeSnapshot.snapshot.storage.k8s.io"];
+
+impl Summary {
+    /// Returns the kinds whose objects are expected to last, each with its number of objects.
+    pub fn lasting(&self) -> impl Iterator<Item = (&String, u64)> {
+        let all = self.kinds.iter().map(|(kind, count)| (kind, *count));
+        all.filter(|(kind, _)| !TRANSIENT.contains(&kind.as_str()))
+    }
+
+    /// Returns how many objects of each such kind a later backup lacks, the largest loss first.
+    pub fn lost_in(&self, later: &Self) -> Vec<(u64, &String)> {
+        let remaining = |kind: &String| later.kinds.get(kind).copied().unwrap_or(0);
+        let lost =
+            self.lasting().map(|(kind, count)| (count.saturating_sub(remaining(kind)), kind));
+        let mut lost: Vec<_> = lost.filter(|(lost, _)| *lost > 0).collect();
+        lost.sort_by(|a, b| b.cmp(a));
+        lost
+    }
+}
+
 /// The tenant's details. They are encrypted whenever archives are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]

@@ -39,6 +39,28 @@ pub struct Purge {
     /// The number of these custom resources, if the list is incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_count: Option<i64>,
+    #[serde(flatten)]
+    pub details: PurgeDetails,
+}
+
+/// The fields of a [`Purge`] that older versions did not record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PurgeDetails {
+    /// Whether the Site was released from Reprieve, so that its namespaces still exist.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub released: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ticket: Option<String>,
+    /// The name of the DeletionPolicy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<String>,
 }
 
 /// Records that a Restore recreated a purged entity.
@@ -53,6 +75,11 @@ pub struct Restored {
 }
 
 impl Purge {
+    /// Returns `purged` or `released`.
+    pub fn verb(&self) -> &'static str {
+        if self.details.released { "released" } else { "purged" }
+    }
+
     /// Returns the name and ID of the purged Site, or of the App's Site. Returns `None` for App
     /// records from older versions.
     pub fn site_of(&self) -> Option<(&str, &str)> {

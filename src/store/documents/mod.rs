@@ -3,7 +3,10 @@
 //! document cannot replace another.
 
 pub mod drills;
+pub mod erasure;
+pub mod history;
 pub mod ledger;
+pub mod legal_holds;
 pub mod messages;
 mod page_key;
 pub mod policies;

@@ -111,7 +111,11 @@ async fn rehearsal_cluster_writes_only_after_a_takeover() {
     tokio::time::sleep(TAKEOVER + Duration::from_secs(3)).await;
     let lease = rehearsal.get(LEASE);
     assert_eq!(annotation(&lease, names::ANNOTATION_STORE_ROLE), "Standby");
-    assert_eq!(files(&first.store_dir()), before);
+    // The history of its Restore waits in the directory of this cluster.
+    let (store, standby) = (first.store_dir(), first.store_dir().join("standby"));
+    let (records, shared): (BTreeSet<_>, BTreeSet<_>) =
+        files(&store).into_iter().partition(|path| path.starts_with(&standby));
+    assert_eq!((records.len(), &shared), (1, &before), "{records:?}");
     let (_, metrics) = http(operator.listen(), "/metrics").expect("metrics");
     assert!(metrics.contains("reprieve_store_writable 0"), "{metrics}");
 

@@ -168,7 +168,7 @@ fn plan_describes_the_sites(admin: &User, alice: &User, bob: &User) {
     for (type_, reason, fragment) in [
         ("Normal", "Planned", "2 namespaces, 2 Apps"),
         ("Normal", "Approved", "bob"),
-        ("Warning", "CancelledByUser", "spec.cancel"),
+        ("Warning", "CancelledByUser", "cancelled by alice"),
     ] {
         let line = events.lines().find(|line| line.contains(reason));
         let line = line.unwrap_or_else(|| panic!("no event {reason}: {events}"));

@@ -28,7 +28,7 @@ async fn can(c: &Cluster, role: &str, verb: &str, resource: &str) -> bool {
 
 /// The permissions of each role beyond reading Reprieve's kinds. All other tested verbs must be
 /// denied.
-const ROLES: [(&str, &[(&str, &str)]); 5] = [
+const ROLES: [(&str, &[(&str, &str)]); 7] = [
     ("reprieve-viewer", &[]),
     (
         "reprieve-requester",
@@ -47,6 +47,8 @@ const ROLES: [(&str, &[(&str, &str)]); 5] = [
     (
         "reprieve-restorer",
         &[
+            // To cancel a deletion.
+            ("patch", "deletionrequests"),
             ("create", "backups"),
             ("patch", "backups"),
             ("create", "restores"),
@@ -55,9 +57,13 @@ const ROLES: [(&str, &[(&str, &str)]); 5] = [
             ("delete", "restores"),
         ],
     ),
+    ("reprieve-site-admin", &[("create", "sites"), ("patch", "sites"), ("update", "sites")]),
+    ("reprieve-legal", &[("patch", "sites"), (names::VERB_LIFT_HOLD, "sites")]),
     (
         "reprieve-policy-admin",
         &[
+            ("delete", "deletionrequests"),
+            (names::VERB_DELETE_TOMBSTONE, "deletionrequests"),
             ("create", "deletionpolicies"),
             ("patch", "deletionpolicies"),
             ("update", "deletionpolicies"),
@@ -100,7 +106,13 @@ pub async fn roles(c: &Cluster) {
     for (role, allowed) in ROLES {
         eventually("RBAC", async || can(c, role, "get", "sites").await).await;
         let verbs = ["create", "patch", "update", "delete", "deletecollection"];
-        let special = [names::VERB_APPROVE, names::VERB_WEAKEN, names::VERB_UPGRADE];
+        let special = [
+            names::VERB_APPROVE,
+            names::VERB_WEAKEN,
+            names::VERB_UPGRADE,
+            names::VERB_LIFT_HOLD,
+            names::VERB_DELETE_TOMBSTONE,
+        ];
         for kind in KINDS {
             for verb in ["get", "list", "watch"] {
                 assert!(can(c, role, verb, kind).await, "{role}: {verb} {kind}");

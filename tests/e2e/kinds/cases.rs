@@ -11,6 +11,7 @@ pub fn base(kind: &str) -> Value {
             "id": "site-1",
             "tenant": {"name": "Acme", "contacts": ["ops@acme.example"]},
             "priority": 100,
+            "legalHold": {"reason": "case 2026-117"},
             "namespaces": ["base", "base-jobs", "not-taken"],
             "policyRef": {"name": "default"},
             "backup": {"schedule": "0 3 * * *", "timeZone": "Europe/Berlin", "suspend": false, "keepSeconds": 2_592_000},
@@ -152,9 +153,17 @@ pub fn full(kind: &str) -> Value {
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);
+        (object["spec"]["revert"], object["spec"]["dryRun"]) = (json!(true), json!(true));
+        object["spec"]["report"] =
+            json!({"type": "Diff", "fromBackup": "a", "toBackup": "b", "toTime": time});
         object["spec"]["exclude"] = json!([selector()]);
         object["spec"]["rollback"] =
             json!({"claims": [{"claim": "acme/data", "volume": "pv-1"}], "confirm": "sha256:0"});
+    }
+    if kind == "DeletionRequest" {
+        (object["spec"]["action"], object["spec"]["namespaces"]) =
+            (json!("Release"), json!(["acme-jobs"]));
+        object["spec"]["notBeforeTime"] = json!("2030-01-02T00:00:00Z");
     }
     if kind == "RestoreDrill" {
         object["spec"]["sample"]["ids"] = json!(["site-1"]);
@@ -278,6 +287,62 @@ pub fn rules() -> Vec<Case> {
             &["annotation", "field"],
             json!({"/spec/externalKinds": [{"group": "example.com"}]}),
             json!({"/spec/externalKinds/0/value": null}),
+        ),
+        update(
+            "DeletionRequest",
+            ".spec",
+            &["notBeforeTime"],
+            json!({"/spec/action": "Delete"}),
+            json!({"/spec/action": "Erase"}),
+        ),
+        update(
+            "DeletionRequest",
+            ".spec",
+            &["notBeforeTime"],
+            json!({"/spec/cancel": true}),
+            json!({"/spec/notBeforeTime": "2030-01-02T00:00:00Z"}),
+        ),
+        create(
+            "DeletionRequest",
+            ".spec",
+            &["target.kind"],
+            json!({"/spec/action": "Erase"}),
+            json!({"/spec/action": "Erase", "/spec/target/kind": "App"}),
+        ),
+        create(
+            "DeletionRequest",
+            ".spec",
+            &["namespaces requires"],
+            json!({"/spec/action": "Release", "/spec/namespaces": ["a"]}),
+            json!({"/spec/namespaces": ["a"]}),
+        ),
+        update(
+            "Restore",
+            ".spec",
+            &["dryRun and revert"],
+            json!({"/spec/dryRun": false}),
+            json!({"/spec/dryRun": true}),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["dryRun cannot"],
+            json!({"/spec/dryRun": true}),
+            json!({"/spec/dryRun": true, "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": {}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["report requires"],
+            json!({"/spec/dryRun": true, "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/report": {"type": "Diff"}}),
+            json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/report": {"type": "Diff"}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["revert requires"],
+            json!({"/spec/revert": true, "/spec/include": [{"kind": "Secret", "name": "a"}]}),
+            json!({"/spec/revert": true, "/spec/include": [{"kind": "Secret"}]}),
         ),
         request("/spec/ticket", json!(null)),
         request("/spec/ticket", json!("OPS-2")),
@@ -589,7 +654,7 @@ fn request(pointer: &str, value: Value) -> Case {
     Case {
         kind: "DeletionRequest",
         path: ".spec",
-        keywords: &["immutable"],
+        keywords: &["spec is immutable"],
         update: true,
         good: json!({"/spec/cancel": true}),
         bad: json!({pointer: value}),

@@ -67,7 +67,7 @@ async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
         Command::new(REPRIEVE).args(["contacts", "--store-url", &first.store_url()]).output();
     let list = String::from_utf8(list.expect("reprieve contacts runs").stdout).expect("text");
     assert_eq!(list.lines().count(), 1 + 2 * sites, "{list}");
-    assert!(list.contains("id-t1,t1,Acme *Corp* <b>,,t1@acme.example,,,\n"), "{list}");
+    assert!(list.contains("id-t1,t1,Acme *Corp* <b>,,t1@acme.example,,,,\n"), "{list}");
     let wait_for_pages = |state: &str| {
         until(&format!("{sites} pages in state {state}"), || {
             let found = states(pages.path());

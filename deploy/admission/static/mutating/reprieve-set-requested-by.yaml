@@ -24,7 +24,7 @@ spec:
       scope: "*"
   mutations:
   - jsonPatch:
-      expression: "variables.lost.size() == 0 ? [] : (has(object.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/metadata/annotations', value: {}}]) + variables.lost.map(k, JSONPatch{op: 'add', path: '/metadata/annotations/' + jsonpatch.escapeKey(k), value: variables.kept[k]})"
+      expression: "variables.lost.size() == 0 && !variables.namesCanceller ? [] : (has(object.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/metadata/annotations', value: {}}]) + variables.lost.map(k, JSONPatch{op: 'add', path: '/metadata/annotations/' + jsonpatch.escapeKey(k), value: variables.kept[k]}) + (variables.namesCanceller ? [JSONPatch{op: 'add', value: request.userInfo.username, path: '/metadata/annotations/' + jsonpatch.escapeKey('reprieve.dev/cancelled-by')}] : [])"
     patchType: JSONPatch
   reinvocationPolicy: Never
   variables:
@@ -32,6 +32,12 @@ spec:
     name: kept
   - expression: object.metadata.?annotations.orValue({})
     name: annotations
+  - expression: >-
+      oldObject != null && dyn(oldObject).?spec.?cancel.orValue(null) != true &&
+      dyn(object).?spec.?cancel.orValue(null) == true
+    name: cancels
+  - expression: variables.cancels && !('reprieve.dev/cancelled-by' in variables.annotations)
+    name: namesCanceller
   - expression: >-
       variables.kept.filter(k, k.startsWith('approval.reprieve.dev/') &&
       !oldObject.?status.?completionTime.hasValue() &&

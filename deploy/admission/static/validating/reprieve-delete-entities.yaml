@@ -23,9 +23,13 @@ spec:
       - apps
       scope: "*"
   validations:
+  - expression: "!variables.isOperator || (request.kind.kind == 'Site' ? dyn(oldObject.spec).?legalHold.?reason.orValue('') == '' : !('reprieve.dev/legal-hold' in namespaceObject.metadata.?annotations.orValue({})))"
+    message: the Site is under a legal hold
+    messageExpression: "variables.what + ' cannot be deleted, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
+    reason: Forbidden
   - expression: >-
-      (variables.isOperator && variables.phase == 'Purging') || variables.letGo ||
-      variables.emptyDuplicate
+      (variables.isOperator && variables.phase in ['Purging', 'Releasing']) ||
+      variables.letGo || variables.emptyDuplicate
     message: Sites and Apps can be deleted only through a DeletionRequest
     messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To check its progress: kubectl get dreq ' + variables.request + '. To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + '''To create one: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\"},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
     reason: Forbidden

@@ -28,6 +28,10 @@ spec:
       docs/uninstall.md
     messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because it contains the operator and the backup keys. To stop the operator: kubectl scale deployment reprieve -n reprieve-system --replicas=0. To uninstall, follow docs/uninstall.md'"
     reason: Forbidden
+  - expression: "!('reprieve.dev/legal-hold' in oldObject.metadata.?annotations.orValue({}))"
+    message: the namespace is under a legal hold
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
+    reason: Forbidden
   - expression: "'reprieve.dev/site' in variables.labels || !('reprieve.dev/drill' in variables.labels) || variables.isOperator"
     message: only the operator can delete a drill's scratch namespace
     messageExpression: "'namespace ' + oldObject.metadata.name + ' is a scratch namespace of a RestoreDrill and can be deleted only by the operator, which does so after the run. To stop the run, find the drill with kubectl get drill, then run: kubectl delete drill <name>'"

@@ -105,6 +105,9 @@ pub fn refusal(site: &Site, job: &Job) -> Option<(Reason, String)> {
              new Restore",
             DeletionRequest::how_to_cancel(request)
         ),
+        DeletionPhase::Releasing => {
+            format!("the Site is being released from Reprieve by DeletionRequest {request}")
+        }
         DeletionPhase::Purging => format!(
             "the Site is being purged by DeletionRequest {request}; when the purge has ended, \
              restore it using source.deletionRequestRef.name: {request}"

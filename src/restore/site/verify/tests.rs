@@ -59,6 +59,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         selection: Selection::default(),
         include_purged: false,
         whole_store: false,
+        revert: false,
         data: Default::default(),
     };
     (context, job("acme"))

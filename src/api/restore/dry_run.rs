@@ -1,0 +1,134 @@
+//! The reports that a Restore with `spec.dryRun` writes instead of restoring.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::api::time::Time;
+
+/// Selects a report about the backups of one Site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ReportOptions {
+    /// `Backups` lists the catalogue up to `source.sites.atTime`, newest first and at most 1000
+    /// entries. `Diff` compares the backup at that time with the Site, or with another backup.
+    #[serde(rename = "type")]
+    pub type_: ReportType,
+    /// For `Diff`, the name of the backup to start from. It replaces `source.sites.atTime`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub from_backup: Option<String>,
+    /// For `Diff`, the name of the backup to compare with, instead of the Site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub to_backup: Option<String>,
+    /// For `Diff`, compares with the newest backup at or before this time, instead of the Site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_time: Option<Time>,
+}
+
+/// The type of a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ReportType {
+    /// The backups of the Site in the store.
+    Backups,
+    /// The objects that are missing, changed or new since a backup.
+    Diff,
+}
+
+/// The result of a dry run. It names objects and fields, and never contains their values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DryRunReport {
+    /// The number of objects by kind and outcome. The counts are complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub counts: Vec<OutcomeCount>,
+    /// At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are
+    /// listed for each kind and outcome, apart from refusals and warnings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<ReportedObject>,
+    /// The listed or compared backups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<ReportedBackup>,
+    /// The number of older backups that are not listed.
+    #[serde(default, skip_serializing_if = "super::report::is_none")]
+    pub older_backups: i64,
+}
+
+/// What a restore would do with an object, or how the object differs from a backup.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+pub enum ObjectOutcome {
+    /// A restore would fail for the object.
+    Refuse,
+    /// A restore would create the object.
+    Create,
+    /// A restore would overwrite the object with its version in the backup.
+    Revert,
+    /// A restore would run this hook.
+    Run,
+    /// A restore would neither create nor change the object.
+    Skip,
+    /// The object was deleted after the backup.
+    Missing,
+    /// The object differs from the backup.
+    Changed,
+    /// The object was created after the backup.
+    New,
+    /// The object matches the backup.
+    Unchanged,
+}
+
+/// The number of objects of one kind with one outcome.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct OutcomeCount {
+    /// The kind, with its API group. Example: `Deployment.apps`.
+    pub kind: String,
+    /// The outcome.
+    pub outcome: ObjectOutcome,
+    /// The number of objects.
+    pub count: i64,
+}
+
+/// An object in the report of a dry run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ReportedObject {
+    /// The object, as `Kind.group/namespace/name`.
+    pub object: String,
+    /// The outcome.
+    pub outcome: ObjectOutcome,
+    /// The cause of the outcome, or the fields that differ.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
+    /// True if restoring the object grants permissions or runs something again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub warning: bool,
+}
+
+/// A backup in the store's catalogue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ReportedBackup {
+    /// The name of the backup.
+    pub name: String,
+    /// The name of its Site.
+    pub site: String,
+    /// When the backup was taken.
+    pub time: Time,
+    /// The number of objects.
+    pub objects: i64,
+    /// The size of its volume data and dumps in the store, in bytes.
+    #[serde(default, skip_serializing_if = "super::report::is_none")]
+    pub data_bytes: i64,
+    /// The objects and volumes of the previous backup that this one lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<String>,
+    /// The backup is kept at least until this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_until_time: Option<Time>,
+    /// True if the backup does not expire, because of a loss or a legal hold.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
+}

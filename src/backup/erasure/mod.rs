@@ -1,0 +1,193 @@
+//! Writes the erasure record of a purged Site once its last archive, data key and retained volume are
+//! gone.
+
+mod decide;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::PersistentVolume;
+use kube::api::{ApiResource, DynamicObject};
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use super::expiry;
+use super::lists::{PAGE, requests};
+use crate::api::{DeletionRequest, Erased, Reason, TargetKind, Time, names};
+use crate::cluster::objects::disks::snapshot_lists::content_kind;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::{
+    Context, During, Error, EventRecord, ObjectVersion, Pages, Result, find_by_id, is_not_found,
+    patch_status_if_unchanged,
+};
+use crate::store::erasure::{Erasure, FORMAT, PurgedSite};
+use crate::store::{Store, layout};
+
+const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
+
+fn failed(error: impl ToString) -> Error {
+    Error::other("check for erased Sites", error)
+}
+
+/// Writes the records that are due, and notes all records in the requests that purged their Sites.
+pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
+    let mut erasures = store.erasures().await.map_err(failed)?.good;
+    let due = without_files(ctx, store, &erasures).await?;
+    if !due.is_empty() {
+        let time = expiry::time(ctx, "record erasures").await?;
+        let (disks, labelled) = (disks(ctx).await?, labelled(ctx).await?);
+        for PurgedSite { purge, order, .. } in due {
+            let labelled = labelled.get(&purge.name).map_or(&[][..], Vec::as_slice);
+            let Some(not_erased) = decide::not_erased(&purge, &disks, labelled) else { continue };
+            let erasure = Erasure {
+                format: FORMAT.to_owned(),
+                time,
+                purge,
+                erased_early_by: order.map(|order| order.request),
+                not_erased,
+                signed_by: store.signed_by(),
+            };
+            store.record_erasure(&erasure).await.map_err(failed)?;
+            erasures.push(erasure);
+        }
+    }
+    note_in_requests(ctx, &erasures).await
+}
+
+/// Finds the purged Sites that have no record yet, and no files in the store.
+async fn without_files(ctx: &Context, store: &Store, done: &[Erasure]) -> Result<Vec<PurgedSite>> {
+    let done: HashSet<&str> = done.iter().map(|erasure| erasure.purge.uid.as_str()).collect();
+    let mut purges = store.purges().await.map_err(failed)?.good;
+    purges.retain(|purge| purge.kind == TargetKind::Site && !purge.details.released);
+    purges.retain(|purge| !done.contains(purge.uid.as_str()));
+    let mut due = vec![];
+    for id in purges.into_iter().map(|purge| purge.id).collect::<BTreeSet<_>>() {
+        let site = match store.purged_site(&id).await {
+            Ok(site) => site,
+            Err(error) if error.is_transient() => return Err(failed(error)),
+            Err(error) => {
+                tracing::warn!(
+                    folder = layout::purges_of(&id),
+                    "cannot record an erasure: {error}"
+                );
+                None
+            }
+        };
+        if let Some(site) = site
+            && site.files == 0
+            && site.doubt.is_none()
+            && site.erasure.is_none()
+            && store.data_files(&id).await.map_err(failed)? == 0
+            && find_by_id(&ctx.client, &id).await?.is_empty()
+        {
+            due.push(site);
+        }
+    }
+    Ok(due)
+}
+
+/// Visits the objects of a cluster-scoped kind. A kind that the cluster does not serve has none.
+async fn visit(
+    ctx: &Context,
+    kind: &ApiResource,
+    labels: &str,
+    mut take: impl FnMut(DynamicObject),
+) -> Result<()> {
+    let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), kind);
+    let mut pages = Pages::of(PAGE).labels(labels);
+    while let Some(params) = pages.next() {
+        let page = match api.list(params).await {
+            Err(error) if is_not_found(&error) => break,
+            page => page.during(format!("list the {}", kind.plural))?,
+        };
+        pages.advance(&page.metadata);
+        page.into_iter().for_each(&mut take);
+    }
+    Ok(())
+}
+
+/// Reads the PersistentVolumes and VolumeSnapshotContents. Only the fields that the decision needs are
+/// kept, because a fleet has tens of thousands.
+async fn disks(ctx: &Context) -> Result<Vec<Value>> {
+    let mut all = vec![];
+    for kind in [ApiResource::erase::<PersistentVolume>(&()), content_kind().resource] {
+        let take = |disk: DynamicObject| {
+            let (metadata, spec) = (&disk.metadata, &disk.data["spec"]);
+            let label = |key: &str| disk.labels().get(key);
+            let former = disk.annotations().get(names::ANNOTATION_FORMER);
+            let namespace = |reference: &str| json!({ "namespace": spec[reference]["namespace"] });
+            all.push(json!({
+                "kind": kind.kind,
+                "metadata": {
+                    "name": metadata.name, "uid": metadata.uid,
+                    "creationTimestamp": metadata.creation_timestamp,
+                    "labels": {
+                        (names::LABEL_KEPT): label(names::LABEL_KEPT),
+                        (names::LABEL_EXPIRED): label(names::LABEL_EXPIRED),
+                    },
+                    "annotations": { (names::ANNOTATION_FORMER): former },
+                },
+                "spec": {
+                    "claimRef": namespace("claimRef"),
+                    "volumeSnapshotRef": namespace("volumeSnapshotRef"),
+                    "persistentVolumeReclaimPolicy": spec["persistentVolumeReclaimPolicy"],
+                },
+                "status": { "phase": disk.data["status"]["phase"] },
+            }));
+        };
+        visit(ctx, &kind, "", take).await?;
+    }
+    Ok(all)
+}
+
+/// Finds the cluster-scoped objects with a Site label, by the name of the Site.
+async fn labelled(ctx: &Context) -> Result<HashMap<String, Vec<ObjectKey>>> {
+    let kinds = ctx.available_kinds(KINDS_MAX_AGE).await.map_err(failed)?;
+    let mut all: HashMap<String, Vec<ObjectKey>> = HashMap::new();
+    for kind in kinds.cluster_scoped_data() {
+        let ApiResource { group, kind: name, .. } = &kind.resource;
+        let take = |object: DynamicObject| {
+            let site = object.labels().get(names::LABEL_SITE).cloned().unwrap_or_default();
+            all.entry(site).or_default().push(ObjectKey::new(
+                group,
+                name,
+                None,
+                &object.name_any(),
+            ));
+        };
+        visit(ctx, &kind.resource, names::LABEL_SITE, take).await?;
+    }
+    Ok(all)
+}
+
+async fn note_in_requests(ctx: &Context, erasures: &[Erasure]) -> Result<()> {
+    if erasures.is_empty() {
+        return Ok(());
+    }
+    let mut by_request: HashMap<&str, Vec<(&String, Time)>> = HashMap::new();
+    for Erasure { purge, time, .. } in erasures {
+        by_request.entry(&purge.request_uid).or_default().push((&purge.id, *time));
+    }
+    let api: Api<DeletionRequest> = Api::all(ctx.client.clone());
+    for request in requests(ctx).await?.iter().filter(|request| request.has_ended()) {
+        let Some(all) = by_request.get(request.uid().unwrap_or_default().as_str()) else {
+            continue;
+        };
+        let known = request.status.as_ref().map_or(&[][..], |status| &status.erased);
+        let new = all.iter().filter(|(id, _)| known.iter().all(|it| it.id != **id));
+        let new: Vec<Erased> =
+            new.map(|(id, time)| Erased { id: (*id).clone(), time: *time }).collect();
+        if new.is_empty() {
+            continue;
+        }
+        let (status, version) =
+            (json!({ "erased": ([known, &new].concat()) }), ObjectVersion::of(request));
+        patch_status_if_unchanged(&api, &version, status, "record an erasure").await?;
+        for Erased { id, .. } in new {
+            let text =
+                format!("the data of ID {id} is erased; to verify: reprieve verify-erasure {id}");
+            ctx.record_event(request, &EventRecord::normal(Reason::Erased, text)).await;
+        }
+    }
+    Ok(())
+}

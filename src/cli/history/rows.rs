@@ -1,0 +1,189 @@
+//! Converts the records of requests, restores, legal holds and erasures to one list. Pure.
+
+use std::collections::{HashMap, HashSet};
+
+use serde::Serialize;
+
+use crate::api::{RequestAction, Time};
+use crate::store::Purge;
+use crate::store::erasure::Erasure;
+use crate::store::history::{ALL_IDS, RequestRecord, RestoreRecord, TargetRecord};
+use crate::store::legal_holds::HoldRecord;
+
+#[derive(Default)]
+pub struct Records {
+    pub requests: Vec<RequestRecord>,
+    pub restores: Vec<RestoreRecord>,
+    pub holds: Vec<HoldRecord>,
+    /// The ledger. It adds the purges of older versions, and of requests that were deleted unrecorded.
+    pub purges: Vec<Purge>,
+    pub erasures: Vec<Erasure>,
+    /// Rows that need no conversion.
+    pub rows: Vec<Row>,
+}
+
+/// One event for one ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Row {
+    /// When the event ended, or else when it was requested.
+    pub time: Option<Time>,
+    pub event: String,
+    pub id: String,
+    pub name: Option<String>,
+    pub tenant: Option<String>,
+    pub outcome: String,
+    /// The DeletionRequest or Restore.
+    pub object: Option<String>,
+    pub requester: Option<String>,
+    pub approvers: Vec<Approver>,
+    pub request_time: Option<Time>,
+    pub hold_time: Option<Time>,
+    pub reason: Option<String>,
+    pub ticket: Option<String>,
+    pub stopped_by: Option<String>,
+    pub stop_reason: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Approver {
+    pub user: String,
+    pub time: Option<Time>,
+}
+
+impl Row {
+    pub fn new(event: &str, id: &str, outcome: &str, time: Option<Time>) -> Self {
+        Self {
+            event: event.to_owned(),
+            id: id.to_owned(),
+            outcome: outcome.to_owned(),
+            time,
+            ..Self::default()
+        }
+    }
+}
+
+impl Records {
+    /// Returns the rows for an ID or a name, oldest first.
+    pub fn rows(self, subject: Option<&str>, since: Option<Time>) -> Vec<Row> {
+        let mut all = self.rows;
+        for request in &self.requests {
+            all.extend(request.targets.iter().map(|target| of_request(request, target)));
+        }
+        let known: HashSet<&str> = self.requests.iter().map(|it| it.uid.as_str()).collect();
+        all.extend(
+            self.purges.iter().filter(|it| !known.contains(it.request_uid.as_str())).map(of_purge),
+        );
+        for it in &self.restores {
+            all.extend(it.ids.iter().map(|id| Row {
+                object: Some(format!("restore/{}", it.name)),
+                request_time: it.request_time,
+                ..Row::new("Restore", id, &it.outcome, it.end_time.or(it.request_time))
+            }));
+        }
+        all.extend(self.holds.into_iter().map(|it| {
+            let outcome = if it.reason.is_some() { "Placed" } else { "Lifted" };
+            Row {
+                name: Some(it.site),
+                reason: it.reason,
+                ..Row::new("LegalHold", &it.id, outcome, Some(it.time))
+            }
+        }));
+        all.extend(
+            self.erasures
+                .iter()
+                .map(|it| Row::new("Erasure", &it.purge.id, "Recorded", Some(it.time))),
+        );
+        add_names(&mut all);
+        if let Some(subject) = subject {
+            let is_id = all.iter().any(|row| row.id == subject);
+            let is_subject = |row: &Row| {
+                if is_id { row.id == subject } else { row.name.as_deref() == Some(subject) }
+            };
+            // A Restore of the whole store may have included any Site that is known.
+            let is_known = all.iter().any(is_subject);
+            all.retain(|row| is_subject(row) || is_known && row.id == ALL_IDS);
+        }
+        all.retain(|row| row.time >= since);
+        all.sort_by(|a, b| (a.time, a.request_time, &a.id).cmp(&(b.time, b.request_time, &b.id)));
+        all
+    }
+}
+
+/// Copies the name and the tenant of an ID to its rows that lack them.
+fn add_names(all: &mut [Row]) {
+    let known = all.iter().filter(|row| row.tenant.is_some());
+    let known: HashMap<_, _> =
+        known.map(|row| (row.id.clone(), (row.name.clone(), row.tenant.clone()))).collect();
+    for row in all.iter_mut().filter(|row| row.tenant.is_none()) {
+        if let Some((name, tenant)) = known.get(&row.id).cloned() {
+            (row.name, row.tenant) = (row.name.take().or(name), tenant);
+        }
+    }
+}
+
+fn of_request(request: &RequestRecord, target: &TargetRecord) -> Row {
+    let outcome = match (target.is_done, request.action) {
+        (true, RequestAction::Delete) => "Purged".to_owned(),
+        (true, RequestAction::Release) => "Released".to_owned(),
+        (true, RequestAction::Erase) => "Erased".to_owned(),
+        (false, _) => format!("{:?}", request.state),
+    };
+    let time = target.purge_time.or(request.end_time).or(request.request_time);
+    let approvers =
+        request.approvals.iter().map(|it| Approver { user: it.user.clone(), time: Some(it.time) });
+    Row {
+        name: target.name.clone(),
+        tenant: target.tenant.clone(),
+        object: Some(format!("dreq/{}", request.name)),
+        requester: request.requester.clone(),
+        approvers: approvers.collect(),
+        request_time: request.request_time,
+        hold_time: request.hold_time,
+        reason: Some(request.reason.clone()),
+        ticket: request.ticket.clone(),
+        stopped_by: request.stopped_by.clone().filter(|_| !target.is_done),
+        stop_reason: request.stop_reason.clone().filter(|_| !target.is_done),
+        ..Row::new(&format!("{:?}{}", request.action, request.kind), &target.id, &outcome, time)
+    }
+}
+
+fn of_purge(purge: &Purge) -> Row {
+    let (action, outcome) =
+        if purge.details.released { ("Release", "Released") } else { ("Delete", "Purged") };
+    Row {
+        name: Some(purge.name.clone()),
+        tenant: purge.details.tenant.clone(),
+        object: Some(format!("dreq/{}", purge.request)),
+        requester: Some(purge.requested_by.clone()),
+        approvers: purge
+            .approved_by
+            .iter()
+            .map(|user| Approver { user: user.clone(), time: None })
+            .collect(),
+        reason: purge.details.reason.clone(),
+        ticket: purge.details.ticket.clone(),
+        ..Row::new(&format!("{action}{}", purge.kind), &purge.id, outcome, Some(purge.time))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::fixtures::purge;
+
+    #[test]
+    fn a_ledger_of_an_older_version_is_enough() {
+        let old = purge("u", "leaving");
+        let records = || Records { purges: vec![old.clone()], ..Records::default() };
+        for subject in [None, Some(old.id.as_str()), Some(old.name.as_str())] {
+            let rows = records().rows(subject, Some(old.time));
+            assert_eq!(
+                (rows.len(), &*rows[0].outcome, rows[0].object.as_deref()),
+                (1, "Purged", Some("dreq/leaving"))
+            );
+        }
+        assert_eq!(records().rows(Some("other"), None), []);
+        assert_eq!(records().rows(None, Some(old.time.plus_seconds(1))), []);
+    }
+}

@@ -1,0 +1,129 @@
+//! Requests with a date, and with the actions `Release` and `Erase`.
+
+use serde_json::json;
+
+use super::fixtures::{
+    add, approve, at, facts, plan_digest, policy, request_for, site, state, step,
+};
+use crate::api::{LegalHold, RequestAction, RequestState, TargetKind};
+use crate::deletion::decide::decision::Effect;
+use crate::deletion::facts::Facts;
+use crate::store::erasure::PurgedSite;
+use crate::store::fixtures::purge;
+
+const DAY: i64 = 86_400;
+
+/// Plans the request at time 0, and returns its state after these users have approved it.
+fn approved_by(facts: &mut Facts, users: &[&str]) -> RequestState {
+    step(facts, at(0));
+    let digest = plan_digest(facts);
+    users.iter().for_each(|user| approve(facts, user, &digest));
+    state(&step(facts, at(1)))
+}
+
+#[test]
+fn the_digest_covers_the_date_and_the_action_only_if_they_are_set() {
+    let digest = |action, date: Option<i64>| {
+        let mut facts = facts(&["a"]);
+        (facts.request.spec.action, facts.request.spec.not_before_time) = (action, date.map(at));
+        let head = json!(step(&mut facts, at(0)).status.plan.unwrap().head);
+        (plan_digest(&facts), head.get("action").is_some() || head.get("notBeforeTime").is_some())
+    };
+    let plain = digest(None, None);
+    assert!(!plain.1);
+    assert_eq!(digest(Some(RequestAction::Delete), None), plain);
+    assert_ne!(digest(None, Some(DAY)).0, plain.0);
+    assert_ne!(digest(None, Some(DAY)).0, digest(None, Some(DAY + 1)).0);
+    assert_ne!(digest(Some(RequestAction::Release), None).0, plain.0);
+}
+
+#[test]
+fn only_an_approved_request_waits_for_its_date() {
+    for (users, waiting) in
+        [(&["ann", "bob"][..], RequestState::Approved), (&["ann"], RequestState::Expired)]
+    {
+        let mut facts = facts(&["a"]);
+        facts.request.spec.not_before_time = Some(at(90 * DAY));
+        approved_by(&mut facts, users);
+        let decision = step(&mut facts, at(90 * DAY - 61));
+        assert_eq!((state(&decision), decision.effects), (waiting, vec![]));
+        assert_eq!(
+            state(&step(&mut facts, at(90 * DAY - 60))) == RequestState::Held,
+            users.len() == 2
+        );
+    }
+}
+
+#[test]
+fn a_release_needs_the_guard_and_stops_for_a_cancel_or_a_legal_hold() {
+    type Change = fn(&mut Facts);
+    let hold: Change =
+        |it| it.site_mut("a").site.spec.legal_hold = Some(LegalHold { reason: "case".into() });
+    let changes: [(Change, RequestState, bool); 4] = [
+        (|_| {}, RequestState::Held, true),
+        (|it| it.guard.problems.push("missing".into()), RequestState::Held, false),
+        (|it| it.request.spec.cancel = true, RequestState::Cancelled, false),
+        (hold, RequestState::Cancelled, false),
+    ];
+    for (change, expected, acts) in changes {
+        let mut facts = facts(&["a"]);
+        facts.request.spec.action = Some(RequestAction::Release);
+        assert_eq!(approved_by(&mut facts, &["ann", "bob"]), RequestState::Held);
+        change(&mut facts);
+        assert_eq!(step(&mut facts, at(2)).effects, [], "the start is recorded first");
+        let decision = step(&mut facts, at(3));
+        assert_eq!(
+            (state(&decision), decision.effects.iter().any(Effect::deletes)),
+            (expected, acts)
+        );
+        hold(&mut facts);
+        assert!(!step(&mut facts, at(4)).effects.iter().any(Effect::deletes));
+    }
+}
+
+#[test]
+fn an_erasure_is_ordered_only_while_the_site_stays_purged() {
+    type Change = fn(&mut Facts);
+    fn purged(facts: &mut Facts) -> &mut PurgedSite {
+        facts.purged.get_mut("site-a").unwrap()
+    }
+    let changes: [(Change, bool); 7] = [
+        (|_| {}, true),
+        (|it| it.request.spec.cancel = true, false),
+        (|it| policy(it).retention.minimum_seconds = 1000, false),
+        (|it| add(it, site("a")), false),
+        (|it| purged(it).doubt = Some("restored".into()), false),
+        (|it| purged(it).legal_hold = Some("case".into()), false),
+        (|it| purged(it).purge.uid = "purged-again".into(), false),
+    ];
+    for (index, (change, orders)) in changes.into_iter().enumerate() {
+        let mut facts =
+            request_for(TargetKind::Site, &["site-a"], json!({"spec": {"action": "Erase"}}));
+        let purge = crate::store::Purge { id: "site-a".into(), ..purge("u", "leaving") };
+        let (doubt, legal_hold, tenant) = (None, None, "Acme".to_owned());
+        let site = PurgedSite {
+            purge,
+            doubt,
+            legal_hold,
+            tenant,
+            backups: 2,
+            files: 4,
+            order: None,
+            erasure: None,
+        };
+        facts.purged.insert("site-a".into(), site);
+        assert_eq!(approved_by(&mut facts, &["ann", "bob"]), RequestState::AwaitingApproval);
+        assert_eq!(approved_by(&mut facts, &["eve"]), RequestState::Held);
+        for time in [2, 3, 61] {
+            assert_eq!(step(&mut facts, at(time)).effects, [], "the window has not passed");
+        }
+        change(&mut facts);
+        let effects = [62, 63].map(|time| step(&mut facts, at(time)).effects).concat();
+        assert_eq!(
+            effects.iter().any(|it| matches!(it, Effect::OrderErasure(..))),
+            orders,
+            "{index}"
+        );
+        assert_eq!(facts.request.status.unwrap().approvals.len(), 3, "{index}");
+    }
+}

@@ -1,0 +1,129 @@
+//! The `backup ls` command.
+
+use anyhow::Result;
+use kube::ResourceExt as _;
+use serde_json::json;
+
+use super::output::{is_for_programs, is_wide, print, print_value, say, show};
+use super::session::Session;
+use super::view::report;
+use super::{Exit, Interrupted, dry_run, kinds};
+use crate::api::format::quoted;
+use crate::api::{Backup, ConditionType, Conditions as _, Restore, Site, Time};
+use crate::cli::permissions::require;
+use crate::cli::times;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// ID or name of a Site, which may be purged.
+    #[arg(value_name = "SITE")]
+    site: Option<String>,
+    /// List the backup store in every output format, and fail if that is not possible.
+    #[arg(long, requires = "site")]
+    store: bool,
+    /// The number of backups in the table, at most 1000.
+    #[arg(long, value_name = "NUMBER", default_value_t = 50, requires = "site")]
+    limit: usize,
+    /// List only the backups before this time: `2026-11-20 07:00`, `2026-11-20` or `7d` ago.
+    #[arg(long, value_name = "TIME", value_parser = times::since, requires = "site")]
+    before: Option<Time>,
+}
+
+pub async fn list(session: &Session, args: &Args) -> Result<Exit> {
+    let Some(site) = &args.site else { return list_objects(session, None).await };
+    let id = kinds::site_id(session, site).await?;
+    let needs_store = args.store || args.before.is_some();
+    if !needs_store && (is_for_programs() || is_wide()) {
+        return list_objects(session, Some(&id)).await;
+    }
+    let until = args.before.map(|time| time.plus_seconds(-1));
+    let spec = json!({ "source": { "sites": { "ids": [id], "atTime": until } }, "report": { "type": "Backups" } });
+    let listed = async {
+        require::<Restore>(&session.client, "create", "", "reprieve-restorer").await?;
+        dry_run::report(session, spec).await
+    };
+    match listed.await {
+        Ok(report) if print_value(&report)? => {}
+        Ok(report) => {
+            show!("{}", report::backups(&report, args.limit, &session.reader));
+            print_holds(session, Some(&id)).await?;
+        }
+        Err(error) if needs_store || error.is::<Interrupted>() => return Err(error),
+        Err(error) => {
+            eprintln!(
+                "warning: listing only the Backup objects in the cluster, not the backup store: {error:#}"
+            );
+            return list_objects(session, Some(&id)).await;
+        }
+    }
+    Ok(Exit::Success)
+}
+
+async fn print_holds(session: &Session, id: Option<&str>) -> Result<()> {
+    let has_holds = |site: &Site| {
+        id.is_none_or(|id| site.spec.id == id)
+            && site.status.as_ref().is_some_and(|it| !it.held_backups.is_empty())
+    };
+    for site in session.list(has_holds).await? {
+        for held in site.status.iter().flat_map(|status| &status.held_backups) {
+            say!("Held: {}", held.describe(&site.spec.id));
+        }
+    }
+    Ok(())
+}
+
+async fn list_objects(session: &Session, id: Option<&str>) -> Result<Exit> {
+    let matches_id = |backup: &Backup| {
+        let site = backup.status.as_ref().and_then(|status| status.site.as_ref());
+        let site = site.unwrap_or(&backup.spec.site_ref);
+        id.is_none_or(|id| site.id.as_deref() == Some(id))
+    };
+    let mut all = session.list(matches_id).await?;
+    let done = |backup: &Backup| backup.status.as_ref().and_then(|status| status.completion_time);
+    all.sort_by_key(|backup| (backup.spec.site_ref.name.clone(), std::cmp::Reverse(done(backup))));
+    if print(&all)? {
+        return Ok(Exit::Success);
+    }
+    if all.is_empty() {
+        match id {
+            Some(id) => say!(
+                "This cluster has no Backup objects for the ID {}. Check the ID with `kubectl get \
+                 sites`. The store may still have archives, which `kubectl reprieve restore` finds.",
+                quoted(id, 60)
+            ),
+            None => say!("No Backups found."),
+        }
+        return Ok(Exit::Success);
+    }
+    let wide = is_wide();
+    let row = |backup: &Backup| {
+        let status = backup.status.clone().unwrap_or_default();
+        let verified = match (backup.is_verified(), status.completion_time) {
+            (true, Some(time)) => session.reader.ago(time),
+            _ => "no".to_owned(),
+        };
+        let kept = backup.spec.keep_until_time.map(|time| session.reader.time(time));
+        let mut row = vec![
+            backup.name_any(),
+            backup.spec.site_ref.name.clone(),
+            verified,
+            status.drilled_time.map_or_else(|| "no".to_owned(), |time| session.reader.ago(time)),
+            status.objects.map(|objects| objects.to_string()).unwrap_or_default(),
+            kept.unwrap_or_default(),
+        ];
+        if wide {
+            let yes = |is: bool| if is { "yes" } else { "no" }.to_owned();
+            row.push(yes(status.conditions.is_true(ConditionType::Encrypted)));
+            row.push(yes(status.signed_by.is_some()));
+            row.push(status.digest.unwrap_or_default());
+        }
+        row
+    };
+    let mut head = vec!["NAME", "SITE", "VERIFIED", "DRILLED", "OBJECTS", "KEPT UNTIL"];
+    if wide {
+        head.extend(["ENCRYPTED", "SIGNED", "DIGEST"]);
+    }
+    show!("{}", session.reader.table(&head, all.iter().map(row).collect()));
+    print_holds(session, id).await?;
+    Ok(Exit::Success)
+}

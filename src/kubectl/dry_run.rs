@@ -1,0 +1,139 @@
+//! Gets a report from the operator: creates a Restore with `spec.dryRun`, reads it and deletes it. The
+//! reports are `diff`, the preview of a restore, and the list of backups.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use kube::ResourceExt as _;
+use kube::api::{DeleteParams, Preconditions};
+use serde_json::{Value, json};
+
+use super::output::{print_value, say, show};
+use super::restore_object::{create, selector};
+use super::session::Session;
+use super::view::advice::with_flags;
+use super::view::report;
+use super::{Exit, Interrupted, kinds};
+use crate::api::{
+    Backup, ConditionType, Conditions as _, DryRunReport, Restore, RestoreStatus, Time, names,
+};
+use crate::cli::terminal::{Interrupt, confirm};
+use crate::cli::times;
+
+/// How often a wait checks that the operator is running.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A preview of a whole fleet reads every archive twice.
+const MAX_CHECKS: u32 = 720;
+
+#[derive(Debug, clap::Args)]
+pub struct DiffArgs {
+    /// ID or name of the Site.
+    #[arg(value_name = "SITE")]
+    site: String,
+    /// Start from the newest backup at or before this time: `2026-11-20 07:00`, `2026-11-20` or `24h` ago.
+    /// Default: the newest backup.
+    #[arg(long, value_name = "TIME", value_parser = times::at)]
+    at: Option<Time>,
+    /// Start from this backup, as named by `backup ls`.
+    #[arg(long, value_name = "NAME", conflicts_with = "at", value_parser = kinds::name::<Backup>)]
+    backup: Option<String>,
+    /// Compare with this backup, by name or time. Default: the Site as it is now.
+    #[arg(long, value_name = "NAME|TIME")]
+    to: Option<String>,
+    /// Compare only these objects: KIND, KIND/NAME or KIND/NAMESPACE/NAME. Can be repeated.
+    #[arg(long, value_name = "OBJECT", value_parser = selector)]
+    object: Vec<Value>,
+}
+
+pub async fn diff(session: &Session, args: &DiffArgs) -> Result<Exit> {
+    let id = kinds::site_id(session, &args.site).await?;
+    let to_time = args.to.as_deref().and_then(|to| times::at(to).ok());
+    let to_backup =
+        args.to.as_deref().filter(|_| to_time.is_none()).map(kinds::name::<Backup>).transpose()?;
+    let spec = json!({
+        "source": { "sites": { "ids": [id], "atTime": args.at } },
+        "include": Some(&args.object).filter(|all| !all.is_empty()),
+        "report": { "type": "Diff", "fromBackup": args.backup, "toBackup": to_backup, "toTime": to_time },
+    });
+    let report = report(session, spec).await?;
+    if !print_value(&report)? {
+        show!("{}", report::diff(&report, &session.reader));
+    }
+    Ok(Exit::Success)
+}
+
+/// Shows what the restore would do. Unless that is all, asks whether to continue.
+pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exit> {
+    let status = match run(session, spec).await {
+        Err(error) if !is_all && !error.is::<Interrupted>() => {
+            return Err(error
+                .context("cannot preview the restore (to restore without a preview, add --yes)"));
+        }
+        status => status?,
+    };
+    let report = status.report.clone().unwrap_or_default();
+    if !print_value(&status)? {
+        show!("{}", report::preview(&report, &session.reader));
+        for it in status.failures.iter().chain(&status.notices) {
+            say!(
+                "{}",
+                format!("{}: {}", it.site, with_flags(&it.message)).trim_start_matches(": ")
+            );
+        }
+    }
+    let go_on = match is_all {
+        true => status.conditions.is_true(ConditionType::Succeeded),
+        false => tokio::task::spawn_blocking(|| confirm("Restore now?")).await??,
+    };
+    if is_all || !go_on {
+        say!("Nothing was changed.");
+    }
+    Ok(if go_on { Exit::Success } else { Exit::Unsuccessful })
+}
+
+/// Returns the report for a spec with `report`, or its failure as an error.
+pub async fn report(session: &Session, spec: Value) -> Result<DryRunReport> {
+    let status = run(session, spec).await?;
+    match status.failures.first() {
+        Some(failure) => bail!("{}", with_flags(&failure.message)),
+        None => Ok(status.report.unwrap_or_default()),
+    }
+}
+
+/// Runs a Restore with this spec as a dry run, and returns its status.
+async fn run(session: &Session, mut spec: Value) -> Result<RestoreStatus> {
+    // An operator that predates dry runs would restore for real. It obeys `cancel`, which a dry run ignores.
+    (spec["dryRun"], spec["cancel"]) = (json!(true), json!(true));
+    let interrupt = Interrupt::catch();
+    let metadata = json!({ "generateName": "dry-run-" });
+    let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
+    let created = create(session, manifest).await?;
+    let name = created.name_any();
+    let status = tokio::select! {
+        biased;
+        () = interrupt.wait() => Err(Interrupted.into()),
+        status = wait(session, &name) => status,
+    };
+    let preconditions = Some(Preconditions { uid: created.uid(), resource_version: None });
+    let params = DeleteParams { preconditions, ..DeleteParams::default() };
+    if let Err(error) = session.all::<Restore>().delete(&name, &params).await {
+        eprintln!("warning: cannot delete restore/{name}: {error}");
+    }
+    status
+}
+
+async fn wait(session: &Session, name: &str) -> Result<RestoreStatus> {
+    for _ in 0..MAX_CHECKS {
+        let live = session.wait_until(name, CHECK_INTERVAL, Restore::has_ended).await?;
+        if live.has_ended() {
+            return match live.status.filter(|status| status.report.is_some()) {
+                Some(status) => Ok(status),
+                None => bail!("the operator is too old for this command. Upgrade Reprieve"),
+            };
+        }
+        if let Some(down) = session.operator_down().await {
+            bail!("{down}");
+        }
+    }
+    bail!("timed out waiting for the operator. Check `kubectl reprieve doctor`")
+}

@@ -1,0 +1,64 @@
+//! The `history` command: lists the deletions, restores and legal holds that the cluster records.
+
+use std::collections::HashMap;
+
+use anyhow::Result;
+use kube::ResourceExt as _;
+
+use super::Exit;
+use super::session::Session;
+use crate::api::{Backup, DeletionRequest, Restore, Site};
+use crate::cli::history::Query;
+use crate::cli::history::rows::{Records, Row};
+use crate::store::history::{RequestRecord, RestoreRecord};
+
+pub async fn history(session: &Session, query: &Query) -> Result<Exit> {
+    query.print(records(session).await?)?;
+    Ok(Exit::Success)
+}
+
+pub async fn records(session: &Session) -> Result<Records> {
+    let requests = session.list(|it: &DeletionRequest| !it.spec.draft).await?;
+    let mut records = Records {
+        requests: requests.iter().map(RequestRecord::of).collect(),
+        ..Records::default()
+    };
+    for erased in requests.iter().flat_map(|it| &it.status).flat_map(|status| &status.erased) {
+        records.rows.push(Row::new("Erasure", &erased.id, "Recorded", Some(erased.time)));
+    }
+    for site in session.list(|it: &Site| it.spec.legal_hold.is_some()).await? {
+        let time = site.status.as_ref().and_then(|it| Some(it.legal_hold.as_ref()?.time));
+        records.rows.push(Row {
+            name: Some(site.name_any()),
+            tenant: Some(site.spec.tenant.name),
+            reason: site.spec.legal_hold.map(|hold| hold.reason),
+            ..Row::new("LegalHold", &site.spec.id, "Placed", time)
+        });
+    }
+    let restores =
+        session.list(|it: &Restore| it.spec.source.drill.is_none() && !it.spec.dry_run).await?;
+    let named = |restore: &Restore| -> Vec<String> {
+        restore.spec.source.backup_refs.iter().flatten().map(|it| it.name.clone()).collect()
+    };
+    let mut sites: HashMap<String, Option<String>> =
+        restores.iter().flat_map(named).map(|it| (it, None)).collect();
+    if !sites.is_empty() {
+        for backup in session.list(|it: &Backup| sites.contains_key(&it.name_any())).await? {
+            sites.insert(backup.name_any(), backup.status.and_then(|status| status.site?.id));
+        }
+    }
+    for restore in &restores {
+        let site = |name: String| sites[&name].clone().unwrap_or_else(|| format!("backup/{name}"));
+        let mut ids: Vec<String> = named(restore).into_iter().map(site).collect();
+        let request = restore.spec.source.deletion_request_ref.as_ref().map(|it| &it.name);
+        let targets = records
+            .requests
+            .iter()
+            .filter(|it| Some(&it.name) == request)
+            .flat_map(|it| &it.targets);
+        ids.extend(targets.filter(|it| it.is_done).map(|it| it.id.clone()));
+        ids.extend(request.filter(|_| ids.is_empty()).map(|name| format!("dreq/{name}")));
+        records.restores.extend(RestoreRecord::of(restore, ids));
+    }
+    Ok(records)
+}

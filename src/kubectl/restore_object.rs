@@ -1,0 +1,39 @@
+//! Builds and creates the Restore object, for the commands that use one.
+
+use anyhow::{Result, bail};
+use kube::api::PostParams;
+use serde_json::json;
+
+use super::session::{Session, with_operation};
+use crate::api::Restore;
+
+/// Creates a Restore, unless an older CRD would drop fields that change what it does.
+pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
+    let (restore, operation): (Restore, _) = (serde_json::from_value(restore)?, "create a Restore");
+    let safeguards = |it: &Restore| {
+        (it.spec.data.clone(), it.spec.rollback.clone(), it.spec.dry_run, it.spec.revert)
+    };
+    if safeguards(&restore) != Default::default() {
+        let params = PostParams { dry_run: true, ..PostParams::default() };
+        let stored =
+            with_operation(session.all::<Restore>().create(&params, &restore).await, operation)?;
+        if safeguards(&stored) != safeguards(&restore) {
+            bail!("the Restore CRD in this cluster is too old for this command. Upgrade Reprieve");
+        }
+    }
+    session.create(&restore, operation).await
+}
+
+/// Converts `Secret`, `secret/payment` or `Deployment.apps/acme/web` to an entry of `spec.include`.
+pub fn selector(object: &str) -> Result<serde_json::Value> {
+    let (kind, namespace, name) = match object.split('/').collect::<Vec<_>>()[..] {
+        ref parts if parts.contains(&"") => bail!("expected KIND/NAME, such as Secret/payment"),
+        [kind] => (kind, None, None),
+        [kind, name] => (kind, None, Some(name)),
+        [kind, namespace, name] => (kind, Some(namespace), Some(name)),
+        _ => bail!("expected KIND/NAME, such as Secret/payment"),
+    };
+    let (kind, group) =
+        kind.split_once('.').map_or((kind, None), |(kind, group)| (kind, Some(group)));
+    Ok(json!({ "kind": kind, "group": group, "namespace": namespace, "name": name }))
+}

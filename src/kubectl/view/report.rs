@@ -1,0 +1,92 @@
+//! Renders the report of a dry run: a preview, a diff or a list of backups.
+
+use super::advice::with_flags;
+use super::reader::Reader;
+use crate::api::format::{counted, size};
+use crate::api::{DryRunReport, ObjectOutcome, ReportedBackup, ReportedObject};
+use crate::cli::text::printable;
+
+pub fn diff(report: &DryRunReport, reader: &Reader) -> String {
+    let side =
+        |backup: &ReportedBackup| format!("backup {} of {}", backup.name, reader.time(backup.time));
+    let sides: Vec<String> =
+        report.backups.iter().map(side).chain(["the Site as it is now".to_owned()]).collect();
+    let head = format!("From {} to {}:\n", sides[0], sides.get(1).unwrap_or(&sides[0]));
+    head + &objects(report, reader, ["CHANGE", "OBJECT", "FIELDS"]) + &totals(report)
+}
+
+/// Lists what a restore would do, and repeats the warnings at the end, where the user is asked.
+pub fn preview(report: &DryRunReport, reader: &Reader) -> String {
+    let warning =
+        |it: &ReportedObject| format!("! {}: {}\n", printable(&it.object), printable(&it.message));
+    let warnings: String = report.objects.iter().filter(|it| it.warning).map(warning).collect();
+    objects(report, reader, ["ACTION", "OBJECT", "NOTE"]) + &totals(report) + &warnings
+}
+
+fn objects(report: &DryRunReport, reader: &Reader, head: [&str; 3]) -> String {
+    let row = |it: &ReportedObject| {
+        let note = if it.warning {
+            "see the warning below".to_owned()
+        } else {
+            printable(&with_flags(&it.message))
+        };
+        vec![format!("{:?}", it.outcome), printable(&it.object), note]
+    };
+    let mut text = match report.objects.is_empty() {
+        true => String::new(),
+        false => reader.table(&head, report.objects.iter().map(row).collect()),
+    };
+    for count in report.counts.iter().filter(|it| it.outcome != ObjectOutcome::Unchanged) {
+        let is_listed = |it: &&ReportedObject| {
+            it.outcome == count.outcome && it.object.split('/').next() == Some(&count.kind)
+        };
+        let more = count.count - report.objects.iter().filter(is_listed).count() as i64;
+        if more > 0 {
+            text += &format!(
+                "{:?}: {more} more {}. To list more, add --object {}\n",
+                count.outcome, count.kind, count.kind
+            );
+        }
+    }
+    text
+}
+
+fn totals(report: &DryRunReport) -> String {
+    let total = |same: &[crate::api::OutcomeCount]| {
+        format!("{:?}: {}", same[0].outcome, same.iter().map(|it| it.count).sum::<i64>())
+    };
+    let totals: Vec<String> =
+        report.counts.chunk_by(|a, b| a.outcome == b.outcome).map(total).collect();
+    if totals.is_empty() { String::new() } else { totals.join(", ") + "\n" }
+}
+
+/// Renders the newest `limit` backups, and says how to see older ones.
+pub fn backups(report: &DryRunReport, limit: usize, reader: &Reader) -> String {
+    let all = &report.backups;
+    // The next page starts one second earlier, so backups of the same second stay together.
+    let shown = (limit.max(1)..all.len())
+        .find(|at| all[*at].time != all[*at - 1].time)
+        .unwrap_or(all.len());
+    let row = |it: &ReportedBackup| {
+        let until = it.keep_until_time.map(|time| reader.time(time)).unwrap_or_default();
+        vec![
+            it.name.clone(),
+            it.time.to_string(),
+            it.objects.to_string(),
+            if it.data_bytes == 0 { "none".to_owned() } else { size(it.data_bytes) },
+            if it.held { "held".to_owned() } else { until },
+            printable(it.loss.as_deref().unwrap_or_default()),
+        ]
+    };
+    let head = ["NAME", "TIME", "OBJECTS", "DATA", "KEPT UNTIL", "LOST SINCE PREVIOUS"];
+    let mut text = reader.table(&head, all[..shown].iter().map(row).collect());
+    let older = report.older_backups + (all.len() - shown) as i64;
+    if let Some(last) = all[..shown].last().filter(|_| older > 0) {
+        text += &format!(
+            "{}. To continue, add --before {}\n",
+            counted(older, "older backup"),
+            last.time
+        );
+    }
+    text
+}

@@ -1,0 +1,102 @@
+//! Lists the backups of one Site from the store's catalogue.
+
+use super::tally::Tally;
+use crate::api::format::{counted, listed};
+use crate::api::{Reason, ReportedBackup, Time};
+use crate::restore::source::selection::{SourceError, store_error};
+use crate::store::{CatalogueEntry, Store, layout};
+
+const PAGE: usize = 1000;
+
+/// Returns the backups of the Site with this ID, or else with this name, oldest first.
+pub async fn entries(store: &Store, id: &str) -> Result<Vec<CatalogueEntry>, SourceError> {
+    let failed = |error| store_error(&error);
+    let mut listing = store.listing_of(id).await.map_err(failed)?;
+    if listing.entries.is_empty() && listing.refused.is_empty() {
+        let all = store.newest_backups().await.map_err(failed)?.entries;
+        let mut ids: Vec<String> =
+            all.into_iter().filter(|it| it.site.name == id).map(|it| it.site.id).collect();
+        ids.dedup();
+        if ids.len() > 1 {
+            let why = format!(
+                "several Sites had the name {id}; use one of their IDs: {}",
+                listed(&ids, 10)
+            );
+            return Err(SourceError::Refused(Reason::SeveralBackups, why));
+        }
+        if let Some(id) = ids.pop() {
+            listing = store.listing_of(&id).await.map_err(failed)?;
+        }
+    }
+    match (listing.entries.is_empty(), listing.refused.first()) {
+        (true, Some(error)) => Err(store_error(error)),
+        (true, None) => {
+            let why =
+                format!("the backup store has no backup of a Site with the name or ID {id:?}");
+            Err(SourceError::Refused(Reason::NothingToRestore, why))
+        }
+        (false, _) => Ok(listing.entries),
+    }
+}
+
+pub async fn list(
+    store: &Store,
+    id: &str,
+    until: Option<Time>,
+    tally: &mut Tally,
+) -> Result<(), SourceError> {
+    let failed = |error| store_error(&error);
+    let mut all = entries(store, id).await?;
+    let id = all[0].site.id.clone();
+    let extra = store.extra_retention(&layout::site_directory(&id)).await.map_err(failed)?;
+    let has_legal_hold = store.legal_hold(&id).await.map_err(failed)?.is_some();
+    all.retain(|entry| until.is_none_or(|until| entry.time <= until));
+    let mut first = all.len().saturating_sub(PAGE);
+    // The next page is selected by time, so backups of the same second must not be split.
+    let whole = (first..all.len()).find(|at| *at == 0 || all[*at - 1].time != all[*at].time);
+    first = whole.unwrap_or(first);
+    for (at, entry) in all.iter().enumerate().skip(first).rev() {
+        tally.backups.push(ReportedBackup {
+            loss: at.checked_sub(1).and_then(|before| loss(&all[before], entry)),
+            keep_until_time: entry
+                .keep_until_time
+                .max(extra.keep_until.get(&entry.location).copied()),
+            held: has_legal_hold || extra.holds.iter().any(|hold| hold.location == entry.location),
+            ..reported(entry)
+        });
+    }
+    tally.older_backups = i64::try_from(first).unwrap_or(i64::MAX);
+    Ok(())
+}
+
+pub fn reported(entry: &CatalogueEntry) -> ReportedBackup {
+    ReportedBackup {
+        name: entry.backup.clone(),
+        site: entry.site.name.clone(),
+        time: entry.time,
+        objects: entry.as_backup().objects,
+        data_bytes: entry.data.iter().map(|it| it.content.bytes).sum(),
+        loss: None,
+        keep_until_time: entry.keep_until_time,
+        held: false,
+    }
+}
+
+/// Describes what a backup lacks of its predecessor. Entries of older versions have only a total.
+fn loss(before: &CatalogueEntry, after: &CatalogueEntry) -> Option<String> {
+    let (Some(old), Some(new)) = (&before.summary, &after.summary) else {
+        return before
+            .objects
+            .checked_sub(after.objects)
+            .filter(|it| *it > 0)
+            .map(|it| counted(it, "object"));
+    };
+    let replaced = old
+        .volumes
+        .iter()
+        .filter(|(claim, it)| new.volumes.get(*claim).is_some_and(|now| now != *it));
+    let mut parts: Vec<String> =
+        replaced.map(|(claim, _)| format!("the volume of {claim}")).collect();
+    parts.extend(old.lost_in(new).into_iter().map(|(count, kind)| format!("{count} {kind}")));
+    (!parts.is_empty()).then(|| listed(&parts, 3))
+}

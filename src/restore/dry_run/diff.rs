@@ -1,0 +1,203 @@
+//! Compares a backup with the living Site or with another backup. Only digests stay in memory, so the
+//! report cannot contain a value.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Api;
+use serde_json::{Value, json};
+
+use super::catalogue::{entries, reported};
+use super::tally::Tally;
+use crate::api::format::listed;
+use crate::api::{ObjectOutcome, Reason, ReportOptions, Time};
+use crate::cluster::objects::canonical::differing_fields;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::pages::Freshness;
+use crate::cluster::objects::site_objects::Walk;
+use crate::cluster::{by_name, chain};
+use crate::restore::archive::Selection;
+use crate::restore::archive::plan::matches;
+use crate::restore::site::context::RestoreContext;
+use crate::restore::site::namespaces::belongs_to;
+use crate::restore::source::selection::{SourceError, store_error};
+use crate::store::{CatalogueEntry, Expected, Store};
+
+const FIELDS_SHOWN: usize = 8;
+
+/// Receives the key and the digest of each object, and a function that returns the object.
+type Visitor<'a> = &'a mut (dyn FnMut(&ObjectKey, &str, &dyn Fn() -> Value) + Send);
+
+pub async fn compare(
+    context: &RestoreContext,
+    id: &str,
+    at_time: Option<Time>,
+    options: &ReportOptions,
+    tally: &mut Tally,
+) -> Result<(), SourceError> {
+    let all = entries(&context.store, id).await?;
+    let from = choose(&all, options.from_backup.as_deref(), at_time)?;
+    let has_target = options.to_backup.is_some() || options.to_time.is_some();
+    let to = has_target
+        .then(|| choose(&all, options.to_backup.as_deref(), options.to_time))
+        .transpose()?;
+    drop(all);
+    tally.backups = std::iter::once(&from).chain(&to).map(reported).collect();
+    let is_selected = |key: &ObjectKey| is_selected(&context.selection, key);
+    let mut digests = HashMap::new();
+    read_backup(&context.store, &from, &mut |key, digest, _| {
+        digests.extend(is_selected(key).then(|| (key.clone(), digest.to_owned())));
+    })
+    .await?;
+    let (hasher, mut changed) = (RandomState::new(), HashMap::new());
+    let visit: Visitor<'_> = &mut |key, digest, object| {
+        let outcome = match digests.remove(key) {
+            None if !is_selected(key) => return,
+            None => ObjectOutcome::New,
+            Some(old) if old == digest => ObjectOutcome::Unchanged,
+            Some(_) => ObjectOutcome::Changed,
+        };
+        if outcome == ObjectOutcome::Changed && tally.lists(key, outcome) {
+            changed.insert(key.clone(), outline(&object(), &hasher));
+        }
+        tally.add(key, outcome, "");
+    };
+    match &to {
+        Some(to) => read_backup(&context.store, to, visit).await?,
+        None => read_site(context, &from, visit).await?,
+    }
+    let mut missing: Vec<ObjectKey> = digests.into_keys().collect();
+    missing.sort();
+    missing.iter().for_each(|key| tally.add(key, ObjectOutcome::Missing, ""));
+    if changed.is_empty() {
+        return Ok(());
+    }
+    read_backup(&context.store, &from, &mut |key, _, object| {
+        if let Some(new) = changed.get(key) {
+            tally.explain(key, &fields(&outline(&object(), &hasher), new));
+        }
+    })
+    .await
+}
+
+/// Names the fields in which two versions of an object differ.
+pub fn changed_fields(old: &Value, new: &Value) -> String {
+    let hasher = RandomState::new();
+    fields(&outline(old, &hasher), &outline(new, &hasher))
+}
+
+fn fields(old: &Value, new: &Value) -> String {
+    let paths: Vec<String> = differing_fields(old, new).iter().map(|path| path.join(".")).collect();
+    if paths.is_empty() { "the order of a list".to_owned() } else { listed(&paths, FIELDS_SHOWN) }
+}
+
+/// Replaces each value with a hash. A list of named items, such as containers, becomes a map, so that
+/// a path can name the item.
+fn outline(value: &Value, hasher: &RandomState) -> Value {
+    let named = |items: &[Value]| -> Option<serde_json::Map<String, Value>> {
+        let item = |it: &Value| Some((it["name"].as_str()?.to_owned(), outline(it, hasher)));
+        items
+            .iter()
+            .map(item)
+            .collect::<Option<serde_json::Map<_, _>>>()
+            .filter(|it| it.len() == items.len())
+    };
+    match value {
+        Value::Object(all) => {
+            all.iter().map(|(key, it)| (key.clone(), outline(it, hasher))).collect()
+        }
+        Value::Array(items) if let Some(map) = named(items) => Value::Object(map),
+        _ => json!(hasher.hash_one(value.to_string())),
+    }
+}
+
+fn is_selected(Selection { include, exclude, .. }: &Selection, key: &ObjectKey) -> bool {
+    (include.is_empty() || include.iter().any(|it| matches(it, key)))
+        && !exclude.iter().any(|it| matches(it, key))
+}
+
+/// Returns the backup with this name, or else the newest one at this time.
+fn choose(
+    all: &[CatalogueEntry],
+    name: Option<&str>,
+    time: Option<Time>,
+) -> Result<CatalogueEntry, SourceError> {
+    let found = all.iter().rfind(|entry| match name {
+        Some(name) => entry.backup == name,
+        None => time.is_none_or(|time| entry.time <= time),
+    });
+    found.cloned().ok_or_else(|| {
+        let which = name
+            .map(|name| format!("named {name:?}"))
+            .or(time.map(|time| format!("at or before {time}")));
+        let site = &all[0].site.name;
+        let why = format!(
+            "Site {site} has no backup {}; to list them: kubectl reprieve backup ls {site}",
+            which.unwrap_or_default()
+        );
+        SourceError::Refused(Reason::NothingToRestore, why)
+    })
+}
+
+async fn read_backup(
+    store: &Store,
+    entry: &CatalogueEntry,
+    visit: Visitor<'_>,
+) -> Result<(), SourceError> {
+    let expected = Expected { site: entry.site.clone(), digest: Some(entry.digest.clone()) };
+    let failed = |error| store_error(&error);
+    let mut reader = store.read(&entry.location, expected).await.map_err(failed)?;
+    while let Some(it) = reader.next_raw().await.map_err(failed)? {
+        if !it.derived {
+            visit(&it.key, &it.digest, &|| it.object());
+        }
+    }
+    Ok(())
+}
+
+/// Reads the Site as a backup would, but without the namespaces that it has lost.
+async fn read_site(
+    context: &RestoreContext,
+    of: &CatalogueEntry,
+    visit: Visitor<'_>,
+) -> Result<(), SourceError> {
+    let failed =
+        |error: &dyn std::error::Error| SourceError::Waiting(Reason::Progressing, chain(error));
+    let (client, name) = (&context.cluster.client, &of.site.name);
+    let site = context.sites().get_opt(name).await.map_err(|error| failed(&error))?;
+    let Some(site) = site.filter(|site| site.spec.id == of.site.id) else {
+        let why = format!("Site {name} does not exist; to compare two of its backups, add --to");
+        return Err(SourceError::Refused(Reason::SiteNotFound, why));
+    };
+    let (api, listed): (Api<Namespace>, _) =
+        (Api::all(client.clone()), site.namespace_names().into_iter().collect());
+    let live = by_name(&api, &listed, "namespaces").await.map_err(|error| failed(&error))?;
+    let live = live
+        .into_iter()
+        .filter(|it| it.metadata.deletion_timestamp.is_none() && belongs_to(it, name));
+    let namespaces: Vec<String> = live.filter_map(|it| it.metadata.name).collect();
+    let kinds = context.cluster.kinds(Duration::ZERO).await.map_err(|error| failed(&error))?;
+    let walk = Walk::begin(client, &kinds, name, &namespaces, Freshness::Live).await;
+    let mut walk = walk.map_err(|error| failed(&error))?;
+    while let Some(it) = walk.next().await.map_err(|error| failed(&error))? {
+        visit(&it.key, &it.digest, &|| it.form.clone());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_fields_and_list_items_but_no_values() {
+        let object = |image: &str, key: &str| {
+            json!({"data": {"key": key, "same": "x"}, "spec": {"args": [key],
+                "containers": [{"name": "web", "image": image}, {"name": "log", "image": "log:1"}]}})
+        };
+        let changed = changed_fields(&object("web:1", "hunter2"), &object("web:2", "hunter3"));
+        assert_eq!(changed, "data.key, spec.args, spec.containers.web.image");
+    }
+}

@@ -1,0 +1,130 @@
+//! Runs a Restore with `spec.dryRun`, which only writes a report to its own status.
+
+mod catalogue;
+mod diff;
+mod preview;
+mod tally;
+
+use http::{Method, Request};
+use kube::client::Body;
+use kube::runtime::controller::Action;
+use kube::{Api, Client};
+use tower::BoxError;
+
+use self::tally::Tally;
+use super::job::{SitePhase, failure};
+use super::site::attempt::Interrupted;
+use super::site::context::RestoreContext;
+use super::source::selection::SourceError;
+use super::source::{self, Facts};
+use crate::api::{
+    ConditionStatus, ConditionType, Conditions, ReportType, Restore, RestoreFailure, RestoreStatus,
+};
+use crate::api::{ObjectOutcome, Reason};
+use crate::cluster::{Result, write_status};
+
+const MAX_ENTRIES: usize = 100;
+
+/// Ends in one reconcile. Whatever a real Restore would wait for is reported as a failure.
+pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Action> {
+    let restore = &facts.restore;
+    if restore.has_ended() {
+        return Ok(Action::await_change());
+    }
+    let api: Api<Restore> = Api::all(context.cluster.client.clone());
+    context.cluster.client = without_writes(&context.cluster.client);
+    context.cluster.once = context.cluster.client.clone();
+    context.cluster.bulk = context.cluster.client.clone();
+    let start_time = Some(context.cluster.now());
+    let mut tally = Tally::new(context.is_partial());
+    let mut failures = run(&context, &facts, &mut tally).await;
+    let (now, generation) = (context.cluster.now(), restore.metadata.generation);
+    let refused = tally.count(ObjectOutcome::Refuse);
+    let (outcome, reason, message) = match failures.first() {
+        Some(first) => (ConditionStatus::False, Reason::DryRunFailed, first.message.clone()),
+        None if refused > 0 => (ConditionStatus::False, Reason::DryRunFailed, tally.summary()),
+        None => (ConditionStatus::True, Reason::DryRun, tally.summary()),
+    };
+    let mut notices = source::notices(&facts);
+    notices.truncate(MAX_ENTRIES);
+    failures.truncate(MAX_ENTRIES);
+    let mut status = RestoreStatus {
+        observed_generation: generation,
+        start_time,
+        completion_time: Some(now),
+        failures,
+        notices,
+        report: Some(tally.finish()),
+        ..RestoreStatus::default()
+    };
+    status.conditions.set(ConditionType::Succeeded, outcome, reason, message, generation, now);
+    write_status(&api, restore, restore.status.as_ref(), &status, false).await?;
+    Ok(Action::await_change())
+}
+
+async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<RestoreFailure> {
+    let spec = &facts.restore.spec;
+    if let (Some(options), Some(sites)) = (&spec.report, &spec.source.sites) {
+        let id = sites.ids.first().map_or("", String::as_str);
+        let done = match options.type_ {
+            ReportType::Backups => catalogue::list(&context.store, id, sites.at_time, tally).await,
+            ReportType::Diff => diff::compare(context, id, sites.at_time, options, tally).await,
+        };
+        return done.err().map(|error| source_failure(id, error)).into_iter().collect();
+    }
+    let scope = match source::scope(facts) {
+        Ok(scope) => scope,
+        Err(error) => return vec![source_failure("", error)],
+    };
+    let refused = scope.failed.into_iter().flat_map(|site| match site.phase {
+        SitePhase::Failed(failures) => failures,
+        _ => vec![],
+    });
+    let mut failures: Vec<RestoreFailure> = refused.collect();
+    let existing = match context.existing_sites(&scope.jobs.iter().collect::<Vec<_>>()).await {
+        Ok(existing) => existing,
+        Err(error) => return vec![failure("", None, Reason::Progressing, error.to_string())],
+    };
+    for job in &scope.jobs {
+        match preview::site(context, job, &existing, tally).await {
+            Ok(()) => {}
+            Err(Interrupted::Failed(more)) => failures.extend(more),
+            Err(Interrupted::Waiting(reason, why)) => {
+                failures.push(failure(
+                    &job.name,
+                    None,
+                    reason,
+                    format!("a restore would wait: {why}"),
+                ));
+            }
+        }
+    }
+    failures
+}
+
+fn source_failure(site: &str, error: SourceError) -> RestoreFailure {
+    let (SourceError::Refused(reason, why) | SourceError::Waiting(reason, why)) = error;
+    failure(site, None, reason, why)
+}
+
+/// Wraps a client so that the API server checks each write and stores nothing. A dry run can then use
+/// the code of a real restore.
+fn without_writes(inner: &Client) -> Client {
+    let (inner, namespace) = (inner.clone(), inner.default_namespace().to_owned());
+    let service = move |mut request: Request<Body>| {
+        let inner = inner.clone();
+        async move {
+            // A DELETE with a body ignores the options in its URL.
+            if ![Method::GET, Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
+                return Err(BoxError::from("a dry run deletes nothing"));
+            }
+            if request.method() != Method::GET {
+                let (path, query) =
+                    (request.uri().path(), request.uri().query().unwrap_or_default());
+                *request.uri_mut() = format!("{path}?dryRun=All&{query}").parse()?;
+            }
+            inner.send(request).await.map_err(BoxError::from)
+        }
+    };
+    Client::new(tower::service_fn(service), namespace)
+}

@@ -1,0 +1,129 @@
+//! Collects the report of a dry run within a fixed size. Pure.
+
+use std::collections::BTreeMap;
+
+use crate::api::format::counted;
+use crate::api::{DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject};
+use crate::cluster::objects::key::ObjectKey;
+
+const MAX_OBJECTS: usize = 600;
+/// One large kind must not push the others out of the report.
+const MAX_PER_KIND: i64 = 20;
+const MAX_MESSAGE_CHARS: usize = 400;
+
+#[derive(Default)]
+pub struct Tally {
+    /// Whether the user has selected the objects, so that one kind may fill the report.
+    is_selection: bool,
+    counts: BTreeMap<(ObjectOutcome, String), i64>,
+    /// Refusals and warnings, which come first.
+    important: Vec<ReportedObject>,
+    others: Vec<ReportedObject>,
+    pub backups: Vec<ReportedBackup>,
+    pub older_backups: i64,
+}
+
+impl Tally {
+    pub fn new(is_selection: bool) -> Self {
+        Self { is_selection, ..Self::default() }
+    }
+
+    /// Whether the next such object would be listed. Others need no message.
+    pub fn lists(&self, key: &ObjectKey, outcome: ObjectOutcome) -> bool {
+        let count = self.counts.get(&(outcome, key.qualified_kind())).copied().unwrap_or(0);
+        outcome != ObjectOutcome::Unchanged
+            && self.others.len() < MAX_OBJECTS
+            && (self.is_selection || count < MAX_PER_KIND)
+    }
+
+    pub fn add(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str) {
+        self.record(key, outcome, message, false);
+    }
+
+    pub fn warn(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str) {
+        self.record(key, outcome, message, true);
+    }
+
+    fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
+        let object =
+            || ReportedObject { object: key.to_string(), outcome, message: cut(message), warning };
+        if warning || outcome == ObjectOutcome::Refuse {
+            self.important.extend((self.important.len() < MAX_OBJECTS).then(object));
+        } else if self.lists(key, outcome) {
+            self.others.push(object());
+        }
+        *self.counts.entry((outcome, key.qualified_kind())).or_default() += 1;
+    }
+
+    /// Sets the message of an object that is already listed.
+    pub fn explain(&mut self, key: &ObjectKey, message: &str) {
+        let object = key.to_string();
+        self.others
+            .iter_mut()
+            .filter(|it| it.object == object)
+            .for_each(|it| it.message = cut(message));
+    }
+
+    pub fn count(&self, outcome: ObjectOutcome) -> i64 {
+        self.counts.iter().filter(|((of, _), _)| *of == outcome).map(|(_, count)| count).sum()
+    }
+
+    pub fn summary(&self) -> String {
+        let mut outcomes: Vec<ObjectOutcome> =
+            self.counts.keys().map(|(outcome, _)| *outcome).collect();
+        outcomes.dedup();
+        let part = |outcome: &ObjectOutcome| format!("{outcome:?}: {}", self.count(*outcome));
+        let parts = match outcomes.is_empty() {
+            true => counted(self.backups.len(), "backup"),
+            false => outcomes.iter().map(part).collect::<Vec<_>>().join(", "),
+        };
+        format!("{parts}; nothing was changed; see status.report")
+    }
+
+    pub fn finish(self) -> DryRunReport {
+        let mut objects: Vec<_> =
+            self.important.into_iter().chain(self.others).take(MAX_OBJECTS).collect();
+        objects.sort_by(|a, b| (a.outcome, &a.object).cmp(&(b.outcome, &b.object)));
+        let counts = self.counts.into_iter().map(|((outcome, kind), count)| OutcomeCount {
+            kind,
+            outcome,
+            count,
+        });
+        DryRunReport {
+            counts: counts.collect(),
+            objects,
+            backups: self.backups,
+            older_backups: self.older_backups,
+        }
+    }
+}
+
+fn cut(message: &str) -> String {
+    match message.char_indices().nth(MAX_MESSAGE_CHARS) {
+        Some((end, _)) => format!("{}…", &message[..end]),
+        None => message.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_kind_hides_neither_other_kinds_nor_warnings() {
+        let key = |kind: &str, n: usize| ObjectKey::new("", kind, Some("acme"), &format!("o{n}"));
+        for (is_selection, expected) in [(false, 22), (true, MAX_OBJECTS)] {
+            let mut tally = Tally::new(is_selection);
+            tally.add(&key("Secret", 0), ObjectOutcome::Create, "");
+            (0..20_000).for_each(|n| {
+                tally.add(&key("ConfigMap", n), ObjectOutcome::Create, &"é".repeat(999))
+            });
+            tally.warn(&key("Pod", 0), ObjectOutcome::Create, "runs again");
+            assert_eq!(tally.count(ObjectOutcome::Create), 20_002);
+            let report = tally.finish();
+            assert_eq!(report.objects.len(), expected);
+            assert!(report.objects.iter().any(|it| it.warning));
+            assert!(serde_json::to_string(&report).unwrap().len() < 600 << 10);
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Overwrites the objects that a Restore with `spec.revert` names. An object is overwritten only
+//! while a verified backup contains exactly its current version.
+
+use std::collections::HashMap;
+
+use kube::{Api, ResourceExt};
+use serde_json::Value;
+
+use super::attempt::Interrupted;
+use super::context::RestoreContext;
+use super::verify::find_existing;
+use crate::api::{
+    Backup, BackupPurpose, BackupSpec, ConditionType, Conditions, Reason, RestoreFailure, Site,
+    SiteRef,
+};
+use crate::cluster::create_if_absent;
+use crate::cluster::objects::canonical::canonical_form;
+use crate::cluster::objects::digest::object_digest;
+use crate::cluster::objects::key::ObjectKey;
+use crate::restore::archive::{DesiredObject, Plan};
+use crate::restore::job::Job;
+use crate::restore::objects::ObjectWriter;
+use crate::restore::objects::outcome::{is_transient, refusal};
+use crate::store::{Expected, Identity};
+
+const KEEP_SECONDS: i64 = 30 * 86_400;
+pub const NO_PVC: &str =
+    "a PVC cannot be reverted; to get its data back, use kubectl reprieve rollback";
+
+/// The digests of the named objects in the Backup that precedes the revert.
+type Saved = HashMap<ObjectKey, String>;
+
+impl RestoreContext {
+    /// Whether a revert overwrites this object. Naming its namespace is not enough.
+    pub fn reverts(&self, key: &ObjectKey) -> bool {
+        let mut named = self.selection.include.iter();
+        self.revert
+            && named
+                .any(|it| it.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name))
+    }
+
+    /// Reverts the named objects that differ from the backup, and returns a notice for each.
+    pub async fn revert_named(
+        &self,
+        writer: &ObjectWriter<'_>,
+        job: &Job,
+        site: &Site,
+        plan: &Plan,
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        if !self.revert {
+            return Ok(vec![]);
+        }
+        // Try all objects first, so that one refusal changes none.
+        let (differing, missing) = self.overwrite_all(writer, job, plan, None).await?;
+        let api: Api<Backup> = Api::all(self.cluster.client.clone());
+        let (before, after) = (self.backup(site, "before"), self.backup(site, "after"));
+        let name = before.name_any();
+        let Some(before) = api.get_opt(&name).await? else {
+            if !differing.is_empty() {
+                create_if_absent(&api, &before).await?;
+                return Err(Interrupted::waiting(
+                    Reason::BackingUp,
+                    format!("waiting for Backup {name}"),
+                ));
+            }
+            if missing == 0 && !self.has_created(writer, plan).await? {
+                let why = format!(
+                    "the named objects match backup {}; choose an earlier one with atTime (see \
+                     kubectl reprieve backup ls {})",
+                    job.backup.name, job.name
+                );
+                return Err(Interrupted::failed(job, Reason::NothingToRestore, why));
+            }
+            return Ok(vec![]);
+        };
+        let saved = self.saved(job, site, &before).await?;
+        let (reverted, _) = self.overwrite_all(writer, job, plan, Some(&saved)).await?;
+        // Otherwise the newest backup would have the unwanted versions.
+        create_if_absent(&api, &after).await?;
+        let why = format!(
+            "overwritten from backup {}; Backup {name} has the previous version",
+            job.backup.name
+        );
+        Ok(reverted.iter().map(|key| plan.notice(key, Reason::Reverted, why.clone())).collect())
+    }
+
+    /// Whether an earlier attempt has created one of the objects, because it was missing.
+    async fn has_created(
+        &self,
+        writer: &ObjectWriter<'_>,
+        plan: &Plan,
+    ) -> Result<bool, Interrupted> {
+        Ok(find_existing(writer, plan).await?.values().any(|seen| seen.is_ours))
+    }
+
+    /// The name is deterministic, so a restarted operator finds the Backup again.
+    fn backup(&self, site: &Site, when: &str) -> Backup {
+        let name = format!("{}-{when}-{}", site.name_any(), self.uid.get(..8).unwrap_or(&self.uid));
+        let site_ref =
+            SiteRef { name: site.name_any(), uid: site.uid(), id: Some(site.spec.id.clone()) };
+        let keep_until_time = Some(self.created.plus_seconds(KEEP_SECONDS));
+        Backup::new(&name, BackupSpec { site_ref, purpose: BackupPurpose::Manual, keep_until_time })
+    }
+
+    async fn saved(&self, job: &Job, site: &Site, backup: &Backup) -> Result<Saved, Interrupted> {
+        let (name, status) = (backup.name_any(), backup.status.clone().unwrap_or_default());
+        if !backup.has_ended() {
+            return Err(Interrupted::waiting(
+                Reason::BackingUp,
+                format!("waiting for Backup {name}"),
+            ));
+        }
+        let (true, Some(location)) = (backup.is_verified(), &status.location) else {
+            let why = status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message);
+            let why = format!("nothing was overwritten, because Backup {name} has failed: {why}");
+            return Err(Interrupted::failed(job, Reason::VerifyFailed, why));
+        };
+        let site = Identity {
+            name: site.name_any(),
+            uid: site.uid().unwrap_or_default(),
+            id: site.spec.id.clone(),
+        };
+        let unreadable = |error| Interrupted::unreadable(job, &error);
+        let reader =
+            self.store.read(location, Expected { site, digest: status.digest.clone() }).await;
+        let (mut reader, mut saved) = (reader.map_err(unreadable)?, Saved::new());
+        while let Some(entry) = reader.next_raw().await.map_err(unreadable)? {
+            if self.reverts(&entry.key) {
+                saved.insert(entry.key, entry.digest);
+            }
+        }
+        Ok(saved)
+    }
+
+    /// Overwrites the named objects that differ. Without `saved`, it only asks whether the cluster
+    /// would accept that. Returns these objects, and the number of missing ones.
+    async fn overwrite_all(
+        &self,
+        writer: &ObjectWriter<'_>,
+        job: &Job,
+        plan: &Plan,
+        saved: Option<&Saved>,
+    ) -> Result<(Vec<ObjectKey>, usize), Interrupted> {
+        let (mut reader, mut differing, mut missing) = (self.open(job, plan).await?, vec![], 0);
+        while let Some(entry) = reader.next().await? {
+            self.check_entry(job, plan, &entry)?;
+            let key = entry.key.clone();
+            let Some(item) = plan.archived(&key) else { continue };
+            let Ok(kind) = writer.kind(&item.api_version, &key) else { continue };
+            let Some(live) = writer.read(kind, &key).await? else {
+                missing += 1;
+                continue;
+            };
+            if !self.reverts(&key) || plan.is_equal(&key, live.clone(), false) {
+                continue;
+            }
+            let failed =
+                |why: String| Interrupted::Failed(vec![plan.notice(&key, Reason::Conflict, why)]);
+            if key.is_pvc() {
+                return Err(failed(NO_PVC.to_owned()));
+            }
+            if saved.is_some_and(|saved| saved.get(&key) != Some(&digest(&live))) {
+                let why = "not overwritten, because it has changed again since the Site was backed up; \
+                     stop whatever changes it, then create a new Restore";
+                return Err(failed(why.to_owned()));
+            }
+            let desired = DesiredObject::new(item, entry, &plan.name);
+            match writer.overwrite(kind, &desired, &live, saved.is_none()).await {
+                Ok(_) => differing.push(key),
+                Err(error) if is_transient(&error) => {
+                    return Err(Interrupted::Waiting(Reason::Progressing, refusal(&key, &error)));
+                }
+                Err(error) => {
+                    return Err(failed(format!("cannot be reverted: {}", refusal(&key, &error))));
+                }
+            }
+        }
+        Ok((differing, missing))
+    }
+}
+
+fn digest(live: &Value) -> String {
+    object_digest(&canonical_form(live.clone()))
+}

@@ -1,0 +1,131 @@
+//! The end of a purged Site's data: the order to erase its backups early, and the record that they
+//! are gone.
+
+use serde::{Deserialize, Serialize};
+
+use super::Documents;
+use super::ledger::Purge;
+use crate::api::{TargetKind, Time};
+use crate::store::backend::Store;
+use crate::store::error::StoreError;
+use crate::store::layout::{self, ERASE_ORDERS, ERASURES, of_purge};
+
+pub const ORDER_FORMAT: &str = "reprieve.dev/erase-order/v1";
+pub const FORMAT: &str = "reprieve.dev/erasure/v1";
+
+/// Written when a request with the action `Erase` has passed every gate. It applies to one purge.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EraseOrder {
+    pub format: String,
+    pub id: String,
+    /// The UID of the purged Site.
+    pub uid: String,
+    pub time: Time,
+    pub request: String,
+    pub request_uid: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Erasure {
+    pub format: String,
+    /// When the operator found the last archive, data key and retained volume gone.
+    pub time: Time,
+    pub purge: Purge,
+    /// The request that erased the backups before they expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erased_early_by: Option<String>,
+    /// What Reprieve could not erase.
+    pub not_erased: Vec<String>,
+    /// The public key that signs this record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signed_by: Option<String>,
+}
+
+/// What the store knows about the ID of a purged Site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PurgedSite {
+    /// The last purge of the ID.
+    pub purge: Purge,
+    /// Why the backups of the ID may belong to a tenant that was not purged.
+    pub doubt: Option<String>,
+    pub legal_hold: Option<String>,
+    pub tenant: String,
+    pub backups: usize,
+    /// The number of the ID's archives, catalogue entries, retention documents and keys.
+    pub files: usize,
+    pub order: Option<EraseOrder>,
+    pub erasure: Option<Erasure>,
+}
+
+impl Store {
+    /// Returns `None` if no Site with this ID was purged or released. Fails if a record in the ledger
+    /// is unreadable.
+    pub async fn purged_site(&self, id: &str) -> Result<Option<PurgedSite>, StoreError> {
+        let (purges, restored) = (self.purges_of(id).await?, self.restored_of(id).await?);
+        if let Some(error) = purges.refused.into_iter().chain(restored.refused).next() {
+            return Err(error);
+        }
+        let of_sites = purges.good.into_iter().filter(|purge| purge.kind == TargetKind::Site);
+        let Some(purge) = of_sites.max_by_key(|purge| purge.time) else { return Ok(None) };
+        let listing = self.listing_of(id).await?;
+        let doubt = if purge.details.released {
+            Some(format!("DeletionRequest {} released the Site without deleting it", purge.request))
+        } else if let Some(it) = restored.good.iter().find(|it| it.time >= purge.time) {
+            Some(format!(
+                "Restore {} restored the Site at {}, after its purge",
+                it.restore, it.time
+            ))
+        } else if let Some(it) = listing.entries.iter().find(|it| it.time > purge.time) {
+            Some(format!("backup {} is newer than the purge at {}", it.backup, purge.time))
+        } else {
+            listing.refused.first().map(ToString::to_string)
+        };
+        let mut tenant = purge.details.tenant.clone();
+        if let (None, Some(entry)) = (&tenant, listing.entries.last()) {
+            tenant = self.tenant_of(entry).await?.map(|tenant| tenant.name);
+        }
+        let mut files = 0;
+        for directory in [layout::SITES, layout::DATA_KEYS, "retention"] {
+            files += self.list(&format!("{directory}/{}", layout::segment(id))).await?.len();
+        }
+        Ok(Some(PurgedSite {
+            doubt,
+            legal_hold: self.legal_hold(id).await?,
+            tenant: tenant.unwrap_or_else(|| purge.name.clone()),
+            backups: listing.entries.len(),
+            files,
+            order: self.document(&of_purge(ERASE_ORDERS, id, &purge.uid)).await?,
+            erasure: self.document(&of_purge(ERASURES, id, &purge.uid)).await?,
+            purge,
+        }))
+    }
+
+    /// Counts the files of the ID's restic repositories, including any whose key is gone.
+    pub async fn data_files(&self, id: &str) -> Result<usize, StoreError> {
+        Ok(self.list(&format!("{}/{}", layout::DATA, layout::segment(id))).await?.len())
+    }
+
+    pub async fn order_erasure(&self, order: &EraseOrder) -> Result<(), StoreError> {
+        self.put_once(&of_purge(ERASE_ORDERS, &order.id, &order.uid), order).await.map(drop)
+    }
+
+    pub async fn erase_orders(&self) -> Result<Documents<EraseOrder>, StoreError> {
+        self.documents(ERASE_ORDERS).await
+    }
+
+    pub async fn record_erasure(&self, erasure: &Erasure) -> Result<(), StoreError> {
+        let Purge { id, uid, .. } = &erasure.purge;
+        self.put_once(&of_purge(ERASURES, id, uid), erasure).await.map(drop)
+    }
+
+    pub async fn erasures(&self) -> Result<Documents<Erasure>, StoreError> {
+        self.documents(ERASURES).await
+    }
+
+    /// Whether every document that this store accepts has a valid signature of a trusted key.
+    pub fn requires_signatures(&self) -> bool {
+        !self.keys.accepts_unsigned()
+    }
+}

@@ -1,0 +1,167 @@
+//! The record of ended DeletionRequests and Restores, for auditors. No decision depends on it.
+
+use kube::ResourceExt;
+use serde::{Deserialize, Serialize};
+
+use super::Documents;
+use crate::api::{
+    Approval, ConditionType, Conditions, DeletionRequest, EntityPhase, PlanEntity, RequestAction,
+    RequestState, Restore, TargetKind, Time, names,
+};
+use crate::store::backend::Store;
+use crate::store::error::StoreError;
+use crate::store::layout::{ENDED_REQUESTS, ENDED_RESTORES, segment};
+
+/// Stands for the IDs of a Restore of the whole store.
+pub const ALL_IDS: &str = "*";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RequestRecord {
+    format: String,
+    pub name: String,
+    pub uid: String,
+    pub action: RequestAction,
+    pub kind: TargetKind,
+    pub state: RequestState,
+    pub reason: String,
+    pub ticket: Option<String>,
+    pub requester: Option<String>,
+    pub approvals: Vec<Approval>,
+    pub request_time: Option<Time>,
+    pub hold_time: Option<Time>,
+    pub end_time: Option<Time>,
+    /// The user who cancelled or rejected the request.
+    pub stopped_by: Option<String>,
+    /// Why the request did not complete.
+    pub stop_reason: Option<String>,
+    pub targets: Vec<TargetRecord>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TargetRecord {
+    pub id: String,
+    pub name: Option<String>,
+    pub tenant: Option<String>,
+    /// Whether the request has carried out its action on this target.
+    pub is_done: bool,
+    pub purge_time: Option<Time>,
+}
+
+impl RequestRecord {
+    pub fn of(request: &DeletionRequest) -> Self {
+        let (spec, status) = (&request.spec, request.status.clone().unwrap_or_default());
+        let state = status.state.unwrap_or(RequestState::Planning);
+        let plan = status.plan.unwrap_or_default();
+        let done = match spec.action() {
+            RequestAction::Release => EntityPhase::Released,
+            RequestAction::Delete | RequestAction::Erase => EntityPhase::Purged,
+        };
+        let target = |id: &String| {
+            let entity = plan.entities.iter().find(|entity| entity.id == *id);
+            let name = |entity: &PlanEntity| match &spec.namespaces {
+                Some(some) => format!("{} (namespaces {})", entity.name, some.join(", ")),
+                None => entity.name.clone(),
+            };
+            TargetRecord {
+                id: id.clone(),
+                name: entity.map(name),
+                tenant: entity.map(|entity| entity.tenant.clone()),
+                is_done: entity.is_some_and(|entity| entity.phase == done),
+                purge_time: entity.and_then(|entity| entity.purged_time),
+            }
+        };
+        let rejection = status.rejections.into_iter().next().map(|it| (Some(it.user), it.reason));
+        let cancellation = status.cancellation.map(|it| (it.user, it.reason));
+        let (stopped_by, given) = cancellation.or(rejection).unwrap_or_default();
+        let is_stopped = state.is_final() && state != RequestState::Completed;
+        let annotated = request.annotations().get(names::ANNOTATION_REQUESTED_BY).cloned();
+        Self {
+            format: "reprieve.dev/request-record/v1".to_owned(),
+            name: request.name_any(),
+            uid: request.uid().unwrap_or_default(),
+            action: spec.action(),
+            kind: spec.target.kind,
+            state,
+            reason: spec.reason.clone(),
+            ticket: spec.ticket.clone(),
+            targets: spec.target.ids.iter().map(target).collect(),
+            requester: plan.head.and_then(|head| head.requested_by).or(annotated),
+            approvals: status.approvals,
+            request_time: request.metadata.creation_timestamp.as_ref().map(Time::from),
+            hold_time: status.retention.map(|window| window.start_time),
+            end_time: status.completion_time,
+            stopped_by,
+            stop_reason: given.or(status.message.filter(|_| is_stopped)),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreRecord {
+    format: String,
+    pub name: String,
+    pub uid: String,
+    /// The IDs of the Sites or Apps, or only [`ALL_IDS`].
+    pub ids: Vec<String>,
+    pub request_time: Option<Time>,
+    pub end_time: Option<Time>,
+    /// The reason and the message of the condition `Succeeded`.
+    pub outcome: String,
+    pub message: String,
+}
+
+impl RestoreRecord {
+    /// Returns `None` for drills and dry runs. `resolved` are the IDs of a source that names none.
+    pub fn of(restore: &Restore, resolved: Vec<String>) -> Option<Self> {
+        let (source, status) = (&restore.spec.source, restore.status.as_ref());
+        if source.drill.is_some() || restore.spec.dry_run {
+            return None;
+        }
+        let named = source.sites.as_ref().or(source.apps.as_ref()).map(|it| it.ids.clone());
+        let rollback = status.and_then(|status| status.rollback.as_ref());
+        let all = source.store.map(|_| ALL_IDS.to_owned());
+        let one = all.or(rollback.map(|it| it.site_id.clone()));
+        let result = status.and_then(|status| status.conditions.get(ConditionType::Succeeded));
+        Some(Self {
+            format: "reprieve.dev/restore-record/v1".to_owned(),
+            name: restore.name_any(),
+            uid: restore.uid().unwrap_or_default(),
+            ids: named.or(one.map(|id| vec![id])).unwrap_or(resolved),
+            request_time: restore.metadata.creation_timestamp.as_ref().map(Time::from),
+            end_time: status.and_then(|status| status.completion_time),
+            outcome: result.map(|it| it.reason.clone()).unwrap_or_default(),
+            message: result.map(|it| it.message.clone()).unwrap_or_default(),
+        })
+    }
+}
+
+impl Store {
+    /// Records an ended request, unless it is recorded already.
+    pub async fn record_request(&self, record: &RequestRecord) -> Result<(), StoreError> {
+        let location = format!("{ENDED_REQUESTS}/{}.json", segment(&record.uid));
+        if self.size_of(&location).await.is_none() {
+            self.put_once(&location, record).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn request_records(&self) -> Result<Documents<RequestRecord>, StoreError> {
+        self.documents(ENDED_REQUESTS).await
+    }
+
+    pub async fn has_restore_record(&self, uid: &str) -> bool {
+        self.size_of(&format!("{ENDED_RESTORES}/{}.json", segment(uid))).await.is_some()
+    }
+
+    pub async fn record_restore(&self, record: &RestoreRecord) -> Result<(), StoreError> {
+        let location = format!("{ENDED_RESTORES}/{}.json", segment(&record.uid));
+        self.put_once(&location, record).await.map(drop)
+    }
+
+    pub async fn restore_records(&self) -> Result<Documents<RestoreRecord>, StoreError> {
+        self.documents(ENDED_RESTORES).await
+    }
+}
