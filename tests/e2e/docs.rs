@@ -62,6 +62,8 @@ const SHARED: &[&str] = &[
     "docs/runbooks/unexpected-delete.md",
 ];
 
+const BY_ROLE: &str = "tests/e2e/everyday runs it as a user who has only the documented role";
+
 /// The blocks that do not run here: the page, the start of the block, and the reason.
 const SKIPPED: &[(&str, &str, &str)] = &[
     ("README.md", "cargo install ", "needs a registry; see tests/image and tests/e2e/install"),
@@ -80,7 +82,12 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/archive-format.md", "ARCHIVE=", "needs age; tests/golden.rs reads archives"),
     ("docs/snapshots.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
     ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
-    ("docs/adopt.md", "", "tests/e2e/install/adopt.rs tests the command"),
+    ("docs/adopt.md", "", BY_ROLE),
+    ("docs/repair.md", "", BY_ROLE),
+    ("docs/legal-hold.md", "", BY_ROLE),
+    ("docs/audit.md", "", BY_ROLE),
+    ("docs/erasure.md", "kubectl reprieve erase ", BY_ROLE),
+    ("docs/erasure.md", "reprieve verify-erasure ", BY_ROLE),
     ("docs/gitops.md", "", "tests/e2e/gitops uses the libraries of Argo CD and Flux"),
     ("docs/model.md", "cargo test ", "takes hours; `cargo test` runs the small scopes"),
     ("docs/uninstall.md", "", "tests/e2e/guard/uninstall.rs runs it"),

@@ -11,6 +11,7 @@ mod bad_input;
 mod deletion;
 mod demo;
 mod docs;
+mod everyday;
 mod faults;
 mod gitops;
 mod guard;

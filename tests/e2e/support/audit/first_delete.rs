@@ -6,7 +6,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use reprieve::sandbox::AuditRecord;
 use serde_json::{Map, Value, json};
 
-use super::{FirstDeletes, Log, alerts, before, digest, elements, text, time};
+use super::{Delete, FirstDeletes, Log, alerts, before, digest, elements, text, time};
 
 const APPROVAL: &str = "approval.reprieve.dev/";
 const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
@@ -40,6 +40,25 @@ impl Log<'_> {
         violations.extend(self.check_backup(at, request, entity));
         violations.extend(self.check_cancellation(at, request));
         violations
+    }
+
+    /// Returns the violations of a DELETE that releases a Site or an App from Reprieve.
+    pub fn release(&self, delete: &Delete<'_>) -> Vec<String> {
+        let at = delete.record.time;
+        let covers = |entity: &Value| {
+            elements(&entity["apps"]).chain([entity]).any(|it| it["uid"] == delete.uid)
+        };
+        let request = self.requests.values().filter_map(|of| before(of, at)).find(|live| {
+            let plan = &live["status"]["plan"];
+            live["status"]["state"] == "Held"
+                && plan["head"]["action"] == "Release"
+                && plan["digest"] == plan_digest(plan)
+                && elements(&plan["entities"]).any(covers)
+        });
+        match request {
+            Some(request) => self.check_quorum(at, request).into_iter().collect(),
+            None => vec!["I1: no approved release has planned it".to_owned()],
+        }
     }
 
     /// Returns a policy field as it was approved with the plan, and every live value that it had

@@ -168,6 +168,11 @@ pub fn check(
             ));
         }
         let delete = Delete { record, uid };
+        if record.request["propagationPolicy"] == "Orphan" {
+            let violations = log.release(&delete).into_iter();
+            report.violations.extend(violations.map(|violation| format!("{violation}: {what}")));
+            continue;
+        }
         let Some((request, entity)) = log.planned(&delete) else {
             report
                 .violations

@@ -1,0 +1,161 @@
+//! A purged tenant's backups are erased early, and an auditor checks the history and the record.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::{Office, PUBLIC_KEY};
+use crate::support::audit::expect_invariants;
+use crate::support::user::{REPRIEVE, condition, expect_condition};
+
+impl Office {
+    /// Runs `reprieve` on the store, without a kubeconfig. Returns whether it succeeded, and its output.
+    fn on_store(&self, args: &[&str]) -> (bool, String) {
+        let mut command = Command::new(REPRIEVE);
+        let output = command
+            .args(args)
+            .args(["--store-url", &self.sandbox.store_url()])
+            .output()
+            .expect("it runs");
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
+    }
+
+    fn verify(&self, id: &str) -> (bool, String) {
+        self.on_store(&["verify-erasure", id, "--trusted-key-file", PUBLIC_KEY])
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
+    let Some(office) = Office::start().await else { return };
+    let (admin, dave) = (&office.admin, office.user("dave"));
+    office.site("acme", 4711, false);
+    office.site("globex", 2, false);
+    admin
+        .kubectl(r#"patch site acme --type=merge -p {"spec":{"tenant":{"name":"=1+1"}}}"#)
+        .expect_ok();
+    let policy = r#"{"spec":{"retention":{"defaultSeconds":10},"quorum":{"overrideApprovals":3},"waves":{"pauseSeconds":0}}}"#;
+    office
+        .user("owner")
+        .kubectl(&format!("patch deletionpolicy default --type=merge -p {policy}"))
+        .expect_ok();
+    office.run(
+        "alice",
+        "erase site site-4711 --reason=x --dry-run",
+        3,
+        &["Site acme, which exists"],
+    );
+    office.run("alice", "request site/acme --reason=typo --name=oops --yes", 0, &[]);
+    office.run("oncall", "cancel oops --reason=renewed", 0, &["cancelled by oncall: renewed"]);
+    office.run(
+        "alice",
+        "request site/acme site/globex --reason=ended --ticket=OPS-7 --name=leaving --yes",
+        0,
+        &[],
+    );
+    office.approve("leaving");
+    admin.wait_for_state("leaving", "Completed");
+    office.run(
+        "auditor",
+        "explain site-4711",
+        0,
+        &["purged by dreq/leaving", "bob, carol", "OPS-7"],
+    );
+    office.alice.kubectl("delete dreq leaving").expect_error(&["delete-tombstone"]);
+    assert!(office.verify("site-4711").1.contains("not erased"));
+    let (_, contacts) = office.on_store(&["contacts"]);
+    assert!(contacts.lines().any(|it| it.contains(",'=1+1,") && it.ends_with('Z')), "{contacts}");
+
+    office.run("alice", "erase site site-2 --reason=x --name=unsure --retention=1h --yes", 0, &[]);
+    office.approve("unsure");
+    dave.approve("unsure", "dave").expect_ok();
+    admin.wait_for_state("unsure", "Held");
+    office.run("oncall", "cancel unsure", 0, &["nothing was erased"]);
+    assert_eq!(admin.get("dreq unsure")["status"]["approvals"][2]["user"], "dave");
+
+    // A restore during the window cancels the erasure.
+    office.run(
+        "alice",
+        "erase site site-2 --reason=x --name=too-soon --retention=1h --yes",
+        0,
+        &[],
+    );
+    office.approve("too-soon");
+    dave.approve("too-soon", "dave").expect_ok();
+    admin.wait_until("dreq too-soon", "a window", |live| !live["status"]["retention"].is_null());
+    office.run("oncall", "restore site site-2 --include-purged", 0, &[]);
+    expect_condition(
+        &admin.wait_for_state("too-soon", "Cancelled"),
+        "Succeeded",
+        &["NotPurged", "nothing was erased"],
+    );
+    assert_eq!(expect_invariants(&office.sandbox), 2);
+
+    let (archives, others) = (office.stored("sites/site-4711"), office.stored("sites/site-2"));
+    office.follow("alice", "docs/erasure.md", "kubectl reprieve erase");
+    office.approve("erase-acme");
+    admin.wait_until("dreq erase-acme", "two approvals", |live| {
+        condition(live, "Approved").contains("2 of 3")
+    });
+    dave.approve("erase-acme", "dave").expect_ok();
+    admin.wait_until("dreq erase-acme", "a window", |live| !live["status"]["retention"].is_null());
+    assert_eq!(
+        office.stored("sites/site-4711"),
+        archives,
+        "nothing may be erased during the window"
+    );
+    admin.wait_for_state("erase-acme", "Completed");
+    assert_eq!((office.stored("sites/site-4711"), office.stored("sites/site-2")), (vec![], others));
+    admin.wait_until("dreq leaving", "the record", |live| {
+        live["status"]["erased"][0]["id"] == "site-4711"
+    });
+    office.follow("auditor", "docs/erasure.md", "reprieve verify-erasure");
+    assert!(office.verify("site-4711").1.contains("etcd backups"));
+    assert!(!office.verify("site-2").0 && !office.on_store(&["verify-erasure", "site-4711"]).0);
+
+    // The store tells the same story as the cluster, even without the tombstone.
+    office.follow("auditor", "docs/audit.md", "");
+    let listed = office.json("auditor", "history --since 1h");
+    office.user("owner").kubectl("delete dreq leaving").expect_ok();
+    let (is_ok, text) =
+        office.on_store(&["history", "-o", "json", "--trusted-key-file", PUBLIC_KEY]);
+    assert_eq!(
+        (is_ok, serde_json::from_str::<Value>(&text).ok()),
+        (true, Some(listed.clone())),
+        "{text}"
+    );
+    let row = |object: &str| {
+        let found = listed
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|it| it["object"] == object && it["id"] == "site-4711");
+        let fields =
+            ["outcome", "tenant", "requester", "reason", "ticket", "stoppedBy", "stopReason"];
+        json!(fields.map(|field| &found.expect(object)[field]))
+    };
+    assert_eq!(
+        row("dreq/oops"),
+        json!(["Cancelled", "=1+1", "alice", "typo", null, "oncall", "renewed"])
+    );
+    assert_eq!(
+        row("dreq/leaving"),
+        json!(["Purged", "=1+1", "alice", "ended", "OPS-7", null, null])
+    );
+    assert_eq!(row("dreq/erase-acme")[0], "Erased");
+    let (_, csv) = office.on_store(&["history", "globex", "-o", "csv"]);
+    assert!(csv.contains(",Restore,site-2,") && !csv.contains("site-4711"), "{csv}");
+    assert!(!office.on_store(&["history", "-o", "csv"]).1.contains(",=1+1"));
+
+    let [record] = &office.stored("ledger/erased")[..] else {
+        panic!("expected one erasure record")
+    };
+    let text = std::fs::read_to_string(record).expect("the record");
+    std::fs::write(record, text.replace("erase-acme", "erase-fake")).expect("a forged record");
+    let (is_ok, why) = office.verify("site-4711");
+    assert!(!is_ok && why.contains("signature"), "{why}");
+    office.0.sandbox.stop().expect("the sandbox stops");
+}

@@ -1,0 +1,156 @@
+//! A lawyer places and lifts legal holds, and a request waits for its date.
+
+use std::time::Duration;
+
+use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use serde_json::{Value, json};
+
+use super::{Office, SIGNING_KEY};
+use crate::support::audit::expect_invariants;
+use crate::support::expiry::Housekeeper;
+use crate::support::user::{User, condition, expect_condition, request};
+
+const PAGE: &str = "docs/legal-hold.md";
+const LIFT: &str = r#"patch site acme --type=merge -p {"spec":{"legalHold":null}}"#;
+
+fn time(value: &Value) -> DateTime<Utc> {
+    value.as_str().and_then(|it| it.parse().ok()).unwrap_or_else(|| panic!("not a time: {value}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_deleted_or_expires_under_a_hold() {
+    let Some(mut office) = Office::start().await else { return };
+    let admin = office.admin.clone();
+    office.site("acme", 4711, true);
+    for name in ["older", "newer"] {
+        admin.kubectl(&format!("create configmap {name} -n acme")).expect_ok();
+        let spec =
+            json!({"siteRef": {"name": "acme"}, "keepUntilTime": Utc::now() + TimeDelta::days(1)});
+        let backup = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name}, "spec": spec});
+        admin.create(&backup).expect_ok();
+        admin
+            .kubectl(&format!("wait --for=condition=Verified backup/{name} --timeout=60s"))
+            .expect_ok();
+    }
+
+    // A hold cancels a request in its window, and refuses new ones.
+    office.hold("early", "Site", &["site-4711"], 3600);
+    office.run("oncall", "legal-hold acme --reason x", 1, &["reprieve-legal"]);
+    office.follow("lawyer", PAGE, "kubectl reprieve legal-hold site-4711 --reason");
+    expect_condition(
+        &admin.wait_for_state("early", "Cancelled"),
+        "Succeeded",
+        &["LegalHold", "case 2026-117"],
+    );
+    assert_eq!(admin.get("deploy web -n acme")["spec"]["replicas"], 2);
+    for command in ["plan site/acme", "plan app app-4711", "release site/acme --reason x --yes"] {
+        office.run("alice", command, 3, &["legal hold"]);
+    }
+    office.user("platform").kubectl(LIFT).expect_error(&["lift-hold"]);
+    office
+        .user("lawyer")
+        .kubectl(r#"patch site acme --type=merge -p {"spec":{"priority":1}}"#)
+        .expect_error(&["only spec.legalHold"]);
+    let operator = User::new(&office.sandbox, office.sandbox.operator_kubeconfig());
+    for object in ["site acme", "namespace acme", "app shop -n acme"] {
+        operator
+            .kubectl(&format!("delete {object} --dry-run=server"))
+            .expect_error(&["legal hold"]);
+    }
+    let (housekeeper, archives) = (Housekeeper::new(&office.sandbox).await, office.stored("sites"));
+    housekeeper.run_after_days(400).await;
+    assert_eq!(office.stored("sites"), archives, "no backup may expire");
+
+    // The cluster forgets the hold while the operator is down, as after an etcd restore.
+    office.site("globex", 2, false);
+    office.request_deletion("open", "Site", &["site-2"], 3600);
+    office.0.operator.process_mut().stop(Duration::from_secs(30)).expect("the operator stops");
+    office.run("auditor", "status", 0, &["operator has been down"]);
+    office.run("oncall", "cancel dreq/open --reason=renewed", 3, &["operator has been down"]);
+    operator
+        .kubectl(
+            r#"patch site acme --subresource=status --type=merge -p {"status":{"legalHold":null}}"#,
+        )
+        .expect_ok();
+    admin.kubectl(LIFT).expect_ok();
+    housekeeper.run_after_days(400).await;
+    assert!(
+        archives.iter().all(|it| office.stored("sites").contains(it)),
+        "the store alone must keep the backups"
+    );
+    office.0.operator =
+        office.sandbox.start_operator(&[SIGNING_KEY]).await.expect("the operator starts");
+    admin.wait_until("site acme", "the hold is back", |live| {
+        live["status"]["legalHold"]["reason"] == "case 2026-117"
+    });
+    assert_eq!(
+        admin.wait_for_state("open", "Cancelled")["status"]["cancellation"],
+        json!({"user": "oncall", "reason": "renewed"})
+    );
+    office.follow("lawyer", PAGE, "kubectl reprieve legal-hold site-4711 --lift");
+    housekeeper.run_after_days(2).await;
+    assert!(office.stored("sites").iter().all(|it| !it.contains("/older.")), "expiry must resume");
+
+    // A hold in the middle of a purge keeps what is left.
+    admin.kubectl(r#"patch app shop -n acme --type=json -p [{"op":"add","path":"/metadata/finalizers/-","value":"example.com/slow"}]"#).expect_ok();
+    office.hold("late", "Site", &["site-4711"], 10);
+    admin.wait_until("app shop -n acme", "deleted", |live| {
+        live["metadata"]["finalizers"] == json!(["example.com/slow"])
+    });
+    office.run("lawyer", "legal-hold acme --reason=subpoena", 0, &[]);
+    admin
+        .kubectl(r#"patch app shop -n acme --type=merge -p {"metadata":{"finalizers":null}}"#)
+        .expect_ok();
+    admin
+        .wait_until("dreq late", "stalled", |live| condition(live, "Stalled").contains("subpoena"));
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert!(admin.get("namespace acme")["metadata"]["deletionTimestamp"].is_null());
+    admin.get("configmap older -n acme");
+    office.run("lawyer", "legal-hold acme --lift", 0, &[]);
+    admin.wait_for_state("late", "Completed");
+    assert_eq!(expect_invariants(&office.sandbox), 1);
+    office.0.sandbox.stop().expect("the sandbox stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_stays_in_service_until_its_date() {
+    let Some(office) = Office::start().await else { return };
+    let admin = &office.admin;
+    office.site("acme", 4711, false);
+    office.run(
+        "alice",
+        "request site/acme --reason=x --not-before 2020-01-01 --yes",
+        3,
+        &["--not-before", "in the past"],
+    );
+    office.run("alice", "plan site/acme --not-before 2206-01-01", 3, &["five years"]);
+    office.follow("alice", PAGE, "kubectl reprieve request");
+    office.approve("acme-ends");
+    admin.wait_for_state("acme-ends", "Approved");
+    office.cancel("acme-ends");
+
+    let mut manifest = request("soon", "Site", &["site-4711".to_owned()]);
+    manifest["spec"]["notBeforeTime"] =
+        json!((Utc::now() + TimeDelta::seconds(35)).to_rfc3339_opts(SecondsFormat::Secs, true));
+    office.alice.create(&manifest).expect_ok();
+    let planned = admin.wait_for_state("soon", "AwaitingApproval");
+    assert_eq!(
+        planned["status"]["plan"]["head"]["notBeforeTime"],
+        manifest["spec"]["notBeforeTime"]
+    );
+    office.approve("soon");
+    admin.wait_for_state("soon", "Approved");
+    assert_eq!(admin.get("site acme")["status"]["state"], "Active");
+    let (status, date) = (
+        admin.wait_for_state("soon", "Completed")["status"].take(),
+        time(&manifest["spec"]["notBeforeTime"]),
+    );
+    assert!(time(&status["retention"]["startTime"]) >= date - TimeDelta::seconds(10), "{status}");
+    let records = office.sandbox.audit().read().expect("the audit log");
+    let first = records
+        .iter()
+        .find(|it| it.is_delete() && it.is_carried_out() && it.resource == "namespaces");
+    assert!(first.is_some_and(|it| it.time >= date));
+    assert_eq!(expect_invariants(&office.sandbox), 1);
+    office.0.sandbox.stop().expect("the sandbox stops");
+}
