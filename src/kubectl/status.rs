@@ -27,8 +27,14 @@ use crate::cluster::{chain, events, list_where};
 #[derive(Debug, clap::Args)]
 pub struct WatchArgs {
     /// Time between updates, in seconds or with a unit.
-    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = crate::cli::times::seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = interval)]
     interval: i64,
+}
+
+fn interval(text: &str) -> Result<i64> {
+    let seconds = crate::cli::times::seconds(text)?;
+    anyhow::ensure!(seconds >= 1, "the interval must be at least 1s");
+    Ok(seconds)
 }
 
 pub async fn status(session: &Session) -> Result<Exit> {
@@ -79,13 +85,13 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
         } else if in_place {
             say!(
                 "\x1b[H\x1b[J{text}\nUpdated every {}. Press Ctrl-C to exit.",
-                duration(args.interval.max(1))
+                duration(args.interval)
             );
         } else if text != last {
             say!("{text}");
         }
         last = text;
-        tokio::time::sleep(Duration::from_secs(args.interval.max(1).unsigned_abs())).await;
+        tokio::time::sleep(Duration::from_secs(args.interval.unsigned_abs())).await;
     }
 }
 
