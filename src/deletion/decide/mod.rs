@@ -169,8 +169,8 @@ fn before_quorum(facts: &Facts, mut status: DeletionRequestStatus, now: Time) ->
         .map(|(_, why)| without_command(&why));
     let draft = facts.request.spec.draft;
     let expiry = head.policy.quorum.expires_after_seconds;
-    // A plan that keeps changing must not keep a draft open.
     let start = head.not_before_time.map(|date| date.plus_seconds(-head.retention_seconds));
+    // A plan that keeps changing must not keep a draft open.
     let (since, expiry) = match draft {
         true => (facts.created(), expiry.min(DRAFT_SECONDS)),
         // An approved request does not expire while it waits for its date.

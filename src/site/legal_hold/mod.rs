@@ -134,7 +134,7 @@ async fn reconcile(
     }
 }
 
-/// Writes the status, which tells users that the hold is enforced or lifted.
+/// Reports in the status that the hold is enforced or lifted.
 async fn report(ctx: &Context, site: &Site, recorded: Option<LegalHoldStatus>) -> Result<()> {
     if site.status.as_ref().and_then(|status| status.legal_hold.as_ref()) == recorded.as_ref() {
         return Ok(());

@@ -116,7 +116,7 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     assert!(office.verify("site-4711").1.contains("etcd backups"));
     assert!(!office.verify("site-2").0 && !office.on_store(&["verify-erasure", "site-4711"]).0);
 
-    // The store tells the same story as the cluster, even without the tombstone.
+    // The store has the same history as the cluster, even after the request is deleted.
     office.follow("auditor", "docs/audit.md", "");
     let listed = office.json("auditor", "history --since 1h");
     office.user("owner").kubectl("delete dreq leaving").expect_ok();
