@@ -3,7 +3,6 @@
 use anyhow::Result;
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 
@@ -43,12 +42,7 @@ async fn observe(session: &Session) -> Result<Facts> {
     let lease = leases.get_opt(names::LEASE).await.ok();
     Ok(Facts {
         guard: guard.map(|list| list.items.iter().map(|binding| binding.name_any()).collect()),
-        operator: lease.map(|lease| {
-            let lease = lease?;
-            let version = lease.labels().get(names::LABEL_VERSION).cloned();
-            let renewed = (&meta::Time(lease.spec?.renew_time?.0)).into();
-            Some(Operator { renewed, version })
-        }),
+        operator: lease.map(|lease| Operator::of(&lease?)),
         sites: session.list(|_| true).await?,
         policies: session.list(|_| true).await?,
         backups: session.list(|_| true).await?,

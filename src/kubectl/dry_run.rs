@@ -9,7 +9,7 @@ use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
 use super::output::{print_value, say, show};
-use super::restore_object::{create, selector};
+use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::view::advice::with_flags;
 use super::view::report;
@@ -41,8 +41,8 @@ pub struct DiffArgs {
     #[arg(long, value_name = "NAME|TIME")]
     to: Option<String>,
     /// Compare only these objects: KIND, KIND/NAME or KIND/NAMESPACE/NAME. Can be repeated.
-    #[arg(long, value_name = "OBJECT", value_parser = selector)]
-    object: Vec<Value>,
+    #[arg(long, value_name = "OBJECT")]
+    object: Vec<String>,
 }
 
 pub async fn diff(session: &Session, args: &DiffArgs) -> Result<Exit> {
@@ -52,7 +52,7 @@ pub async fn diff(session: &Session, args: &DiffArgs) -> Result<Exit> {
         args.to.as_deref().filter(|_| to_time.is_none()).map(kinds::name::<Backup>).transpose()?;
     let spec = json!({
         "source": { "sites": { "ids": [id], "atTime": args.at } },
-        "include": Some(&args.object).filter(|all| !all.is_empty()),
+        "include": Some(selectors(&args.object)?).filter(|all| !all.is_empty()),
         "report": { "type": "Diff", "fromBackup": args.backup, "toBackup": to_backup, "toTime": to_time },
     });
     let report = report(session, spec).await?;

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::ids::{Selection, Table};
 use super::output::{is_for_programs, print, say, show};
-use super::restore_object::{create, selector};
+use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::view::advice::with_flags;
 use super::view::overview::progress;
@@ -62,8 +62,8 @@ pub struct Args {
     at: Option<Time>,
     /// Restore only this object into an existing Site, from the newest backup that has it. Use
     /// KIND/NAME, such as secret/payment, KIND/NAMESPACE/NAME or KIND. Can be repeated.
-    #[arg(long, value_name = "OBJECT", value_parser = selector)]
-    object: Vec<serde_json::Value>,
+    #[arg(long, value_name = "OBJECT")]
+    object: Vec<String>,
     /// Overwrite the objects that --object names with their versions in the backup. The Site is backed up
     /// first.
     #[arg(long, requires = "object")]
@@ -173,7 +173,7 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         restore["spec"]["data"]["loadDumps"] = json!(true);
     }
     if !args.object.is_empty() {
-        restore["spec"]["include"] = json!(args.object);
+        restore["spec"]["include"] = json!(selectors(&args.object)?);
         restore["spec"]["revert"] = json!(args.revert);
     }
     let asks = !args.yes && is_interactive() && !is_for_programs();

@@ -1,11 +1,12 @@
 //! Builds and creates the Restore object, for the commands that use one.
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use kube::api::PostParams;
 use serde_json::json;
 
 use super::session::{Session, with_operation};
 use crate::api::Restore;
+use crate::api::format::quoted;
 
 /// Creates a Restore, unless an older CRD would drop fields that change what it does.
 pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
@@ -24,8 +25,16 @@ pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Res
     session.create(&restore, operation).await
 }
 
-/// Converts `Secret`, `secret/payment` or `Deployment.apps/acme/web` to an entry of `spec.include`.
-pub fn selector(object: &str) -> Result<serde_json::Value> {
+/// Converts the values of `--object` to `spec.include`.
+pub fn selectors(objects: &[String]) -> Result<Vec<serde_json::Value>> {
+    let convert = |object: &String| {
+        selector(object).with_context(|| format!("invalid --object {}", quoted(object, 60)))
+    };
+    objects.iter().map(convert).collect()
+}
+
+/// Converts `Secret`, `secret/payment` or `Deployment.apps/acme/web`.
+fn selector(object: &str) -> Result<serde_json::Value> {
     let (kind, namespace, name) = match object.split('/').collect::<Vec<_>>()[..] {
         ref parts if parts.contains(&"") => bail!("expected KIND/NAME, such as Secret/payment"),
         [kind] => (kind, None, None),

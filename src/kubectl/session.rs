@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Client, Resource};
 use serde::de::DeserializeOwned;
@@ -14,7 +13,7 @@ use serde_json::Value;
 
 use super::MANAGER;
 use super::view::advice::with_flags;
-use super::view::health::LEASE_TIMEOUT_SECONDS;
+use super::view::health::Operator;
 use super::view::reader::Reader;
 use crate::api::names;
 use crate::cli::kubeconfig::Connection;
@@ -107,14 +106,12 @@ impl Session {
     /// Returns a sentence if the operator's Lease shows that no operator is running.
     pub async fn operator_down(&self) -> Option<String> {
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), names::OPERATOR_NAMESPACE);
-        let lease = leases.get(names::LEASE).await.ok()?.spec?;
-        let (reader, renewed) =
-            (self.reader.refreshed(), (&meta::Time(lease.renew_time?.0)).into());
-        let is_released = lease.holder_identity.is_none_or(|holder| holder.is_empty());
-        (is_released || reader.now.seconds_since(renewed) > LEASE_TIMEOUT_SECONDS).then(|| {
+        let operator = Operator::of(&leases.get(names::LEASE).await.ok()?)?;
+        let reader = self.reader.refreshed();
+        operator.is_down(reader.now).then(|| {
             format!(
                 "The operator has been down since {}. See docs/runbooks/operator-down.md",
-                reader.time(renewed)
+                reader.time(operator.renewed)
             )
         })
     }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::ResourceExt;
 
 use super::reader::Reader;
@@ -15,7 +17,7 @@ use crate::guard::{GuardKind, objects};
 /// The maximum number of names in one finding.
 const MAX_LISTED: usize = 5;
 /// The operator is considered down if its Lease is not renewed for this many seconds.
-pub const LEASE_TIMEOUT_SECONDS: i64 = 30;
+const LEASE_TIMEOUT_SECONDS: i64 = 30;
 /// The maximum age of the last successful drill, in seconds: a month plus a margin for holidays.
 const MAX_DRILL_AGE_SECONDS: i64 = 37 * 86_400;
 
@@ -50,6 +52,23 @@ pub struct Facts {
 pub struct Operator {
     pub renewed: Time,
     pub version: Option<String>,
+    /// Whether the operator gave up the Lease when it stopped.
+    pub released: bool,
+}
+
+impl Operator {
+    pub fn of(lease: &Lease) -> Option<Self> {
+        let spec = lease.spec.as_ref()?;
+        Some(Self {
+            renewed: (&meta::Time(spec.renew_time.as_ref()?.0)).into(),
+            version: lease.labels().get(names::LABEL_VERSION).cloned(),
+            released: spec.holder_identity.as_deref().is_none_or(str::is_empty),
+        })
+    }
+
+    pub fn is_down(&self, now: Time) -> bool {
+        self.released || now.seconds_since(self.renewed) > LEASE_TIMEOUT_SECONDS
+    }
 }
 
 pub fn findings(facts: &Facts, reader: &Reader) -> Vec<Finding> {
@@ -183,10 +202,10 @@ fn operator(facts: &Facts, reader: &Reader) -> Finding {
     let remedy =
         "Run `kubectl get pods -n reprieve-system`, and see docs/runbooks/operator-down.md";
     let Some(lease) = &facts.operator else { return unknown("whether the operator is running") };
-    let Some(Operator { renewed, version }) = lease else {
+    let Some(operator @ Operator { renewed, version, .. }) = lease else {
         return bad("the operator has never run in this cluster", remedy);
     };
-    if reader.now.seconds_since(*renewed) > LEASE_TIMEOUT_SECONDS {
+    if operator.is_down(reader.now) {
         return bad(format!("the operator has been down since {}", reader.time(*renewed)), remedy);
     }
     let (plugin, version) = (env!("CARGO_PKG_VERSION"), version.as_deref().unwrap_or("unknown"));
@@ -399,7 +418,11 @@ mod tests {
         let site = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": "acme"}, "spec": {"id": "a", "tenant": {"name": "A"}}, "status": {"conditions": [{"type": "BackupScheduled", "status": "False", "reason": "BackupFailed", "message": "store unavailable", "lastTransitionTime": "2026-12-21T09:00:00Z"}]}});
         let facts = Facts {
             guard: Some(bindings().split_off(1)),
-            operator: Some(Some(Operator { renewed, version: Some("0.0.9".to_owned()) })),
+            operator: Some(Some(Operator {
+                renewed,
+                version: Some("0.0.9".to_owned()),
+                released: false,
+            })),
             sites: vec![serde_json::from_value(site).expect("a Site")],
             ..Facts::default()
         };
