@@ -81,7 +81,7 @@ impl Sandbox {
             "a sandbox with a real node cannot be reopened; start a new one with the same storage"
         );
         wait::install_tls_provider();
-        let binaries = tokio::task::spawn_blocking(move || binaries::locate(progress))
+        let binaries = tokio::task::spawn_blocking(move || binaries::locate_any_version(progress))
             .await
             .context("the task that locates the control plane panicked")??;
 
@@ -141,7 +141,7 @@ impl Sandbox {
     /// Waits until the API server is ready, for example after restarting or resuming it or etcd.
     ///
     /// # Errors
-    /// Fails if either has exited, or if the API server is not ready within 90 s. The error
+    /// Fails if either has exited, or if the API server is not ready in time. The error
     /// includes the end of the logs.
     pub async fn wait_until_ready(&mut self) -> Result<()> {
         let admin = self.admin();

@@ -72,7 +72,7 @@ pub(super) fn write(layout: &Layout, source: &Path) -> Result<()> {
 /// Waits until the API server's metrics show the digest of the current policy files.
 ///
 /// # Errors
-/// Fails after 90 s, for example if a policy does not compile. The API server's log has the cause,
+/// Fails after a timeout, for example if a policy does not compile. The API server's log has the cause,
 /// and the previous policies stay in effect.
 async fn wait_until_loaded(layout: &Layout, client: &kube::Client) -> Result<()> {
     let mut expected = Vec::new();

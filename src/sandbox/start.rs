@@ -24,7 +24,7 @@ use super::node::options::RealNode;
 use super::node::setup;
 use super::process::Process;
 use super::process::watchdog::{self, Watchdog};
-use super::progress::skipped;
+use super::progress::{Progress, skipped};
 use super::wait::{
     install_tls_provider, is_ready, nodes_are_ready, port_was_taken, wait_for_process, wait_until,
 };
@@ -32,13 +32,15 @@ use super::wait::{
 /// The number of start attempts if another process takes a port.
 const ATTEMPTS: u32 = 5;
 
-async fn start(options: Options, real_node: Option<RealNode>) -> Result<Sandbox> {
+type Locate = fn(Progress) -> Result<Binaries>;
+
+async fn start(options: Options, real_node: Option<RealNode>, binaries: Locate) -> Result<Sandbox> {
     install_tls_provider();
     let Options { dir, reprieve, nodes, name, static_manifests, progress } = options;
     let locate = move || {
         let real_node =
             real_node.map(|node| anyhow::Ok((setup::locate(&node)?, node))).transpose()?;
-        anyhow::Ok((binaries::locate(progress)?, real_node))
+        anyhow::Ok((binaries(progress)?, real_node))
     };
     let (binaries, real_node) = tokio::task::spawn_blocking(locate)
         .await
@@ -256,7 +258,12 @@ impl Sandbox {
     /// start. The error includes the end of that component's log. A failed start leaves nothing
     /// behind.
     pub async fn start(options: Options) -> Result<Self> {
-        start(options, None).await
+        start(options, None, binaries::locate).await
+    }
+
+    /// Like [`Sandbox::start`], with any supported Kubernetes version that saves a build.
+    pub(super) async fn start_any_version(options: Options) -> Result<Self> {
+        start(options, None, binaries::locate_any_version).await
     }
 
     /// Like [`Sandbox::start`], with one real node instead of simulated ones. Its Pods run, and its
@@ -266,7 +273,7 @@ impl Sandbox {
     /// # Errors
     /// Also fails for the reason that [`RealNode::unavailable`] returns.
     pub async fn start_with_real_node(options: Options, node: RealNode) -> Result<Self> {
-        start(options, Some(node)).await
+        start(options, Some(node), binaries::locate).await
     }
 
     /// Like [`Sandbox::start`], for tests. If neither the binaries nor Go are available, prints the

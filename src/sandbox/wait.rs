@@ -9,8 +9,9 @@ use kube::api::{Api, ListParams};
 use super::binaries::Program;
 use super::process::Process;
 
-/// How long a component may take to become ready. An idle machine needs only seconds.
-pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long a component may take to become ready. An idle machine needs only seconds, but a real
+/// node beside four other clusters on two cores needs over a minute.
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Installs the TLS provider, which tests cannot do in `main`. See the note on TLS in Cargo.toml.
 pub(super) fn install_tls_provider() {

@@ -7,6 +7,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
+use reprieve::sandbox::{Progress, binaries};
+
 /// The check mark that precedes each passed check.
 const PASSED: &str = "\u{2713}";
 
@@ -19,6 +21,8 @@ fn expect_line(transcript: &str, facts: &[&str]) {
 
 #[test]
 fn demo_passes_its_checks_and_cleans_up() {
+    // Without the pinned control plane, the demo would download another version.
+    binaries::locate(Progress::Quiet).expect("a control plane");
     let tmp = tempfile::tempdir().expect("a temporary directory");
     // Put the sandbox in this directory, so that leftovers can be detected.
     let mut demo = Command::new(crate::support::user::REPRIEVE)

@@ -130,6 +130,54 @@ fn reuses_compatible_installed_binaries() {
     assert!(!text.contains("/etcd\n") && !text.contains("/kwok\n"), "{text}");
 }
 
+/// A script that prints a Kubernetes version.
+fn kubernetes(version: &str) -> String {
+    format!("#!/bin/sh\necho 'Kubernetes v{version}, not a real one'; exit 1")
+}
+
+const SERVERS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
+impl Machine {
+    fn cached_api_server(&self) -> String {
+        fs::read_to_string(self.build_dirs()[0].join(SERVERS[0])).expect("it exists")
+    }
+}
+
+#[test]
+fn uses_installed_servers_of_one_supported_version() {
+    for (versions, is_used) in [
+        (["1.33.1", "1.33.4", "1.33.1"], true),
+        (["1.34.0", "1.35.0", "1.34.0"], false),
+        (["1.32.0"; 3], false),
+    ] {
+        let machine = Machine::new("", "");
+        for (name, version) in SERVERS.into_iter().zip(versions) {
+            machine.install(name, &kubernetes(version));
+        }
+        assert_built(&machine.first_start());
+        assert_eq!(machine.cached_api_server().contains(versions[0]), is_used, "{versions:?}");
+    }
+}
+
+#[test]
+fn downloads_kubernetes_with_conda_and_builds_it_if_that_fails() {
+    let download = r#"#!/bin/sh
+while [ "$1" != --prefix ]; do shift; done
+mkdir -p "$2/bin"
+for name in kube-apiserver kube-controller-manager kube-scheduler kubectl; do cp "$HOME/package" "$2/bin/$name"; done"#;
+    for (command, script, is_used) in
+        [("mamba", download, true), ("conda", "#!/bin/sh\nexit 1", false)]
+    {
+        let machine = Machine::new("", "");
+        machine.install("package", &kubernetes("1.34.3"));
+        machine.install(command, script);
+        assert_built(&machine.first_start());
+        assert_eq!(machine.cached_api_server().contains("1.34.3"), is_used, "{command}");
+        assert_built(&machine.first_start());
+        assert_eq!(machine.builds(), 1);
+    }
+}
+
 #[test]
 fn explains_build_failures_and_recovers() {
     for (list, build, expected) in [

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 
 use super::go::Go;
+use super::prebuilt::Prebuilt;
 use super::{Binaries, COMPILE_FLAGS, GO_MOD, GO_SUM, LDFLAGS, Program, installed, missing};
 use crate::sandbox::progress::{Progress, Step};
 
@@ -16,7 +17,12 @@ use crate::sandbox::progress::{Progress, Step};
 /// number predicts the compile time.
 const STALE: &str = "{{if .Stale}}{{.ImportPath}} {{len .Deps}}{{end}}";
 
-pub(super) fn build(folder: &Path, progress: Progress) -> Result<Binaries> {
+/// Builds the binaries that neither `prebuilt` nor the machine provides.
+pub(super) fn build(
+    folder: &Path,
+    prebuilt: Option<&Prebuilt>,
+    progress: Progress,
+) -> Result<Binaries> {
     let parent = folder.parent().context("the cache directory has no parent")?;
     fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
     let lock = lock(&parent.join("lock"), progress)?;
@@ -32,6 +38,11 @@ pub(super) fn build(folder: &Path, progress: Progress) -> Result<Binaries> {
     remove(&partial)?;
     remove(folder)?;
     fs::create_dir(&partial).with_context(|| format!("cannot create {}", partial.display()))?;
+    if let Some(Err(error)) = prebuilt.map(|prebuilt| prebuilt.copy_to(&partial)) {
+        Progress::Visible.note(&format!("  {error:#}\n  Kubernetes is built from source instead"));
+        remove(&partial)?;
+        fs::create_dir(&partial).with_context(|| format!("cannot create {}", partial.display()))?;
+    }
     if let Err(error) = copy_or_build(&partial, &lock) {
         // Free the space, because a full disk is a likely cause.
         let _ = remove(&partial);
@@ -46,7 +57,7 @@ pub(super) fn build(folder: &Path, progress: Progress) -> Result<Binaries> {
 /// minutes appears to hang.
 fn copy_or_build(folder: &Path, lock: &File) -> Result<()> {
     let mut rest = Vec::new();
-    for program in Program::ALL {
+    for program in Program::ALL.into_iter().filter(|it| !folder.join(it.name()).exists()) {
         match installed::copy(program, &folder.join(program.name())) {
             Some(from) => {
                 Progress::Visible.note(&format!("  using the installed {}", from.display()))
@@ -78,9 +89,9 @@ fn copy_or_build(folder: &Path, lock: &File) -> Result<()> {
 
 fn compile(go: &Go, module: &Path, lock: &File, programs: &[Program]) -> Result<()> {
     let packages: Vec<&str> = programs.iter().map(|program| program.package()).collect();
-    let mut step = Progress::Visible.step(
-        "building the control plane from source (first start only; about 15 minutes on 2 cores)",
-    );
+    let names: Vec<&str> = programs.iter().map(|program| program.name()).collect();
+    let mut step = Progress::Visible
+        .step(&format!("building {} from source (first start only)", names.join(", ")));
     let mut modules = 0;
     let list = [&["list", "-deps", "-f", STALE][..], &COMPILE_FLAGS, &packages].concat();
     let stale = go.run(module, lock, &list, |line| {

@@ -1,17 +1,26 @@
 //! Finds compatible control plane binaries that are already installed.
 
+use std::ffi::OsString;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use super::{Program, env_dir};
+use super::program::Program;
 
 /// How long a binary may take to print its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The Kubernetes version in `tools/go.mod`.
 const KUBERNETES: (u32, u32) = (1, 37);
+/// The oldest Kubernetes version that Reprieve supports.
+const OLDEST_KUBERNETES: (u32, u32) = (1, 33);
+
+/// Returns the directory that an environment variable names.
+pub(super) fn env_dir(variable: &str) -> Option<PathBuf> {
+    let value: OsString = env::var_os(variable).filter(|value| !value.is_empty())?;
+    Some(std::path::absolute(&value).unwrap_or_else(|_| value.into()))
+}
 
 /// Returns every file with this name in PATH.
 pub(in crate::sandbox) fn in_path(name: &str) -> impl Iterator<Item = PathBuf> {
@@ -22,9 +31,33 @@ pub(in crate::sandbox) fn in_path(name: &str) -> impl Iterator<Item = PathBuf> {
 
 /// Finds a compatible binary in `KUBEBUILDER_ASSETS` or PATH.
 pub(super) fn find(program: Program) -> Option<PathBuf> {
+    candidates(program).find(|file| is_compatible(program, file))
+}
+
+fn candidates(program: Program) -> impl Iterator<Item = PathBuf> {
     let assets = env_dir("KUBEBUILDER_ASSETS").map(|folder| folder.join(program.name()));
-    let mut all = assets.filter(|file| file.is_file()).into_iter().chain(in_path(program.name()));
-    all.find(|file| is_compatible(program, file))
+    assets.filter(|file| file.is_file()).into_iter().chain(in_path(program.name()))
+}
+
+/// Finds the Kubernetes servers in one supported version, and a kubectl for them if there is one.
+pub(super) fn supported_kubernetes() -> Option<Vec<(Program, PathBuf)>> {
+    let versions =
+        candidates(Program::ApiServer).filter_map(|file| version_of(Program::ApiServer, &file));
+    versions.filter(|found| (OLDEST_KUBERNETES..=KUBERNETES).contains(found)).find_map(
+        |(major, minor)| {
+            let within = |program: Program, skew: u32| {
+                let fits = |found: (u32, u32)| found.0 == major && found.1.abs_diff(minor) <= skew;
+                Some((
+                    program,
+                    candidates(program).find(|file| version_of(program, file).is_some_and(fits))?,
+                ))
+            };
+            let mut all: Vec<_> =
+                Program::SERVERS.into_iter().map(|it| within(it, 0)).collect::<Option<_>>()?;
+            all.extend(within(Program::Kubectl, 1));
+            Some(all)
+        },
+    )
 }
 
 /// Copies a compatible binary, so that updates of the original do not affect the sandbox. The copy
@@ -39,11 +72,15 @@ pub(super) fn copy(program: Program, to: &Path) -> Option<PathBuf> {
 }
 
 fn is_compatible(program: Program, file: &Path) -> bool {
+    version_of(program, file).is_some_and(|version| is_compatible_version(program, version))
+}
+
+fn version_of(program: Program, file: &Path) -> Option<(u32, u32)> {
     let args: &[&str] = match program {
         Program::Kubectl => &["version", "--client"],
         _ => &["--version"],
     };
-    version(file, args).is_some_and(|version| is_compatible_version(program, version))
+    version(file, args)
 }
 
 fn is_compatible_version(program: Program, version: (u32, u32)) -> bool {

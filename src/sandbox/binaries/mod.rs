@@ -4,15 +4,19 @@
 mod build;
 mod go;
 pub(super) mod installed;
+pub(super) mod prebuilt;
+mod program;
 mod restic;
 
 use std::env;
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use sha2::{Digest as _, Sha256};
 
+use self::installed::env_dir;
+use self::prebuilt::Prebuilt;
+pub use self::program::Program;
 use super::progress::Progress;
 
 /// The pinned module is embedded, so that the build does not need a checkout.
@@ -28,59 +32,6 @@ const LDFLAGS: &str = "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.2
 /// The flags of every Go build. The linker strips the debug information, so none is compiled. Builds
 /// with the same flags share Go's cache.
 pub const COMPILE_FLAGS: [&str; 2] = ["-trimpath", "-gcflags=all=-dwarf=false"];
-
-/// A control plane binary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Program {
-    /// etcd, the API server's storage.
-    Etcd,
-    /// kube-apiserver.
-    ApiServer,
-    /// kube-controller-manager, which runs the garbage collector and the built-in controllers.
-    ControllerManager,
-    /// kube-scheduler.
-    Scheduler,
-    /// kwok, which simulates nodes and marks Pods Ready without running them.
-    Kwok,
-    /// kubectl.
-    Kubectl,
-}
-
-impl Program {
-    /// All binaries.
-    pub const ALL: [Self; 6] = [
-        Self::Etcd,
-        Self::ApiServer,
-        Self::ControllerManager,
-        Self::Scheduler,
-        Self::Kubectl,
-        Self::Kwok,
-    ];
-
-    /// Returns the file name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Etcd => "etcd",
-            Self::ApiServer => "kube-apiserver",
-            Self::ControllerManager => "kube-controller-manager",
-            Self::Scheduler => "kube-scheduler",
-            Self::Kwok => "kwok",
-            Self::Kubectl => "kubectl",
-        }
-    }
-
-    /// Returns the Go package, which is a `tool` directive in `tools/go.mod`.
-    fn package(self) -> &'static str {
-        match self {
-            Self::Etcd => "go.etcd.io/etcd/server/v3",
-            Self::ApiServer => "k8s.io/kubernetes/cmd/kube-apiserver",
-            Self::ControllerManager => "k8s.io/kubernetes/cmd/kube-controller-manager",
-            Self::Scheduler => "k8s.io/kubernetes/cmd/kube-scheduler",
-            Self::Kwok => "sigs.k8s.io/kwok/cmd/kwok",
-            Self::Kubectl => "k8s.io/kubernetes/cmd/kubectl",
-        }
-    }
-}
 
 /// A directory that contains every [`Program`].
 #[derive(Clone, Debug)]
@@ -137,15 +88,36 @@ pub fn unavailable() -> Option<String> {
 pub fn locate(progress: Progress) -> Result<Binaries> {
     match find()? {
         Found::Folder(folder) => Ok(Binaries { folder }),
-        Found::Absent(folder) => build::build(&folder, progress),
+        Found::Absent(folder) => build::build(&folder, None, progress),
     }
 }
 
-/// Returns the binaries if they are available without a build.
+/// Like [`locate`], but accepts a prebuilt Kubernetes of any supported version instead of a build of the
+/// pinned one. The tests need the pinned version.
+pub(super) fn locate_any_version(progress: Progress) -> Result<Binaries> {
+    if let Some(found) = existing()? {
+        return Ok(found);
+    }
+    match (find()?, Prebuilt::find()) {
+        (Found::Absent(pinned), Some(prebuilt)) => {
+            build::build(&prebuilt_folder(&pinned), Some(&prebuilt), progress)
+        }
+        _ => locate(progress),
+    }
+}
+
+fn prebuilt_folder(pinned: &Path) -> PathBuf {
+    pinned.with_file_name(format!("{}-prebuilt", key()))
+}
+
+/// Returns binaries of any supported version if they are available without a build.
 pub(super) fn existing() -> Result<Option<Binaries>> {
     Ok(match find()? {
         Found::Folder(folder) => Some(Binaries { folder }),
-        Found::Absent(_) => None,
+        Found::Absent(pinned) => {
+            let folder = prebuilt_folder(&pinned);
+            missing(&folder).is_empty().then_some(Binaries { folder })
+        }
     })
 }
 
@@ -174,11 +146,6 @@ fn find() -> Result<Found> {
     }
     let folder = cache_folder()?.join("control-plane").join(key());
     Ok(if missing(&folder).is_empty() { Found::Folder(folder) } else { Found::Absent(folder) })
-}
-
-fn env_dir(variable: &str) -> Option<PathBuf> {
-    let value: OsString = env::var_os(variable).filter(|value| !value.is_empty())?;
-    Some(std::path::absolute(&value).unwrap_or_else(|_| value.into()))
 }
 
 fn missing(folder: &Path) -> Vec<&'static str> {

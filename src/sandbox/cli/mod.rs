@@ -18,7 +18,7 @@ use super::certs::Authority;
 use super::components::{AUTHORITY, egress, operator};
 use super::kubeconfig::{Endpoint, write_user};
 use super::layout::Layout;
-use super::node::launch;
+use super::node::{launch, setup};
 use super::process::watchdog;
 use super::state::State;
 use super::wait::is_ready;
@@ -45,9 +45,13 @@ enum Command {
     /// sandbox's directory.
     ///
     /// The binaries come from the directory in REPRIEVE_ASSETS or KUBEBUILDER_ASSETS. Otherwise,
-    /// the first start builds them with Go and caches them, which takes about 15 minutes on 2
-    /// cores.
+    /// the first start takes Kubernetes from PATH or, with micromamba, mamba or conda, from
+    /// conda-forge. It builds the rest with Go and caches everything.
     Up(Up),
+    /// Build and download the pinned programs that the tests use, without starting a cluster.
+    ///
+    /// Includes the parts of the real node, if this machine can run one.
+    Prepare,
     /// Stop the cluster and delete all its data.
     Down {
         #[command(flatten)]
@@ -181,6 +185,7 @@ fn name(text: &str) -> Result<String, String> {
 pub fn main(args: &Args) -> Result<ExitCode> {
     match &args.command {
         Command::Up(args) => up(args)?,
+        Command::Prepare => prepare()?,
         Command::Down { name } => down(&name.name)?,
         Command::Status { name } => return control::status(&target(&name.name)?),
         Command::Logs(Logs { name, component, follow, tail }) => {
@@ -213,6 +218,17 @@ fn fault(fault: Fault, args: &Components) -> Result<()> {
     control::fault(&target(&args.name.name)?, fault, &args.components)
 }
 
+fn prepare() -> Result<()> {
+    binaries::locate(Progress::Visible)?;
+    binaries::restic()?;
+    let node = RealNode::default();
+    match node.unavailable() {
+        Some(reason) => eprintln!("skipped: {reason}"),
+        None => drop(setup::locate(&node)?),
+    }
+    Ok(())
+}
+
 fn up(Up { name: Name { name }, bare, nodes, real_node, storage }: &Up) -> Result<()> {
     let begin = Instant::now();
     let dir = sandbox_dir(name)?;
@@ -242,7 +258,7 @@ fn up(Up { name: Name { name }, bare, nodes, real_node, storage }: &Up) -> Resul
             let node = RealNode { storage: storage.clone(), ..RealNode::default() };
             Sandbox::start_with_real_node(options, node).await?
         } else {
-            Sandbox::start(options).await?
+            Sandbox::start_any_version(options).await?
         };
         let operator = if *bare {
             None

@@ -60,7 +60,7 @@ impl ApiServer {
     /// Waits until the server is ready.
     ///
     /// # Errors
-    /// Fails if it exits or is not ready within 90 s. The error includes the end of its log.
+    /// Fails if it exits or is not ready in time. The error includes the end of its log.
     pub async fn wait_until_ready(&mut self) -> Result<()> {
         let admin = self.admin.clone();
         let name = self.process().name().to_owned();
@@ -106,7 +106,7 @@ impl Sandbox {
     /// Starts another API server on the same etcd, with the same flags plus `args`.
     ///
     /// # Errors
-    /// Fails if it exits or is not ready within 90 s. The error includes the end of its log.
+    /// Fails if it exits or is not ready in time. The error includes the end of its log.
     pub async fn start_api_server(&self, args: &[&str]) -> Result<ApiServer> {
         start(self, args).await
     }

@@ -126,7 +126,7 @@ async fn run(args: &Args) -> Result<Option<bool>> {
         progress: Progress::Visible,
         ..Options::new(std::env::current_exe().context("cannot find the path of this binary")?)
     };
-    let sandbox = Sandbox::start(options).await?;
+    let sandbox = Sandbox::start_any_version(options).await?;
     let mut operator = None;
     let result = match set_up(&sandbox).await {
         Ok(ready) => run_scenario(&sandbox, operator.insert(ready), &mut show, total, args).await,

@@ -59,6 +59,11 @@ pub fn isolate(shared: &[Shared<'_>], memory: &Path) -> Result<()> {
     for dir in ["/tmp", "/var/lib", "/var/log"] {
         new_mount("tmpfs", dir, None)?;
     }
+    // conda packages contain their own path, which one of the new mounts may have hidden.
+    for it in shared.iter().filter(|it| it.name == "parts" && !it.source.exists()) {
+        fs::create_dir_all(it.source)?;
+        bind(format!("{HOME}/{}", it.name), &it.source.to_string_lossy(), false)?;
+    }
     replace_sys(&hierarchies)?;
     protect_sysctls()?;
     read_only("/")?;

@@ -11,6 +11,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -18,6 +19,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::image;
 use crate::cluster::objects::digest::digest_of;
+use crate::sandbox::binaries::prebuilt::conda_create;
 use crate::sandbox::binaries::{COMPILE_FLAGS, cache_folder};
 use crate::sandbox::process::output;
 use crate::sandbox::progress::Progress;
@@ -25,6 +27,7 @@ use crate::sandbox::progress::Progress;
 /// The Go modules below `tools/`, and the packages to build from each.
 const GO_MODULES: [(&str, &[&str]); 3] =
     [("csi", &[".", "tool"]), ("helm", &["tool"]), ("s3", &["tool"])];
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(30)];
 /// Written last. The directory cannot be renamed instead, because conda packages contain its path.
 const COMPLETE: &str = "complete";
 /// Change this to rebuild cached parts after a change to this file or to the images.
@@ -47,20 +50,33 @@ pub fn locate(checkout: &Path) -> Result<PathBuf> {
     let mut step = Progress::Visible
         .step("preparing the real node (first start only; about 10 minutes on 2 cores)");
     step.update("downloading packages");
-    conda(&pins(&tools.join("node/conda.lock"))?, &dir.join("conda"))?;
-    debian(&pins(&tools.join("node/debian.lock"))?, &dir)?;
+    let (conda_pins, debian_pins) =
+        (pins(&tools.join("node/conda.lock"))?, pins(&tools.join("node/debian.lock"))?);
+    with_retries(|| conda(&conda_pins, &dir.join("conda")))?;
+    with_retries(|| debian(&debian_pins, &dir))?;
     for (module, packages) in GO_MODULES {
         step.update(&format!("building tools/{module}"));
         let mut go = Command::new("go");
         go.arg("build").args(COMPILE_FLAGS).args(["-ldflags", "-s -w", "-o"]).arg(dir.join("bin/"));
         go.args(packages).current_dir(tools.join(module));
-        output(go.env("GOFLAGS", "-mod=readonly").env("GOWORK", "off").env("GOGC", "400"))?;
+        go.env("GOFLAGS", "-mod=readonly").env("GOWORK", "off").env("GOGC", "400");
+        with_retries(|| output(&mut go).map(drop))?;
     }
     image::pause(&dir)?;
     image::postgres(&dir)?;
     fs::write(dir.join(COMPLETE), "")?;
     step.done("prepared the real node");
     Ok(dir)
+}
+
+/// Repeats a step that downloads something, because a mirror can fail briefly.
+fn with_retries(mut step: impl FnMut() -> Result<()>) -> Result<()> {
+    for delay in RETRY_DELAYS {
+        let Err(error) = step() else { return Ok(()) };
+        Progress::Visible.note(&format!("  {error:#}\n  retrying in {} s", delay.as_secs()));
+        std::thread::sleep(delay);
+    }
+    step()
 }
 
 /// Returns a digest of all pins and of the driver's source.
@@ -99,9 +115,11 @@ fn pins(file: &Path) -> Result<Vec<Pin>> {
 }
 
 fn conda(pins: &[Pin], prefix: &Path) -> Result<()> {
-    let mut create = Command::new("micromamba");
-    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
-    output(create.arg("--prefix").arg(prefix).args(pins.iter().map(|pin| &pin.package)))?;
+    // An earlier attempt may have left a part.
+    let _ = fs::remove_dir_all(prefix);
+    output(
+        conda_create(Path::new("micromamba"), prefix).args(pins.iter().map(|pin| &pin.package)),
+    )?;
     for Pin { package, sha256 } in pins {
         let record = prefix.join(format!("conda-meta/{}.json", package.replace('=', "-")));
         let record: Value = serde_json::from_slice(&fs::read(record)?)?;
@@ -113,6 +131,7 @@ fn conda(pins: &[Pin], prefix: &Path) -> Result<()> {
 fn debian(pins: &[Pin], parts: &Path) -> Result<()> {
     // A private package index leaves the machine's own unchanged.
     let work = parts.join("apt");
+    let _ = fs::remove_dir_all(&work);
     fs::create_dir_all(work.join("lists/partial"))?;
     let apt = |action: &str| {
         let mut apt = Command::new("apt-get");
@@ -122,9 +141,13 @@ fn debian(pins: &[Pin], parts: &Path) -> Result<()> {
         apt
     };
     // An unrelated source may fail. The download reports a package that is missing as a result.
-    let _ = output(&mut apt("update"));
-    output(apt("download").args(pins.iter().map(|pin| &pin.package)))
-        .context("if Debian has replaced a version, update tools/node/debian.lock")?;
+    let updated = output(&mut apt("update"));
+    output(apt("download").args(pins.iter().map(|pin| &pin.package))).with_context(
+        || match updated {
+            Ok(_) => "if Debian has replaced a version, update tools/node/debian.lock".to_owned(),
+            Err(error) => format!("{error:#}"),
+        },
+    )?;
     for entry in fs::read_dir(&work)? {
         let file = entry?.path();
         if file.extension().is_some_and(|extension| extension == "deb") {
