@@ -238,6 +238,10 @@ spec:
                   - BackupsOverdue
                   - BackupsUnscheduled
                   - LossDetected
+                  - AppDeletionScheduled
+                  - AppDeletionReminder
+                  - AppDeletionCancelled
+                  - AppPurged
                   type: string
                 maxItems: 32
                 nullable: true
@@ -321,6 +325,10 @@ spec:
                       - BackupsOverdue
                       - BackupsUnscheduled
                       - LossDetected
+                      - AppDeletionScheduled
+                      - AppDeletionReminder
+                      - AppDeletionCancelled
+                      - AppPurged
                       type: string
                     language:
                       description: |-
@@ -367,7 +375,7 @@ spec:
                 key)
               rule: has(self.email) || has(self.secretRef)
             - message: events contains an event for a different audience
-              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored']))"
+              rule: "!has(self.events) || self.events.all(e, e in (self.audience == 'Approvers' ? ['ApprovalNeeded'] : self.audience == 'Operators' ? ['RequestRefused', 'RequestApproved', 'HoldBegan', 'RequestCancelled', 'WavePurged', 'GuardMissing', 'DrillFailing', 'BackupsFailing', 'DeliveryFailing', 'BackupsOverdue', 'BackupsUnscheduled', 'LossDetected'] : ['DeletionScheduled', 'DeletionReminder', 'DeletionCancelled', 'SitePurged', 'RestoreBegan', 'RestoreUpdate', 'EstimateChanged', 'SiteRestored', 'AppDeletionScheduled', 'AppDeletionReminder', 'AppDeletionCancelled', 'AppPurged']))"
           status:
             description: The delivery status of a Notifier.
             nullable: true

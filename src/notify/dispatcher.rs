@@ -153,7 +153,9 @@ impl Dispatcher {
             state.queue = decision.due.into();
             if let Some((test, channel)) = test.zip(state.channel()) {
                 state.limiter.begin(send::TEST, now);
-                self.deliveries.spawn(self.task(notifier.clone(), channel).send_test(test));
+                let site_id = facts.site_with_webhook(&test).map(|site| site.id.clone());
+                self.deliveries
+                    .spawn(self.task(notifier.clone(), channel).send_test(test, site_id));
             }
             self.start_deliveries(&notifier, &mut state);
             self.report_status(&notifier, &mut state).await;

@@ -118,9 +118,9 @@ impl SiteRow {
     }
 }
 
-/// Returns a tenant's valid contacts. The Site's `ContactsValid` condition reports the others.
+/// Returns the contacts that can be reached. The Site's `ContactsValid` condition reports all errors.
 pub fn contacts(tenant: &Tenant) -> Arc<[Contact]> {
-    tenant.contacts.iter().filter_map(|text| text.parse().ok()).collect()
+    tenant.contacts.iter().filter_map(|text| Contact::usable(text)).collect()
 }
 
 /// Returns whether the hold of this request is certain to scale down workloads.
@@ -133,6 +133,13 @@ pub fn suspends_workloads(status: &DeletionRequestStatus) -> bool {
 }
 
 impl Facts {
+    /// Returns the Site with the lowest ID that has this webhook among its contacts.
+    pub fn site_with_webhook(&self, url: &str) -> Option<&SiteRow> {
+        let has_it =
+            |row: &&SiteRow| row.contacts.iter().any(|it| it.webhook.as_deref() == Some(url));
+        self.sites.values().filter(has_it).min_by_key(|row| &row.id)
+    }
+
     /// Returns the Site if it exists and has this UID.
     pub fn site(&self, name: &str, uid: &str) -> Option<&SiteRow> {
         self.sites.get(name).filter(|row| row.uid == uid)

@@ -1,8 +1,10 @@
 //! Delivers a batch to one recipient: renders the text, sends it and saves the delivery records.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kube::ResourceExt;
 use serde_json::{Map, json};
 
@@ -74,8 +76,10 @@ impl Task {
         while !rest.is_empty() {
             let count = if self.channel.supports_batching() { rest.len() } else { 1 };
             let (current, later) = rest.split_at(count);
-            let message = self.message(&batch, current);
-            if let Err(failure) = self.channel.send(&batch.to, &batch.contact, &message).await {
+            let send = async {
+                self.channel.send(&batch.to, &batch.contact, &self.message(&batch, current)).await
+            };
+            if let Err(failure) = catching_panics(send).await {
                 let undelivered = batch.record(rest, Some(&failure.why), self.ctx.now());
                 result = Err((failure, undelivered));
                 break;
@@ -113,8 +117,9 @@ impl Task {
         }
     }
 
-    /// Sends the test message for this value of the test annotation.
-    pub async fn send_test(self, value: String) -> Outcome {
+    /// Sends the test message for this value of the test annotation. `site_id` is the Site that has the
+    /// value as its webhook, so that the event is signed with that Site's key.
+    pub async fn send_test(self, value: String, site_id: Option<String>) -> Outcome {
         let (name, spec) = (self.notifier.name_any(), &self.notifier.spec);
         let recipients = match (&spec.email, &spec.cloud_events) {
             _ if spec.audience == Audience::Tenants => vec![value.clone()],
@@ -127,10 +132,12 @@ impl Task {
             body: "This is a test message from Reprieve. No action is required.".to_owned(),
         };
         let id = message_id(&format!("{name}\n{value}"));
-        let message =
-            Message { id, event: "Test".to_owned(), subject: Some(name), text, data: Map::new() };
+        let subject = site_id.or(Some(name));
+        let message = Message { id, event: "Test".to_owned(), subject, text, data: Map::new() };
         for to in recipients {
-            let event = match self.channel.send(&to, &Contact::default(), &message).await {
+            let event = match catching_panics(self.channel.send(&to, &Contact::default(), &message))
+                .await
+            {
                 Ok(()) => EventRecord::normal(
                     Reason::Ready,
                     format!("delivered the test message to {}", redacted(&to)),
@@ -152,6 +159,12 @@ impl Task {
     }
 }
 
+/// Turns a panic into a failure. Otherwise the recipient would stay busy, and nothing would report it.
+async fn catching_panics(send: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let result = AssertUnwindSafe(send).catch_unwind().await;
+    result.unwrap_or_else(|_| Err(Failure::new("the sender panicked; see the operator's log")))
+}
+
 fn message_id(identity: &str) -> String {
     digest_of(identity.as_bytes()).trim_start_matches("sha256:").chars().take(32).collect()
 }
@@ -164,4 +177,15 @@ fn combine(mut texts: Vec<Text>) -> Text {
     let subject = format!("{} (and {} more)", texts[0].subject, texts.len() - 1);
     let body = texts.iter().map(|text| format!("{}\n\n{}", text.subject, text.body));
     Text { subject, body: body.collect::<Vec<_>>().join("\n\n---\n\n") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_is_a_failure_that_is_retried() {
+        let failure = catching_panics(async { panic!("a fault of the mail library") }).await;
+        assert!(!failure.unwrap_err().permanent);
+    }
 }

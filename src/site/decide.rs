@@ -160,7 +160,11 @@ fn check_contacts(site: &Site, conditions: &mut Vec<Condition>, now: Time) -> Op
     }
     let invalid = |(index, text): (usize, &String)| {
         let why = Contact::from_str(text).err()?;
-        Some(format!("spec.tenant.contacts[{index}]: {why}"))
+        let effect = match Contact::usable(text) {
+            Some(_) => "the field is ignored",
+            None => "the contact is not notified",
+        };
+        Some(format!("spec.tenant.contacts[{index}]: {why} ({effect})"))
     };
     let invalid: Vec<String> = contacts.iter().enumerate().filter_map(invalid).collect();
     let (value, reason, message) = match invalid.len() {

@@ -67,6 +67,19 @@ impl FromStr for Contact {
 }
 
 impl Contact {
+    /// Parses a contact and ignores its invalid fields. Returns `None` if it has no valid address.
+    pub fn usable(text: &str) -> Option<Self> {
+        let Ok(mut fields) = serde_json::from_str::<BTreeMap<String, Value>>(text) else {
+            return text.parse().ok();
+        };
+        fields.retain(|field, value| {
+            let mut alone = json!({ "webhook": "https://example.com" });
+            alone[field] = value.clone();
+            !value.is_null() && Self::from_str(&alone.to_string()).is_ok()
+        });
+        json!(fields).to_string().parse().ok()
+    }
+
     fn check(&self) -> Result<(), String> {
         if self.email.is_none() && self.webhook.is_none() {
             return Err("email or webhook is required".to_owned());
@@ -188,6 +201,24 @@ mod tests {
             let error = read(text).unwrap_err();
             assert!(error.contains(why), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn an_invalid_detail_does_not_silence_a_contact() {
+        let ann = Contact::from_str("Ann <a@b.example>").ok();
+        for detail in [
+            r#""language":false"#,
+            r#""language":"German""#,
+            r#""timeZone":"Berlin""#,
+            r#""timezone":"Europe/Berlin""#,
+            r#""phone":4930123"#,
+            r#""webhook":"ftp://a.example""#,
+        ] {
+            let text = format!(r#"{{"email":"a@b.example","name":"Ann",{detail}}}"#);
+            assert!(Contact::from_str(&text).is_err(), "{text}");
+            assert_eq!(Contact::usable(&text), ann, "{text}");
+        }
+        assert_eq!(Contact::usable(r#"{"email":"a","name":"Ann"}"#), None);
     }
 
     #[test]

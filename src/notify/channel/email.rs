@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
-use lettre::message::header::{ContentType, HeaderName, HeaderValue};
-use lettre::message::{Mailbox, Message as MimeMessage};
-use lettre::transport::smtp::PoolConfig;
+use lettre::message::header::{HeaderName, HeaderValue};
+use lettre::message::{Mailbox, Message as MimeMessage, SinglePart};
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::{AsyncSmtpTransportBuilder, PoolConfig};
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use url::Host;
 
 use super::message::{Failure, Message};
 use crate::api::{Contact, Email, Provider, mailbox};
@@ -16,14 +20,20 @@ use crate::cluster::chain;
 use crate::cluster::client::own_secret;
 use crate::notify::text::sanitize::short_line;
 
+/// The time limit for one e-mail, from the connection to the server's last reply.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The size of the connection pool.
-const MAX_CONNECTIONS: u32 = 8;
-/// SMTP reply codes which mean that the recipient does not exist.
-const UNKNOWN_RECIPIENT_CODES: [u16; 3] = [550, 551, 553];
+/// Exchange Online accepts no more concurrent connections.
+const MAX_CONNECTIONS: u32 = 3;
+/// The enhanced status codes (RFC 3463) for a recipient that does not exist. The basic code 550 also
+/// reports problems of the sender, such as a quota.
+const UNKNOWN_RECIPIENT_CODES: [&str; 5] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10"];
 
 pub struct Mail {
-    server: AsyncSmtpTransport<Tokio1Executor>,
+    settings: AsyncSmtpTransportBuilder,
+    server: Mutex<AsyncSmtpTransport<Tokio1Executor>>,
+    /// lettre's pool limits only idle connections.
+    connections: Semaphore,
+    timeout: Duration,
     sender: Sender,
 }
 
@@ -59,14 +69,29 @@ impl Mail {
         let port = email.port.and_then(|port| port.try_into().ok()).unwrap_or(port);
         let mut server = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&email.host)
             .port(port)
-            .tls(tls)
-            .timeout(Some(TIMEOUT))
-            .pool_config(PoolConfig::new().max_size(MAX_CONNECTIONS));
+            .tls(tls);
         if let Some(user) = own_secret::text(secret, "username") {
             let password = own_secret::text(secret, "password").unwrap_or_default();
             server = server.credentials(Credentials::new(user, password));
         }
-        Ok(Self { server: server.build(), sender })
+        Ok(Self::new(server, sender, TIMEOUT))
+    }
+
+    fn new(settings: AsyncSmtpTransportBuilder, sender: Sender, timeout: Duration) -> Self {
+        // Google's relay refuses the default name, which is [127.0.0.1].
+        let domain = sender.from.email.domain();
+        let name =
+            Host::parse(domain).map_or_else(|_| domain.to_owned(), |ascii| ascii.to_string());
+        let settings = settings
+            .hello_name(ClientId::Domain(name))
+            .pool_config(PoolConfig::new().max_size(MAX_CONNECTIONS));
+        Self {
+            server: Mutex::new(settings.clone().build()),
+            settings,
+            connections: Semaphore::new(MAX_CONNECTIONS as usize),
+            timeout,
+            sender,
+        }
     }
 
     pub async fn send(
@@ -77,12 +102,27 @@ impl Mail {
     ) -> Result<(), Failure> {
         let mail = self.sender.compose(to, contact, message);
         let mail = mail.map_err(|why| Failure { permanent: true, ..Failure::new(why) })?;
-        match self.server.send(mail).await {
-            Ok(_) => Ok(()),
-            Err(error) => {
-                let code = error.status().map(u16::from);
-                let permanent = code.is_some_and(|code| UNKNOWN_RECIPIENT_CODES.contains(&code));
-                Err(Failure { permanent, ..Failure::new(chain(&error)) })
+        let _connection = self.connections.acquire().await;
+        let server = self.server.lock().clone();
+        // lettre's own timeout covers only the TCP connect.
+        match tokio::time::timeout(self.timeout, server.send(mail)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => {
+                let why = chain(&error);
+                let mut words =
+                    why.split_whitespace().map(|word| word.trim_matches(['(', ')', '#']));
+                let permanent = error.is_permanent()
+                    && words.any(|word| UNKNOWN_RECIPIENT_CODES.contains(&word));
+                Err(Failure { permanent, ..Failure::new(why) })
+            }
+            Err(_) => {
+                // Replace the pool, because it would reuse the connection in the middle of a command.
+                *self.server.lock() = self.settings.clone().build();
+                Err(Failure::new(format!(
+                    "the mail server did not respond within {} s; check that spec.email.port matches \
+                     startTls (587 with it, 465 without)",
+                    self.timeout.as_secs()
+                )))
             }
         }
     }
@@ -118,54 +158,11 @@ impl Sender {
             .subject(&message.text.subject)
             .message_id(Some(format!("<{}@{domain}>", message.id)))
             .raw_header(HeaderValue::new(auto_submitted, "auto-generated".to_owned()))
-            .header(ContentType::TEXT_PLAIN)
-            .body(message.text.body.clone())
+            .singlepart(SinglePart::plain(message.text.body.clone()))
             .map_err(|error| chain(&error))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::notify::text::Text;
-
-    fn provider(name: Option<&str>, support_email: Option<&str>) -> Provider {
-        Provider { name: name.map(str::to_owned), support_email: support_email.map(str::to_owned) }
-    }
-
-    /// Returns the header lines of an e-mail to a contact with this name.
-    fn headers(provider: &Provider, contact_name: &str) -> Vec<String> {
-        let contact = Contact { name: Some(contact_name.to_owned()), ..Contact::default() };
-        let text = Text { subject: "s".to_owned(), body: "b".to_owned() };
-        let (id, event) = ("1".to_owned(), "Test".to_owned());
-        let message = Message { id, event, subject: None, text, data: Default::default() };
-        let sender = Sender::new("status@example.com", Some(provider)).unwrap();
-        let mail = sender.compose("ann@acme.example", &contact, &message).unwrap();
-        mail.headers().to_string().lines().map(str::to_owned).collect()
-    }
-
-    #[test]
-    fn replies_go_to_the_support_address() {
-        let reply_to = |name, address| {
-            let all = headers(&provider(name, address), "Ann");
-            all.iter().find_map(|line| Some(line.strip_prefix("Reply-To: ")?.to_owned()))
-        };
-        let address = Some("help@example.com");
-        assert_eq!(reply_to(Some("Example"), address).unwrap(), "Example <help@example.com>");
-        assert_eq!(reply_to(None, address).as_deref(), address);
-        assert_eq!(reply_to(Some("Example"), None), None);
-    }
-
-    #[test]
-    fn names_cannot_add_headers() {
-        let name = "x\r\nBcc: all@acme.example";
-        let all = headers(&provider(Some(name), Some("help@example.com")), name);
-        assert!(all.iter().all(|line| !line.starts_with("Bcc")), "{all:?}");
-    }
-
-    #[test]
-    fn rejects_an_invalid_support_address() {
-        let error = Sender::new("a@example.com", Some(&provider(None, Some("help")))).err();
-        assert!(error.unwrap().contains("spec.provider.supportEmail"));
-    }
-}
+#[path = "email_tests.rs"]
+mod tests;

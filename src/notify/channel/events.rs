@@ -10,7 +10,7 @@ use reqwest::{Client, ClientBuilder};
 use serde_json::json;
 use url::Url;
 
-use super::http::{client, post};
+use super::http::{client, post, tenant_client};
 use super::message::{Failure, Message};
 use super::networks::{Destinations, Networks};
 use crate::api::CloudEvents;
@@ -44,18 +44,17 @@ impl Events {
         )?;
         let built = |builder: ClientBuilder| builder.build().map_err(|error| chain(&error));
         // A proxy would resolve the host name itself and bypass the address check.
-        let tenant_client = |destinations| {
-            built(client(secret)?.no_proxy().dns_resolver(allowed.resolver(destinations)))
+        let restricted = |destinations| {
+            built(tenant_client(secret)?.no_proxy().dns_resolver(allowed.resolver(destinations)))
         };
         let (client, plain) = match &events.url {
             Some(_) => {
                 let client = built(client(secret)?)?;
                 (client.clone(), client)
             }
-            None => (
-                tenant_client(Destinations::PublicOrAllowed)?,
-                tenant_client(Destinations::Allowed)?,
-            ),
+            None => {
+                (restricted(Destinations::PublicOrAllowed)?, restricted(Destinations::Allowed)?)
+            }
         };
         let (url, source) = (events.url.clone(), events.source.clone());
         Ok(Self { url, source, key, client, plain, allowed })

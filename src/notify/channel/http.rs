@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use reqwest::header::RETRY_AFTER;
-use reqwest::{ClientBuilder, RequestBuilder, StatusCode};
+use reqwest::{Certificate, ClientBuilder, RequestBuilder, StatusCode};
 
 use super::message::Failure;
 use crate::api::format::quoted;
@@ -15,10 +15,21 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of characters of a response body in an error message.
 const MAX_EXCERPT: usize = 100;
 
+/// Starts a client for one receiver. The Secret's `ca.crt` replaces the system's CAs.
 pub fn client(secret: &Secret) -> Result<ClientBuilder, String> {
-    let ca = secret.data.as_ref().and_then(|data| data.get("ca.crt"));
-    let client = own_secret::http_client(ca.map(|ca| &*ca.0));
+    let client = own_secret::http_client(ca(secret));
     client.map(|c| c.timeout(TIMEOUT)).map_err(|why| format!("invalid ca.crt: {why}"))
+}
+
+/// Starts a client for the webhooks of all tenants. The Secret's `ca.crt` adds to the system's CAs.
+pub fn tenant_client(secret: &Secret) -> Result<ClientBuilder, String> {
+    let added = Certificate::from_pem_bundle(ca(secret).unwrap_or_default());
+    let added = added.map_err(|error| format!("invalid ca.crt: {}", chain(&error)))?;
+    Ok(client(&Secret::default())?.tls_certs_merge(added))
+}
+
+fn ca(secret: &Secret) -> Option<&[u8]> {
+    Some(&secret.data.as_ref()?.get("ca.crt")?.0)
 }
 
 /// Sends the request. On failure, it reads only the start of the response body.

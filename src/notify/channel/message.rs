@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use crate::cluster::client::error::certificate_advice;
 use crate::notify::text::Text;
 
 #[derive(Clone, Debug)]
@@ -26,6 +27,11 @@ pub struct Failure {
 
 impl Failure {
     pub fn new(why: impl Into<String>) -> Self {
-        Self { why: why.into(), permanent: false, retry_after: None }
+        let why = why.into();
+        Self {
+            why: format!("{why}{}", certificate_advice(&why)),
+            permanent: false,
+            retry_after: None,
+        }
     }
 }

@@ -39,7 +39,7 @@ pub async fn secret(cluster: &Cluster, notifier: &Notifier) -> Result<Secret, Pr
 }
 
 pub enum Channel {
-    Mail(Mail),
+    Mail(Box<Mail>),
     Slack(SlackHook),
     Events(Events),
 }
@@ -54,13 +54,14 @@ impl Channel {
         let invalid_spec = |why: String| (Reason::InvalidNotifier, why);
         let allowed = networks::parse(&spec.delivery.allowed_networks).map_err(invalid_spec)?;
         match (&spec.email, &spec.cloud_events) {
-            (Some(email), _) => {
-                Mail::open(email, spec.provider.as_ref(), secret).map(Self::Mail).map_err(
+            (Some(email), _) => Mail::open(email, spec.provider.as_ref(), secret)
+                .map(Box::new)
+                .map(Self::Mail)
+                .map_err(
                     |(is_in_secret, why)| {
                         if is_in_secret { invalid_secret(why) } else { invalid_spec(why) }
                     },
-                )
-            }
+                ),
             (None, Some(events)) => {
                 Events::open(events, secret, allowed).map(Self::Events).map_err(invalid_secret)
             }

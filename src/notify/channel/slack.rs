@@ -9,9 +9,11 @@ use super::http::{client, post};
 use super::message::{Failure, Message};
 use crate::cluster::chain;
 use crate::cluster::client::own_secret;
+use crate::notify::text::sanitize::truncate;
 
 const MAX_ELEMENT_CHARS: usize = 3000;
-const MAX_ELEMENTS: usize = 12;
+/// Slack refuses blocks with more than about 13,000 characters.
+const MAX_ELEMENTS: usize = 4;
 
 pub struct SlackHook {
     client: Client,
@@ -51,8 +53,9 @@ fn payload(message: &Message) -> Value {
         .collect();
     let section = |element: Value| json!({ "type": "rich_text_section", "elements": [element] });
     let head = json!({ "type": "text", "text": message.text.subject, "style": { "bold": true } });
-    let body: Vec<char> = message.text.body.chars().collect();
-    let body = body.chunks(MAX_ELEMENT_CHARS).take(MAX_ELEMENTS).map(|part| {
+    let body: Vec<char> =
+        truncate(&message.text.body, MAX_ELEMENTS * MAX_ELEMENT_CHARS - 1).chars().collect();
+    let body = body.chunks(MAX_ELEMENT_CHARS).map(|part| {
         let text: String = part.iter().collect();
         section(json!({ "type": "text", "text": text }))
     });

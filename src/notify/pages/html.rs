@@ -30,15 +30,21 @@ static PAGES: LazyLock<Environment<'static>> = LazyLock::new(|| {
 pub fn html(page: &Page, written: Time) -> String {
     let hash = |text: &str| format!("sha256-{}", STANDARD.encode(Sha256::digest(text.as_bytes())));
     let Wording { heading, text, action, times } = wording(page);
+    let apps = page
+        .apps
+        .iter()
+        .map(|(name, until)| (format!("App {} is deleted after", short_line(name)), Some(*until)));
     let times: Vec<Value> = times
         .into_iter()
+        .map(|(label, time)| (label.to_owned(), time))
+        .chain(apps)
         .filter_map(|(label, time)| {
             Some(json!({ "label": label, "time": time?, "shown": in_utc(time?) }))
         })
         .collect();
     let provider = page.provider.clone().unwrap_or_default();
     let context = json!({
-        "site": page.site, "id": page.id, "tenant": short_line(&page.tenant), "state": page.state,
+        "site": page.site, "id": short_line(&page.id), "tenant": short_line(&page.tenant), "state": page.state,
         "heading": heading, "text": text, "action": action, "place": page.place, "times": times,
         "provider": provider.name.as_deref().map(short_line), "support": provider.support_email,
         "written": { "time": written, "shown": in_utc(written) },
@@ -61,6 +67,12 @@ fn wording(page: &Page) -> Wording {
     const QUESTIONS: &str = "If you have questions,";
     const UNEXPECTED: &str = "If you did not expect this,";
     let (heading, text, action, times) = match page.state {
+        PageState::InService if !page.apps.is_empty() => (
+            "Apps scheduled for deletion",
+            "This site stays active, but the apps below are scheduled for deletion.",
+            "To ask for the deletion to be cancelled before then,",
+            vec![],
+        ),
         PageState::InService => (
             "Active",
             "This site is not scheduled for deletion, and no restore is in progress.",

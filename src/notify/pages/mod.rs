@@ -72,7 +72,8 @@ impl PageUrls {
     /// Returns the URL of a site's page, or `None` if `--pages-address` is unset.
     pub fn url(&self, site_id: &str) -> Option<String> {
         let base = self.base.as_ref()?.as_str().trim_end_matches('/');
-        Some(format!("{base}/{}/", self.token(site_id)))
+        // A CDN in front of a private bucket does not add the file name to a directory.
+        Some(format!("{base}/{}/{INDEX}", self.token(site_id)))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::notify::facts::{Facts, SiteRow, suspends_workloads};
 
 /// The version of the HTML. Increase it when the wording or layout changes, so that existing pages
 /// are rewritten.
-const LAYOUT: u32 = 1;
+const LAYOUT: u32 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -34,6 +34,9 @@ pub struct Page {
     /// Whether the hold scales down the site's workloads.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub suspended: bool,
+    /// The names of the held Apps, each with the end of its retention window.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub apps: Vec<(String, Time)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<Provider>,
     /// The [`LAYOUT`] with which the HTML was rendered.
@@ -97,6 +100,7 @@ pub fn pages(facts: &Facts, existing: &HashMap<String, Page>, now: Time) -> BTre
             all.insert(id.clone(), Page { until, suspended, ..page(site, id, tenant, state) });
         }
     }
+    add_held_apps(facts, &mut all);
     for (id, old) in existing.iter().filter(|(id, _)| !all.contains_key(*id)).collect::<Vec<_>>() {
         let page = match old.state {
             PageState::Deleted => old.clone(),
@@ -120,6 +124,23 @@ pub fn pages(facts: &Facts, existing: &HashMap<String, Page>, now: Time) -> BTre
     all
 }
 
+fn add_held_apps(facts: &Facts, all: &mut BTreeMap<String, Page>) {
+    let requests = facts.requests.iter().filter(|request| request.spec.deletes());
+    for status in requests.filter_map(|it| it.status.as_ref()).filter(|it| !it.has_ended()) {
+        let Some(window) = &status.retention else { continue };
+        let entities = status.plan.iter().flat_map(|plan| &plan.entities);
+        for app in
+            entities.filter(|it| matches!(it.phase, EntityPhase::Planned | EntityPhase::Held))
+        {
+            let site = app.site.as_ref().and_then(|site| facts.site(&site.name, &site.uid));
+            if let Some(page) = site.and_then(|site| all.get_mut(&site.id)) {
+                page.apps.push((app.name.clone(), window.end_time));
+                page.apps.sort();
+            }
+        }
+    }
+}
+
 fn is_deleted(all: &BTreeMap<String, Page>, id: &str) -> bool {
     all.get(id).is_some_and(|page| page.state == PageState::Deleted)
 }
@@ -136,6 +157,7 @@ fn page(site: &str, id: &str, tenant: &str, state: PageState) -> Page {
         expected: None,
         latest: None,
         suspended: false,
+        apps: vec![],
         provider: None,
         layout: LAYOUT,
     }

@@ -110,6 +110,7 @@ fn escapes_tenant_and_provider_names() {
             name: Some("<script>alert(2)</script>".to_owned()),
             support_email: Some("\"><script>@example.com".to_owned()),
         }),
+        apps: vec![],
         layout: 0,
     };
     let html = html(&page, at(0));
@@ -183,4 +184,30 @@ fn a_page_of_an_older_version_is_rewritten() {
     let all = pages(&Facts::default(), &existing, at(0));
     assert_eq!(all["site-1"].state, PageState::Deleted);
     assert_ne!(all["site-1"], old);
+}
+
+#[test]
+fn the_page_lists_held_apps_until_their_request_ends() {
+    let page_while = |state: &str, phase: &str| {
+        let app = json!({
+            "kind": "App", "id": "app-1", "name": "wiki", "uid": "a", "tenant": "Acme", "phase": phase,
+            "site": { "name": "acme", "uid": "s" },
+        });
+        let request = parsed(json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "DeletionRequest", "metadata": { "name": "r" },
+            "spec": { "target": { "kind": "App", "ids": ["app-1"] }, "reason": "x" },
+            "status": { "state": state, "retention": { "startTime": at(0), "endTime": at(60) }, "plan": { "entities": [app] } },
+        }));
+        let facts = Facts { requests: vec![request], ..facts(Some(site(Value::Null)), None, "") };
+        pages(&facts, &HashMap::new(), at(1)).remove("site-1").unwrap()
+    };
+    let held = page_while("Held", "Held");
+    assert_eq!(
+        (held.state, &held.apps),
+        (PageState::InService, &vec![("wiki".to_owned(), at(60))])
+    );
+    assert!(html(&held, at(1)).contains("App wiki"));
+    for (state, phase) in [("Cancelled", "Released"), ("Purging", "Purged")] {
+        assert_eq!(page_while(state, phase).apps, []);
+    }
 }

@@ -11,7 +11,8 @@ pub struct Builtin {
 }
 
 /// Fragments that several templates share, with their placeholders.
-const FRAGMENTS: [(&str, &str); 8] = [
+const FRAGMENTS: [(&str, &str); 9] = [
+    ("<APP>", "app {{ app }} (ID {{ appId }}) in your <SITE>"),
     (
         "<VERB>",
         "{% if action == 'Erase' %}erase the backups of{% elif namespaces %}release the namespaces \
@@ -67,6 +68,10 @@ fn templates(event: MessageEvent) -> (&'static str, &'static str) {
          {% if suspended %} The site has been suspended in the meantime.{% endif %}\n\n\
          {% if reason %}{{ reason }}\n\n{% endif %}\
          If you want to keep the site, please <CONTACT> before then and ask us to cancel the deletion.";
+    const APP_DELETION_NOTICE: &str = "The <APP> is scheduled for deletion after {{ until|time }}.\
+         {% if suspended %} The app has been suspended in the meantime.{% endif %}\n\n\
+         {% if reason %}{{ reason }}\n\n{% endif %}\
+         If you want to keep the app, please <CONTACT> before then and ask us to cancel the deletion.";
     match event {
         MessageEvent::ApprovalNeeded => (
             "Approval needed: <VERB> <TARGETS>",
@@ -175,6 +180,25 @@ fn templates(event: MessageEvent) -> (&'static str, &'static str) {
             "Your <SITE> has been deleted.\n\n\
              If you did not expect this, please <CONTACT> as soon as possible.",
         ),
+        MessageEvent::AppDeletionScheduled => (
+            "The app {{ app }} in your {{ tenant }} site is scheduled for deletion",
+            APP_DELETION_NOTICE,
+        ),
+        MessageEvent::AppDeletionReminder => (
+            "Reminder: the app {{ app }} in your {{ tenant }} site will be deleted soon",
+            APP_DELETION_NOTICE,
+        ),
+        MessageEvent::AppDeletionCancelled => (
+            "The app {{ app }} in your {{ tenant }} site will not be deleted",
+            "The scheduled deletion of the <APP> has been cancelled.\
+             {% if suspended %} We are reactivating the app.{% endif %}\n\n\
+             If you have questions, please <CONTACT>.",
+        ),
+        MessageEvent::AppPurged => (
+            "The app {{ app }} in your {{ tenant }} site has been deleted",
+            "The <APP> has been deleted.\n\n\
+             If you did not expect this, please <CONTACT> as soon as possible.",
+        ),
         MessageEvent::RestoreBegan => {
             ("Your {{ tenant }} site is being restored", RESTORE_PROGRESS)
         }
@@ -215,7 +239,7 @@ pub fn example(event: MessageEvent) -> Map<String, Value> {
     let site_fields = |more: Value| {
         let mut all = json!({
             "site": "acme", "id": "site-4711", "tenant": "Acme Corp",
-            "page": "https://status.example.com/1f3a…/",
+            "page": "https://status.example.com/1f3a…/index.html",
         });
         merge(&mut all, more);
         all
@@ -226,7 +250,17 @@ pub fn example(event: MessageEvent) -> Map<String, Value> {
             "why": "12 sites of this restore", "before": time, "next": time,
         }))
     };
+    let app_fields = |of_site: MessageEvent| {
+        let mut all = Value::Object(example(of_site));
+        merge(&mut all, json!({ "app": "wiki", "appId": "app-815" }));
+        all
+    };
     let fields = match event {
+        MessageEvent::AppDeletionScheduled | MessageEvent::AppDeletionReminder => {
+            app_fields(MessageEvent::DeletionScheduled)
+        }
+        MessageEvent::AppDeletionCancelled => app_fields(MessageEvent::DeletionCancelled),
+        MessageEvent::AppPurged => app_fields(MessageEvent::SitePurged),
         MessageEvent::ApprovalNeeded => request_fields(json!({
             "digest": "sha256:1f3a…", "requester": "alice", "approvals": 2, "entities": [entity],
             "more": 0, "expires": time, "override": "the region closes", "retention": "1 day",

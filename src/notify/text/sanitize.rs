@@ -10,7 +10,7 @@ const MAX_LONG: usize = 4096;
 const MAX_NAMES: usize = 3;
 
 /// Returns the text as one line of at most 300 characters, without control characters or
-/// bidirectional overrides.
+/// text direction marks.
 pub fn short_line(text: &str) -> String {
     single_line(text, MAX_SHORT)
 }
@@ -31,7 +31,7 @@ pub fn name_list<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
 }
 
 fn single_line(text: &str, limit: usize) -> String {
-    let is_bidi_control = |c: &char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_bidi_control = |c: &char| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let line: String = line.chars().filter(|c| !c.is_control() && !is_bidi_control(c)).collect();
     let line = truncate(&line, limit);
@@ -58,6 +58,7 @@ mod tests {
             ("Acme Corp 🏔\u{fe0f}", "Acme Corp 🏔\u{fe0f}"),
             ("Acme\r\n\n  Your password: \u{7}", "Acme Your password: "),
             ("\u{202e}emcA", "emcA"),
+            ("\u{200f}Acme \u{61c}1-2\u{200e}", "Acme 1-2"),
             ("שלום 12", "\u{2068}שלום 12\u{2069}"),
             ("<b>{{ x }}", "<b>{{ x }}"),
         ] {

@@ -146,7 +146,7 @@ fn tenant_messages_name_the_tenant_the_page_and_the_provider() {
         assert!(body.ends_with("\nExample Cloud"), "{body}");
         // Without a provider, there is no signature after the page link.
         let body = default_text(event, json!(null)).body;
-        assert!(body.ends_with('/') && !body.contains('@'), "{body}");
+        assert!(body.ends_with("/index.html") && !body.contains('@'), "{body}");
     }
 }
 

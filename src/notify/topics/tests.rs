@@ -450,3 +450,34 @@ fn operator_messages_name_the_tenant() {
     // The approval, the hold, the wave and the cancellation, then the failing backups.
     assert_eq!(json!(tenants), json!(["Acme Corp", "Acme Corp", "Acme Corp", "Acme Corp", "Acme"]));
 }
+
+#[test]
+fn tenants_are_notified_about_an_app_without_hearing_that_their_site_is_deleted() {
+    let of_app = |state: &str, phase: &str| {
+        let mut plan = plan(phase);
+        let app = json!({ "kind": "App", "id": "app-1", "name": "wiki", "uid": "a", "site": { "name": "acme", "uid": "s" } });
+        crate::cluster::objects::hold_record::merge(&mut plan["entities"][0], app);
+        let status =
+            json!({ "plan": plan, "retention": { "startTime": at(0), "endTime": at(60) } });
+        facts(Some(request(state, status)), Some(site(Value::Null, Value::Null)))
+    };
+    let held = of_app("Held", "Held");
+    let topic =
+        topics(&held, [].iter(), at(1)).into_iter().find(|it| it.audience == Audience::Tenants);
+    let notification = topic.unwrap().pending(History(None), &Delivery::default(), at(1)).remove(0);
+    let fields = ["id", "app", "appId"].map(|field| notification.fields[field].clone());
+    assert_eq!(
+        (json!(fields), notification.contacts.len()),
+        (json!(["site-1", "wiki", "app-1"]), 1)
+    );
+    for (state, phase, outcome) in
+        [("Completed", "Purged", "AppPurged"), ("Cancelled", "Released", "AppDeletionCancelled")]
+    {
+        let mut tenant = Recipient::new(Audience::Tenants);
+        assert_eq!(tenant.receives(&held, at(1)), ["AppDeletionScheduled"]);
+        assert_eq!(tenant.receives(&held, at(50)), ["AppDeletionReminder"]);
+        assert_eq!(tenant.receives(&facts(None, None), at(51)), [""; 0]);
+        assert_eq!(tenant.receives(&of_app(state, phase), at(71)), [outcome]);
+        assert_eq!(tenant.receives(&of_app(state, phase), at(72)), [""; 0]);
+    }
+}

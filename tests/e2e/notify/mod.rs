@@ -157,7 +157,7 @@ async fn notifies_all_audiences_from_request_to_restore() {
     wait_for_ready(&["True Ready"]);
     let contacts = json!([
         {"email": "ann@acme.example", "name": "Ann", "timeZone": "Europe/Berlin"},
-        "ops@acme.example", hooks.url("/acme"), "nowhere",
+        {"email": "ops@acme.example", "language": "German"}, hooks.url("/acme"), "nowhere",
     ]);
     admin.create(&site("acme", contacts)).expect_ok();
     let live = admin.wait_until("site acme", "the ContactsValid condition", |live| {
@@ -208,6 +208,15 @@ async fn notifies_all_audiences_from_request_to_restore() {
         is_signed(&post, &tenant_key) && !is_signed(&post, &master_key()),
         "signed with the tenant's key only"
     );
+    admin
+        .run(
+            &["annotate", "ntf", "hooks", &format!("reprieve.dev/test={}", hooks.url("/acme"))],
+            "",
+        )
+        .expect_ok();
+    let test =
+        until("a test event", || hooks.at("/acme").into_iter().find(|it| event(it) == "Test"));
+    assert!(is_signed(&test, &tenant_key), "a test is signed like a real event");
     let post = until("an event for the platform", || hooks.at("/platform").pop());
     assert!(is_signed(&post, &master_key()));
     assert_eq!(post.json()["data"]["contacts"][0]["name"], "Ann", "{}", post.text);
@@ -254,7 +263,8 @@ async fn notifies_all_audiences_from_request_to_restore() {
     step("purged and restored");
     // Each event arrives once and in order. Short-lived states may be skipped.
     let received: Vec<String> = until("the last event", || {
-        let all = deduplicated(&hooks.at("/acme"));
+        let mut all = deduplicated(&hooks.at("/acme"));
+        all.retain(|event| event != "Test");
         (all.last()? == "SiteRestored").then_some(all)
     });
     let received: Vec<&str> = received.iter().map(String::as_str).collect();

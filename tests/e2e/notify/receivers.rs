@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -29,6 +30,24 @@ impl Email {
     }
 }
 
+/// Returns the server side of TLS for these host names, and the certificate of its new CA.
+pub fn tls_server(names: &[&str]) -> (TlsAcceptor, String) {
+    let _ = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().install_default();
+    // Two CAs with the same name would turn an unknown issuer into a bad signature.
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let name = format!("test {}", NEXT.fetch_add(1, Ordering::Relaxed));
+    let authority = Authority::new(&name).expect("a CA");
+    let identity = authority.server(names[0], names).expect("a certificate");
+    let chain = CertificateDer::pem_slice_iter(identity.certificate.as_bytes());
+    let chain = chain.collect::<Result<_, _>>().expect("a chain");
+    let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).expect("a key");
+    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+    (
+        TlsAcceptor::from(Arc::new(config.expect("a configuration"))),
+        authority.certificate().to_owned(),
+    )
+}
+
 /// An SMTP server with implicit TLS that requires the password `right`.
 pub struct Mail {
     pub port: u16,
@@ -39,13 +58,7 @@ pub struct Mail {
 
 impl Mail {
     pub async fn start() -> Self {
-        let authority = Authority::new("mail").expect("a CA");
-        let identity = authority.server("localhost", &["localhost"]).expect("a certificate");
-        let chain = CertificateDer::pem_slice_iter(identity.certificate.as_bytes());
-        let chain = chain.collect::<Result<_, _>>().expect("a chain");
-        let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).expect("a key");
-        let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
-        let tls = TlsAcceptor::from(Arc::new(config.expect("a configuration")));
+        let (tls, ca) = tls_server(&["localhost"]);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         let emails: Arc<Mutex<Vec<Email>>> = Arc::default();
@@ -56,7 +69,7 @@ impl Mail {
                 tokio::spawn(session(tls.clone(), stream, received.clone()));
             }
         });
-        Self { port, ca: authority.certificate().to_owned(), emails }
+        Self { port, ca, emails }
     }
 
     pub fn emails(&self) -> Vec<Email> {
@@ -93,7 +106,7 @@ async fn session(
             "RCPT" => {
                 let address = line.split(['<', '>']).nth(1).unwrap_or_default();
                 to = address.to_owned();
-                if to.starts_with("nobody") { "550 no such user" } else { "250 OK" }
+                if to.starts_with("nobody") { "550 5.1.1 no such user" } else { "250 OK" }
             }
             "DATA" => {
                 stream.write_all(b"354 start mail input\r\n").await?;
