@@ -19,6 +19,10 @@ keys:
   # does not have to exist. The guard refuses to delete it.
   secretName: reprieve-keys
 
+# A ConfigMap with additional CA certificates in PEM format. The operator, the gateway and the page
+# server trust them for the store, mail, webhooks and Alertmanager.
+caConfigMap: ""
+
 # Operator flags, by the names of their environment variables in `docs/reference/flags.md`.
 # Example: `REPRIEVE_AGE_RECIPIENTS: age1…`
 settings: {}
@@ -41,7 +45,8 @@ replicaCount: 2
 crds:
   # Install and upgrade the CRDs.
   enabled: true
-  # Keep the CRDs when the release is uninstalled. Deleting them would delete every Site.
+  # Keep the CRDs when the release is uninstalled. Deleting them would delete every Site. They are
+  # always kept if the guard is enabled; see `docs/uninstall.md`.
   keep: true
 
 guard:
@@ -117,6 +122,11 @@ pages:
   serve: false
   # Environment variables for the page server, such as read-only credentials for the bucket.
   env: []
+  # Annotations for workload identity. If set, the page server gets the ServiceAccount
+  # `reprieve-pages`.
+  serviceAccountAnnotations: {}
+  # Additional labels for the page server's Pods.
+  podLabels: {}
   # Resource requests and limits of the page server.
   resources:
     requests:
@@ -125,7 +135,7 @@ pages:
     limits:
       memory: 128Mi
 
-# The security context of the Pods.
+# The security context of the Pods. On OpenShift, the IDs 65532 are left out.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -146,7 +156,7 @@ resources:
     memory: 128Mi
   limits:
     memory: 512Mi
-# Additional labels for the operator's Pods.
+# Additional labels for the Pods of the operator and the gateway.
 podLabels: {}
 # Additional annotations for the operator's Pods.
 podAnnotations: {}
@@ -195,7 +205,7 @@ grafanaDashboard:
 
 # Additional arguments for `reprieve run`.
 extraArgs: []
-# Additional environment variables for the operator.
+# Additional environment variables for the operator and the gateway.
 extraEnv: []
 # Additional volumes for the operator's Pods.
 extraVolumes: []

@@ -84,13 +84,14 @@ enum Command {
     /// state and the location of the logs. The sandbox is removed at the end and on Ctrl-C, unless
     /// you pass --keep.
     ///
-    /// The first run builds the control plane with Go, which takes several minutes. See `reprieve
+    /// The first run downloads or builds the control plane, which takes several minutes. See `reprieve
     /// sandbox up --help`. Set NO_COLOR to disable colours.
     #[cfg(feature = "sandbox")]
     Demo(sandbox::demo::Args),
 }
 
 fn main() -> ExitCode {
+    reprieve::cli::proxy::restart_with_valid_no_proxy();
     // Install the TLS provider before any connection is made. See the note in Cargo.toml.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     // In the container image, `kubectl-reprieve` is a link to this binary.

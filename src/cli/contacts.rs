@@ -51,15 +51,20 @@ async fn print(args: &Args) -> Result<ExitCode> {
         };
         // Show an invalid contact in the name column, where a reader will notice it.
         let contact = |text: &String| {
-            text.parse()
-                .unwrap_or_else(|_| Contact { name: Some(text.clone()), ..Contact::default() })
+            Contact::usable(text)
+                .unwrap_or_else(|| Contact { name: Some(text.clone()), ..Contact::default() })
         };
         let mut contacts: Vec<Contact> = tenant.contacts.iter().map(contact).collect();
         if contacts.is_empty() {
             contacts.push(Contact::default());
         }
-        let purge = store.effective_purge(&entry.site.id, &entry.site.uid).await?;
-        let purged = purge.filter(|it| !it.details.released).map(|it| it.time.to_string());
+        let purged = match store.effective_purge(&entry.site.id, &entry.site.uid).await {
+            Ok(purge) => purge.filter(|it| !it.details.released).map(|it| it.time.to_string()),
+            Err(error) => {
+                refused.push(format!("the purge time of {}: {error}", entry.site.id));
+                Some("unknown".to_owned())
+            }
+        };
         for Contact { name, email, webhook, language, time_zone } in contacts {
             let site = [&entry.site.id, &entry.site.name, &tenant.name].map(String::clone);
             let details = [name, email, webhook, language, time_zone, purged.clone()]

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use axum::serve::ListenerExt as _;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::data::gateway::router;
@@ -35,7 +34,7 @@ pub struct Args {
     #[arg(long, value_name = "PATH", default_value = "/etc/reprieve/gateway/key")]
     ticket_key_file: PathBuf,
     /// The address to listen on, without TLS.
-    #[arg(long, value_name = "ADDR:PORT", default_value = "0.0.0.0:8080")]
+    #[arg(long, value_name = "ADDR:PORT", default_value = super::listen::DEFAULT)]
     listen: SocketAddr,
 }
 
@@ -49,7 +48,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
         let timeout = Duration::from_secs(args.store_timeout_seconds);
         let files = RepositoryFiles::open(&args.store_url, timeout)?;
         let app = router(files, args.ticket_key_file.clone(), args.store_read_only);
-        let listener = TcpListener::bind(args.listen).await;
+        let listener = super::listen::bind(args.listen).await;
         let listener = listener.with_context(|| format!("cannot listen on {}", args.listen))?;
         let mut stop = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
         tracing::info!(listen = %listener.local_addr()?, store = args.store_url, "started");

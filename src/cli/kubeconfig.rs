@@ -1,6 +1,7 @@
 //! Selects the cluster and the user for a command.
 
 use std::collections::HashMap;
+use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,8 +9,9 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use http::HeaderValue;
 use http::header::USER_AGENT;
 use kube::Config;
-use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
+use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig, KubeconfigError};
 
+use super::proxy;
 use crate::cluster::client::error::chain;
 
 /// The connection flags, which work like kubectl's.
@@ -21,6 +23,12 @@ pub struct Connection {
     /// The kubeconfig context. Default: the current context.
     #[arg(long, global = true, value_name = "NAME")]
     context: Option<String>,
+    /// The kubeconfig cluster. Default: that of the context.
+    #[arg(long = "cluster", global = true, value_name = "NAME")]
+    kubeconfig_cluster: Option<String>,
+    /// The kubeconfig user. Default: that of the context.
+    #[arg(long = "user", global = true, value_name = "NAME")]
+    kubeconfig_user: Option<String>,
     /// The user to impersonate. Default: `as` in the kubeconfig.
     #[arg(long = "as", global = true, value_name = "USER")]
     as_user: Option<String>,
@@ -44,8 +52,12 @@ fn key_and_value(text: &str) -> Result<(String, String), &'static str> {
 impl Connection {
     /// Builds the client configuration. `client_name` follows `reprieve/VERSION` in the user agent.
     pub async fn config(&self, client_name: &str) -> Result<Config> {
-        let mut config =
-            config(self.kubeconfig.as_deref(), self.context.as_deref(), client_name).await?;
+        let options = KubeConfigOptions {
+            context: self.context.clone(),
+            cluster: self.kubeconfig_cluster.clone(),
+            user: self.kubeconfig_user.clone(),
+        };
+        let mut config = config(self.kubeconfig.as_deref(), &options, client_name).await?;
         self.impersonate(&mut config.auth_info)?;
         Ok(config)
     }
@@ -78,41 +90,69 @@ impl Connection {
     }
 }
 
-/// Builds a client configuration from this kubeconfig and context. The default is kubectl's
+/// Builds a client configuration from this kubeconfig. The default is kubectl's
 /// kubeconfig or the Pod's ServiceAccount. `client_name` follows `reprieve/VERSION` in the user
 /// agent, which the audit log records.
 pub async fn config(
     kubeconfig: Option<&Path>,
-    context: Option<&str>,
+    options: &KubeConfigOptions,
     client_name: &str,
 ) -> Result<Config> {
-    let options = KubeConfigOptions { context: context.map(str::to_owned), ..Default::default() };
-    let mut config = match kubeconfig {
-        Some(path) => {
-            let unusable = |reason: &str| {
-                anyhow!("cannot use the kubeconfig {} (--kubeconfig): {reason}", path.display())
-            };
-            // The parser's error spans several lines. The first has the cause and the position.
-            let file = Kubeconfig::read_from(path)
-                .map_err(|error| unusable(chain(&error).lines().next().unwrap_or_default()))?;
-            let config = Config::from_custom_kubeconfig(file, &options).await;
-            config.map_err(|error| unusable(&chain(&error)))?
-        }
-        None if context.is_some() => {
-            Config::from_kubeconfig(&options).await.map_err(|error| anyhow!("{}", chain(&error)))?
-        }
-        None => Config::infer().await.map_err(|error| {
-            let cause =
-                "no cluster is configured: found neither a kubeconfig nor a Pod's ServiceAccount";
-            anyhow!("{cause}; set --kubeconfig: {}", chain(&error))
-        })?,
+    let files = kubeconfig.map_or_else(default_files, |path| vec![path.to_owned()]);
+    let flag = if kubeconfig.is_some() { " (--kubeconfig)" } else { "" };
+    let unusable = |path: &Path, error: KubeconfigError| {
+        // The parser's error spans several lines. The first has the cause and the position.
+        let reason = chain(&error).lines().next().unwrap_or_default().to_owned();
+        anyhow!("cannot use the kubeconfig {}{flag}: {reason}", path.display())
     };
+    let mut merged = Kubeconfig::default();
+    for path in &files {
+        let file = Kubeconfig::read_from(path).and_then(|file| merged.merge(file));
+        merged = file.map_err(|error| unusable(path, error))?;
+    }
+    let is_requested = kubeconfig.is_some() || options.context.is_some();
+    let mut config =
+        if is_requested || merged.current_context.as_ref().is_some_and(|it| !it.is_empty()) {
+            let configured = configured_proxy(&merged, options);
+            let first = files.first().context("found no kubeconfig; set --kubeconfig")?;
+            let config = Config::from_custom_kubeconfig(merged, options).await;
+            let mut config = config.map_err(|error| unusable(first, error))?;
+            let variable = |name: &str| env::var(name).ok();
+            config.proxy_url = proxy::choose(&config.cluster_url, configured.as_deref(), variable)?;
+            config
+        } else {
+            Config::incluster().map_err(|error| {
+            anyhow!(
+                "no cluster is configured: found neither a kubeconfig with a current context nor a \
+                 Pod's ServiceAccount; set --kubeconfig: {}",
+                chain(&error)
+            )
+        })?
+        };
     config.connect_timeout = Some(Duration::from_secs(10));
     let agent = format!("reprieve/{} ({client_name})", env!("CARGO_PKG_VERSION"));
     let agent =
         HeaderValue::from_str(&agent).context("the host name is not valid in an HTTP header")?;
     config.headers.push((USER_AGENT, agent));
     Ok(config)
+}
+
+/// Returns the files of `KUBECONFIG`, or `~/.kube/config`. Like kubectl, it skips those that do not exist.
+fn default_files() -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = match env::var_os("KUBECONFIG").filter(|it| !it.is_empty()) {
+        Some(list) => env::split_paths(&list).collect(),
+        None => env::home_dir().map(|home| home.join(".kube/config")).into_iter().collect(),
+    };
+    files.retain(|file| file.exists());
+    files
+}
+
+/// Returns the `proxy-url` of the selected cluster.
+fn configured_proxy(file: &Kubeconfig, options: &KubeConfigOptions) -> Option<String> {
+    let context = options.context.as_ref().or(file.current_context.as_ref())?;
+    let context = file.contexts.iter().find(|it| it.name == *context)?.context.as_ref()?;
+    let cluster = options.cluster.as_ref().unwrap_or(&context.cluster);
+    file.clusters.iter().find(|it| it.name == *cluster)?.cluster.as_ref()?.proxy_url.clone()
 }
 
 #[cfg(test)]

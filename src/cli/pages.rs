@@ -14,7 +14,6 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use chrono::Utc;
 use serde::Deserialize;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::api::Time;
@@ -38,7 +37,7 @@ pub struct Args {
         long,
         env = "REPRIEVE_PAGES_LISTEN",
         value_name = "ADDR:PORT",
-        default_value = "0.0.0.0:8080"
+        default_value = super::listen::DEFAULT
     )]
     listen: SocketAddr,
 }
@@ -50,7 +49,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
     runtime.block_on(async {
         let files = Arc::new(PageFiles::open(&args.pages_url, TIMEOUT)?);
         let listen = args.listen;
-        let listener = TcpListener::bind(listen).await;
+        let listener = super::listen::bind(listen).await;
         let listener = listener.with_context(|| format!("cannot listen on {listen}"))?;
         let app = Router::new()
             .route("/livez", get(|| async { "ok\n" }))
@@ -62,6 +61,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
                 }),
             )
             .route("/{token}/", get(page))
+            .route("/{token}/index.html", get(page))
             .route("/{token}/state.json", get(state))
             .with_state(files);
         let mut stop = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;

@@ -25,6 +25,11 @@ pub enum StoreError {
 pub enum Damage {
     #[error("is missing from the store")]
     Missing,
+    #[error(
+        "is in an archive tier and cannot be read; move it back to a tier with direct access, and \
+         exclude the store from the lifecycle rule"
+    )]
+    Archived,
     #[error("is truncated: it ends before the end of its manifest")]
     Truncated,
     #[error("is damaged: {0}")]

@@ -5,6 +5,9 @@ use std::error::Error as StdError;
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::{Error, path};
 
+use super::error::Damage;
+use crate::cluster::client::error::certificate_advice;
+
 const NO_BUCKET: [&str; 4] =
     ["NoSuchBucket", "ContainerNotFound", "specified bucket does not exist", "bucket not found"];
 const FULL: [&str; 6] = [
@@ -26,6 +29,9 @@ const DENIED: [&str; 5] = [
 ];
 /// Markers of a server that does not support conditional writes.
 const NO_CONDITIONS: [&str; 2] = ["501 Not Implemented", "<Code>NotImplemented</Code>"];
+/// The error codes of S3 and Azure for a file in an archive tier.
+const ARCHIVED: [&str; 3] =
+    ["<Code>InvalidObjectState<", "<Code>BlobArchived<", "<Code>BlobBeingRehydrated<"];
 /// Cloud metadata endpoints. The client queries them only if it finds no other credentials.
 const METADATA_SERVERS: [&str; 3] =
     ["169.254.169.254", "metadata.google.internal", "metadata/identity"];
@@ -34,6 +40,11 @@ const METADATA_SERVERS: [&str; 3] =
 /// causes.
 pub fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
     std::iter::successors(Some(error as &(dyn StdError + 'static)), |&error| error.source())
+}
+
+/// Whether the file is in a storage tier that cannot be read directly.
+pub fn is_archived(error: &Error) -> bool {
+    causes(error).any(|cause| ARCHIVED.iter().any(|code| cause.to_string().contains(code)))
 }
 
 /// Describes the failure and how to fix it. `url` is the store's URL.
@@ -47,6 +58,9 @@ pub fn describe(error: &Error, url: &str) -> String {
     let io_kind = io.map(std::io::Error::kind);
     let cloud = !url.starts_with("file:");
 
+    if is_archived(error) {
+        return format!("a file {}", Damage::Archived);
+    }
     if has(&METADATA_SERVERS) || cloud && has(&["credential", "Credential"]) && !has(&["<Code>"]) {
         return "no credentials were found; provide them through environment variables or workload \
              identity (see docs/archive-format.md)"
@@ -86,7 +100,9 @@ pub fn describe(error: &Error, url: &str) -> String {
     }
     match http.map(HttpError::kind) {
         Some(HttpErrorKind::Timeout) => return "the request timed out".to_owned(),
-        Some(_) => return format!("the server is unreachable: {innermost}"),
+        Some(_) => {
+            return format!("the server is unreachable: {innermost}{}", certificate_advice(&all));
+        }
         None => {}
     }
     if let Error::InvalidPath { source: path::Error::InvalidPath { .. } } = error {

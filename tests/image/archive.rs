@@ -47,7 +47,11 @@ impl Image {
     /// # Panics
     /// If a file is missing, corrupt or unreferenced.
     pub fn read(archive: &[u8]) -> Self {
-        let files = entries(archive).into_iter().map(|file| (file.path, file.bytes)).collect();
+        let mut files = entries(archive);
+        // skopeo tries to give a directory without an entry to root, which fails for other users.
+        let directories: Vec<String> = files.drain(..2).map(|file| file.path).collect();
+        assert_eq!(directories, ["blobs/", "blobs/sha256/"]);
+        let files = files.into_iter().map(|file| (file.path, file.bytes)).collect();
         let image = Self { files, referenced: RefCell::default() };
         assert_eq!(image.json("oci-layout")["imageLayoutVersion"], "1.0.0");
         for manifest in image.manifests() {

@@ -54,6 +54,37 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- end }}
 {{- end }}
 
+{{/* OpenShift assigns IDs from the namespace's range, and refuses a Pod that has the default ones. */}}
+{{- define "reprieve.podSecurityContext" -}}
+{{- $context := deepCopy (.Values.podSecurityContext | default dict) }}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- if eq (toString (get $context .)) "65532" }}
+{{- $_ := unset $context . }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toYaml $context }}
+{{- end }}
+
+{{/* The variable, the mount and the volume that add a ConfigMap's CAs to those of the image. */}}
+{{- define "reprieve.ca.env" -}}
+- name: SSL_CERT_DIR
+  value: /etc/ssl/certs:/etc/reprieve/ca
+{{- end }}
+
+{{- define "reprieve.ca.mount" -}}
+- name: reprieve-ca
+  mountPath: /etc/reprieve/ca
+  readOnly: true
+{{- end }}
+
+{{- define "reprieve.ca.volume" -}}
+- name: reprieve-ca
+  configMap:
+    name: {{ .Values.caConfigMap }}
+{{- end }}
+
 {{/* Renders the objects of a generated file and adds annotations. */}}
 {{- define "reprieve.generated" -}}
 {{- $annotations := .annotations | default dict }}

@@ -30,7 +30,7 @@ spec:
       # The operator exits within 5 s of SIGTERM.
       terminationGracePeriodSeconds: 10
       securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+        {{- include "reprieve.podSecurityContext" . | nindent 8 }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -84,6 +84,9 @@ spec:
             - name: REPRIEVE_INITIAL_DRILL
               value: {{ include "reprieve.initialDrill" . | quote }}
             {{- end }}
+            {{- if .Values.caConfigMap }}
+            {{- include "reprieve.ca.env" . | nindent 12 }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -118,6 +121,9 @@ spec:
             - name: restic-tmp
               mountPath: /tmp
             {{- end }}
+            {{- if .Values.caConfigMap }}
+            {{- include "reprieve.ca.mount" . | nindent 12 }}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -129,6 +135,9 @@ spec:
         {{- if (.Values.data).enabled }}
         - name: restic-tmp
           emptyDir: {}
+        {{- end }}
+        {{- if .Values.caConfigMap }}
+        {{- include "reprieve.ca.volume" . | nindent 8 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

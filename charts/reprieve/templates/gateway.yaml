@@ -41,7 +41,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+        {{- include "reprieve.podSecurityContext" . | nindent 8 }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -75,6 +75,9 @@ spec:
             # Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
             - name: MALLOC_MMAP_THRESHOLD_
               value: "1048576"
+            {{- if .Values.caConfigMap }}
+            {{- include "reprieve.ca.env" . | nindent 12 }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -100,6 +103,9 @@ spec:
             - name: ticket-key
               mountPath: /etc/reprieve/gateway
               readOnly: true
+            {{- if .Values.caConfigMap }}
+            {{- include "reprieve.ca.mount" . | nindent 12 }}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -108,6 +114,9 @@ spec:
         - name: ticket-key
           secret:
             secretName: reprieve-gateway
+        {{- if .Values.caConfigMap }}
+        {{- include "reprieve.ca.volume" . | nindent 8 }}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

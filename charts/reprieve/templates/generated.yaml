@@ -1,6 +1,7 @@
 {{/* Objects that are the same in every installation. */}}
 {{- if .Values.crds.enabled }}
-{{- $keep := ternary (dict "helm.sh/resource-policy" "keep") dict .Values.crds.keep }}
+{{- /* Helm deletes CRDs before admission policies, so the guard would make the uninstall fail. */}}
+{{- $keep := ternary (dict "helm.sh/resource-policy" "keep") dict (or .Values.crds.keep .Values.guard.enabled) }}
 {{- include "reprieve.generated" (dict "root" . "file" "crds" "annotations" $keep) }}
 {{- end }}
 {{- if .Values.rbac.create }}

@@ -2,6 +2,16 @@
 {{- if not .Values.pages.url }}
 {{- fail "pages.url is required when pages.serve is true. Set the directory or bucket for the pages" }}
 {{- end }}
+{{- with .Values.pages.serviceAccountAnnotations }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: reprieve-pages
+  namespace: {{ $.Release.Namespace }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+---
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -18,7 +28,13 @@ spec:
     metadata:
       labels:
         {{- include "reprieve.pages.selector" . | nindent 8 }}
+        {{- with .Values.pages.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
     spec:
+      {{- if .Values.pages.serviceAccountAnnotations }}
+      serviceAccountName: reprieve-pages
+      {{- end }}
       # The page server does not use the Kubernetes API.
       automountServiceAccountToken: false
       {{- with .Values.imagePullSecrets }}
@@ -26,7 +42,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+        {{- include "reprieve.podSecurityContext" . | nindent 8 }}
       containers:
         - name: pages
           image: {{ include "reprieve.image" . }}
@@ -35,6 +51,9 @@ spec:
           env:
             - name: REPRIEVE_PAGES_URL
               value: {{ .Values.pages.url | quote }}
+            {{- if .Values.caConfigMap }}
+            {{- include "reprieve.ca.env" . | nindent 12 }}
+            {{- end }}
             {{- with .Values.pages.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -49,13 +68,23 @@ spec:
             {{- toYaml .Values.pages.resources | nindent 12 }}
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
-          {{- with .Values.extraVolumeMounts }}
+      {{- if or .Values.caConfigMap .Values.extraVolumeMounts }}
           volumeMounts:
+            {{- if .Values.caConfigMap }}
+            {{- include "reprieve.ca.mount" . | nindent 12 }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
-          {{- end }}
-      {{- with .Values.extraVolumes }}
+            {{- end }}
+      {{- end }}
+      {{- if or .Values.caConfigMap .Values.extraVolumes }}
       volumes:
+        {{- if .Values.caConfigMap }}
+        {{- include "reprieve.ca.volume" . | nindent 8 }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- end }}
 ---
 apiVersion: v1

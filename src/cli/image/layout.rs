@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use super::root::append;
+use super::root::{append, append_directory};
 use crate::cluster::objects::digest::digest_of;
 
 pub const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -66,6 +66,9 @@ impl Layout {
         }
 
         let mut archive = tar::Builder::new(out);
+        // skopeo tries to give a directory without an entry to root, which fails for other users.
+        append_directory(&mut archive, "blobs/")?;
+        append_directory(&mut archive, "blobs/sha256/")?;
         for (name, bytes) in &self.0 {
             append(&mut archive, name, 0o644, bytes)?;
         }

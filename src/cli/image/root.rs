@@ -19,9 +19,7 @@ const CERTIFICATES: &str = "etc/ssl/certs/ca-certificates.crt";
 pub fn archive(program: &[u8], restic: Option<&Restic>) -> io::Result<Vec<u8>> {
     let mut files = Builder::new(vec![]);
     for (at, _) in CERTIFICATES.match_indices('/') {
-        let mut header = header(0o755, 0);
-        header.set_entry_type(EntryType::Directory);
-        files.append_data(&mut header, &CERTIFICATES[..=at], io::empty())?;
+        append_directory(&mut files, &CERTIFICATES[..=at])?;
     }
     append(&mut files, CERTIFICATES, 0o644, certificates().as_bytes())?;
     append(&mut files, PROGRAM, 0o755, program)?;
@@ -42,6 +40,12 @@ pub fn append(
     bytes: &[u8],
 ) -> io::Result<()> {
     archive.append_data(&mut header(mode, bytes.len() as u64), name, bytes)
+}
+
+pub fn append_directory(archive: &mut Builder<impl Write>, name: &str) -> io::Result<()> {
+    let mut header = header(0o755, 0);
+    header.set_entry_type(EntryType::Directory);
+    archive.append_data(&mut header, name, io::empty())
 }
 
 fn header(mode: u32, size: u64) -> Header {

@@ -79,6 +79,13 @@ fn values<T: Serialize>(objects: Vec<T>) -> Vec<Value> {
     objects.into_iter().map(value).collect()
 }
 
+/// The patches that let OpenShift assign the user and the groups of the operator's Pods.
+fn without_ids() -> Value {
+    let remove = |field| json!({ "op": "remove", "path": format!("/spec/template/spec/securityContext/{field}") });
+    let patch = json!(["runAsUser", "runAsGroup", "fsGroup"].map(remove));
+    json!([{ "target": { "kind": "Deployment", "name": "reprieve" }, "patch": patch.to_string() }])
+}
+
 /// The operator's workload, the Kustomization files and the chart's generated files.
 pub fn files() -> Vec<Generated> {
     let mut files = vec![
@@ -86,6 +93,7 @@ pub fn files() -> Vec<Generated> {
         kustomization("crds", json!({ "resources": api::CRD_FILES })),
         kustomization("deploy", json!({ "resources": resources() })),
         kustomization("deploy/before-1.36", json!({ "patches": without_mutating() })),
+        kustomization("deploy/openshift", json!({ "patches": without_ids() })),
     ];
     // Helm creates the namespace. It stays out of the chart so that an uninstall cannot delete it.
     let mut permissions = rbac();

@@ -44,7 +44,8 @@ pub struct Args {
     pub(super) keys_secret: Option<String>,
 
     /// The address for /livez, /readyz and /metrics. They are served without TLS or authentication.
-    #[arg(long, env = "REPRIEVE_LISTEN", value_name = "ADDR:PORT", default_value = "0.0.0.0:8080")]
+    /// `[::]` covers IPv6 and IPv4.
+    #[arg(long, env = "REPRIEVE_LISTEN", value_name = "ADDR:PORT", default_value = crate::cli::listen::DEFAULT)]
     pub(super) listen: SocketAddr,
 
     /// The directory or bucket for tenant status pages, in the format of --store-url. If unset, no

@@ -8,7 +8,6 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
 use parking_lot::RwLock;
-use tokio::net::TcpListener;
 
 use crate::cluster::{Metrics, Shutdown};
 
@@ -63,7 +62,7 @@ pub async fn serve(
     ready: Readiness,
     shutdown: Shutdown,
 ) -> Result<()> {
-    let listener = TcpListener::bind(listen).await.with_context(|| {
+    let listener = crate::cli::listen::bind(listen).await.with_context(|| {
         format!(
             "cannot listen on {listen}; check --listen, and whether the operator is already \
              running"

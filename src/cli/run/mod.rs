@@ -78,7 +78,8 @@ fn start_log(filter: EnvFilter, format: LogFormat) {
 async fn run(args: &Args) -> Result<ExitCode> {
     let identity = identity()?;
     // The identity in the user agent distinguishes replicas in the audit log.
-    let config = kubeconfig::config(args.kubeconfig.as_deref(), None, &identity).await?;
+    let config =
+        kubeconfig::config(args.kubeconfig.as_deref(), &Default::default(), &identity).await?;
     let server = config.cluster_url.to_string();
     let client = Client::try_from(config.clone())
         .with_context(|| format!("cannot create a client for API server {server}"))?;

@@ -19,6 +19,7 @@ use crate::cluster::objects::digest::{RootDigest, digest_text};
 use crate::store::backend::Store;
 use crate::store::crypto::encryption::Fault;
 use crate::store::error::{Damage, StoreError};
+use crate::store::error_hints::is_archived;
 
 /// The maximum line length, which keeps a malicious archive from exhausting memory. etcd accepts
 /// objects of only a few MiB.
@@ -92,6 +93,9 @@ impl ArchiveReader {
                         return Err(missing());
                     }
                     retried = true;
+                }
+                Err(error) if is_archived(&error) => {
+                    return Err(to_store_error(store, location, Fault::Damage(Damage::Archived)));
                 }
                 Err(error) => return Err(store.unreadable(error)),
             }

@@ -231,10 +231,15 @@ impl Store {
     }
 
     pub(in crate::store) async fn get(&self, path: &Path) -> Result<Option<Bytes>, StoreError> {
+        self.get_raw(path).await.map_err(|error| self.unreadable(error))
+    }
+
+    /// Like [`Self::get`], with the backend's error.
+    pub(in crate::store) async fn get_raw(&self, path: &Path) -> Result<Option<Bytes>, Error> {
         match self.fetch(path).await {
-            Ok(found) => found.bytes().await.map(Some).map_err(|error| self.unreadable(error)),
+            Ok(found) => found.bytes().await.map(Some),
             Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(self.unreadable(error)),
+            Err(error) => Err(error),
         }
     }
 

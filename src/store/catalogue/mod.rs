@@ -20,6 +20,7 @@ pub use self::entry::{DATA_FORMAT, FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT};
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::error::{Damage, StoreError};
+use crate::store::error_hints::is_archived;
 use crate::store::layout;
 
 const MAX_IN_FLIGHT: usize = 32;
@@ -143,8 +144,13 @@ impl Store {
         if !location.ends_with(".json") {
             return Ok(None);
         }
-        let Some(bytes) = self.get(&path).await? else { return Ok(None) };
         let bad = |damage| StoreError::Entry { location: location.to_owned(), damage };
+        let bytes = match self.get_raw(&path).await {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Ok(None),
+            Err(error) if is_archived(&error) => return Ok(Some(Err(bad(Damage::Archived)))),
+            Err(error) => return Err(self.unreadable(error)),
+        };
         let parse = |store: &Self| store.entry(location, &bytes);
         Ok(Some(self.parse_signed(location, &bytes, parse).await?.map_err(bad)))
     }

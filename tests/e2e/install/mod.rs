@@ -18,11 +18,11 @@ use crate::tools;
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
-const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/charts/reprieve");
+pub const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/charts/reprieve");
 const RELEASE: &str = "reprieve -n reprieve-system";
 
 /// The path of the Helm binary, or `None` if it cannot be built. The reason is logged.
-static HELM: LazyLock<Option<PathBuf>> =
+pub static HELM: LazyLock<Option<PathBuf>> =
     LazyLock::new(|| match tools::go_program("helm", "helm.sh/helm/v4/cmd/helm", "") {
         Ok(path) => Some(path),
         Err(why) => {
@@ -455,5 +455,15 @@ fn chart_uses_only_existing_flags_and_metrics() {
     assert!(used.len() > 10, "{used:?}");
     for metric in used {
         assert!(metrics.contains(metric.trim_end_matches("_bucket")), "{metric}");
+    }
+    // A query may group only by labels that its metric has.
+    for query in dashboard.lines().filter(|line| line.contains("\"expr\"")) {
+        let is_queried =
+            |row: &&str| identifiers(row, "reprieve_").iter().any(|it| query.contains(&**it));
+        let rows: String = page.lines().filter(is_queried).collect();
+        let groupings = query.split(" by (").skip(1).filter_map(|rest| rest.split(')').next());
+        for label in groupings.flat_map(|all| all.split(", ")).filter(|label| *label != "le") {
+            assert!(rows.contains(&format!("`{label}`")), "{label} in {query}");
+        }
     }
 }

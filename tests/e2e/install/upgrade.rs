@@ -1,4 +1,4 @@
-//! Upgrades from the first release to this version as described in docs/install.md. The cluster has
+//! Upgrades from each release to this version as described in docs/install.md. The cluster has
 //! an open request, a held Site and the retained volume of a purged Site.
 
 use std::fs;
@@ -14,27 +14,23 @@ use crate::support::user::{SITE, USERS, User, condition, expect_condition, reque
 use crate::tools::{cargo, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-/// The commit of the first release.
-const RELEASE: &str = "f2dcbdd";
 
 /// Returns a checkout of the release and its binary, which is built once and cached. Returns `None`
 /// if the repository lacks the commit.
-fn released() -> Option<(PathBuf, PathBuf)> {
-    let known = Command::new("git").args(["cat-file", "-e", RELEASE]).current_dir(ROOT).status();
+fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
+    let known = Command::new("git").args(["cat-file", "-e", commit]).current_dir(ROOT).status();
     if !known.is_ok_and(|status| status.success()) {
         println!("SKIPPED: the repository does not contain the release's commit");
         return None;
     }
-    let dir = cache_folder().expect("a cache directory").join("released").join(RELEASE);
+    let dir = cache_folder().expect("a cache directory").join("released").join(commit);
     let (source, binary) = (dir.join("source"), dir.join("bin/reprieve"));
     if !binary.is_file() {
         // Keep the target directory, so that an interrupted build resumes.
         let _ = fs::remove_dir_all(&source);
         fs::create_dir_all(&dir).expect("a directory");
         run_checked(Command::new("git").args(["clone", "--quiet", ROOT]).arg(&source));
-        run_checked(
-            Command::new("git").args(["checkout", "--quiet", RELEASE]).current_dir(&source),
-        );
+        run_checked(Command::new("git").args(["checkout", "--quiet", commit]).current_dir(&source));
         let mut install = cargo(&source);
         install.args(["install", "--debug", "--locked", "--no-default-features", "--path", "."]);
         run_checked(install.arg("--root").arg(&dir).env("CARGO_TARGET_DIR", dir.join("target")));
@@ -74,7 +70,17 @@ fn volume_and_claim(site: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds the first release, which takes minutes; run with cargo test-all"]
 async fn upgrades_from_the_first_release() {
-    let Some((source, binary)) = released() else { return };
+    upgrade_from("f2dcbdd").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds the second release, which takes minutes; run with cargo test-all"]
+async fn upgrades_from_the_second_release() {
+    upgrade_from("d43bc6b").await;
+}
+
+async fn upgrade_from(commit: &str) {
+    let Some((source, binary)) = released(commit) else { return };
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     let admin = User::admin(&sandbox);
     let install = |dir: &str| {

@@ -14,7 +14,7 @@ spec:
     {{- toYaml . | nindent 4 }}
   {{- end }}
   securityContext:
-    {{- toYaml .Values.podSecurityContext | nindent 4 }}
+    {{- include "reprieve.podSecurityContext" . | nindent 4 }}
   containers:
     - name: ready
       image: {{ include "reprieve.image" . }}

@@ -1,0 +1,122 @@
+//! Renders the chart with each example of docs/environments.md, and checks what the platform requires.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::install::{CHART, HELM};
+use crate::tools::run_checked;
+
+const PAGE: &str = include_str!("../../../docs/environments.md");
+const WORKLOADS: [&str; 3] = ["reprieve", "reprieve-gateway", "reprieve-pages"];
+
+struct Rendered(Vec<Value>);
+
+impl Rendered {
+    /// Renders all components, with the example whose first line is `# <file>`.
+    fn with(file: Option<&str>, flags: &[&str]) -> Self {
+        let example = file.map(|file| {
+            let (_, example) =
+                PAGE.split_once(&format!("# {file}\n")).expect("the page has the example");
+            example.split("```").next().expect("its text")
+        });
+        let dir = tempfile::tempdir().expect("a directory");
+        let values = super::write(dir.path(), "values.yaml", example.unwrap_or_default());
+        let all = "store.url=s3://b,data.enabled=true,pages.serve=true,pages.url=s3://p";
+        let mut helm = Command::new(HELM.as_ref().expect("Helm is available"));
+        helm.args([
+            "template",
+            "reprieve",
+            CHART,
+            "-n",
+            "reprieve-system",
+            "--set",
+            all,
+            "-f",
+            &values,
+        ]);
+        let yaml = run_checked(helm.args(flags).env("KUBECONFIG", dir.path().join("none")));
+        Self(serde_saphyr::from_multiple(&yaml).expect("YAML"))
+    }
+
+    fn get(&self, kind: &str, name: &Value) -> &Value {
+        let found = self.0.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == *name);
+        found.unwrap_or_else(|| panic!("no {kind} {name}"))
+    }
+
+    fn pods(&self) -> [&Value; 3] {
+        WORKLOADS.map(|name| &self.get("Deployment", &json!(name))["spec"]["template"])
+    }
+}
+
+fn find<'a>(list: &'a Value, field: &str, value: &Value) -> &'a Value {
+    let found = list.as_array().into_iter().flatten().find(|item| item[field] == *value);
+    found.unwrap_or_else(|| panic!("no {field} {value} in {list}"))
+}
+
+#[test]
+fn each_example_gives_all_pods_what_its_platform_requires() {
+    if HELM.is_none() {
+        return;
+    }
+    for (file, annotation) in [
+        ("eks.yaml", "eks.amazonaws.com/role-arn"),
+        ("gke.yaml", "iam.gke.io/gcp-service-account"),
+        ("aks.yaml", "azure.workload.identity/client-id"),
+    ] {
+        let rendered = Rendered::with(Some(file), &[]);
+        for pod in rendered.pods() {
+            let account = rendered.get("ServiceAccount", &pod["spec"]["serviceAccountName"]);
+            assert!(account["metadata"]["annotations"][annotation].is_string(), "{account}");
+            if file == "aks.yaml" {
+                assert_eq!(pod["metadata"]["labels"]["azure.workload.identity/use"], "true");
+                find(
+                    &pod["spec"]["containers"][0]["env"],
+                    "name",
+                    &json!("AZURE_STORAGE_ACCOUNT_NAME"),
+                );
+            }
+        }
+    }
+    for pod in Rendered::with(Some("private-ca.yaml"), &[]).pods() {
+        let container = &pod["spec"]["containers"][0];
+        let directories = find(&container["env"], "name", &json!("SSL_CERT_DIR"))["value"].as_str();
+        let added = directories.and_then(|all| all.strip_prefix("/etc/ssl/certs:"));
+        let mount = find(&container["volumeMounts"], "mountPath", &json!(added));
+        assert_eq!(
+            find(&pod["spec"]["volumes"], "name", &mount["name"])["configMap"]["name"],
+            "company-ca"
+        );
+    }
+    for pod in Rendered::with(Some("proxy.yaml"), &[]).pods() {
+        find(&pod["spec"]["containers"][0]["env"], "name", &json!("HTTPS_PROXY"));
+    }
+}
+
+#[test]
+fn openshift_assigns_the_ids_unless_they_are_set() {
+    if HELM.is_none() {
+        return;
+    }
+    let openshift = "--api-versions=security.openshift.io/v1";
+    let restricted = json!({"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
+    for pod in Rendered::with(Some("openshift.yaml"), &[openshift]).pods() {
+        assert_eq!(pod["spec"]["securityContext"], restricted);
+    }
+    let own = Rendered::with(None, &[openshift, "--set=podSecurityContext.fsGroup=1000700000"]);
+    assert_eq!(own.pods()[0]["spec"]["securityContext"]["fsGroup"], 1_000_700_000);
+    assert_eq!(Rendered::with(None, &[]).pods()[0]["spec"]["securityContext"]["runAsUser"], 65532);
+}
+
+#[test]
+fn an_uninstall_deletes_crds_only_without_the_guard() {
+    if HELM.is_none() {
+        return;
+    }
+    for (guard, policy) in [(true, json!("keep")), (false, Value::Null)] {
+        let rendered =
+            Rendered::with(None, &[&format!("--set=crds.keep=false,guard.enabled={guard}")]);
+        let crd = rendered.get("CustomResourceDefinition", &json!("sites.reprieve.dev"));
+        assert_eq!(crd["metadata"]["annotations"]["helm.sh/resource-policy"], policy);
+    }
+}
