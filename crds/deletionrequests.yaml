@@ -652,6 +652,12 @@ spec:
                           description: The number of objects at the last count. Not in the digest.
                           format: int64
                           type: integer
+                        paused:
+                          description: >-
+                            The number of custom resources that the hold pauses, such as KEDA
+                            ScaledObjects. Not in the digest.
+                          format: int64
+                          type: integer
                         phase:
                           default: Planned
                           description: The deletion progress of the entity. Not in the digest.
@@ -674,11 +680,19 @@ spec:
                           format: date-time
                           nullable: true
                           type: string
+                        referencedBy:
+                          description: |-
+                            Objects outside the entity that refer to it, such as a ClusterRoleBinding for one of its
+                            ServiceAccounts. The purge leaves them in place, so they apply to a later namespace of the same
+                            name. Truncated to fit the status. Not in the digest.
+                          items:
+                            type: string
+                          type: array
                         runsOn:
                           description: |-
-                            Workloads that keep running during the hold, as `Kind/namespace/name`. These include
-                            DaemonSets and workloads that another controller manages for a custom resource. Truncated to
-                            fit the status. Not in the digest.
+                            The top owners of the Pods that keep running during the hold, as `Kind/namespace/name`. Before
+                            the hold, this is a prediction. During the hold, it is observed. Truncated to fit the status. Not in
+                            the digest.
                           items:
                             type: string
                           type: array
@@ -695,8 +709,8 @@ spec:
                             to fit the status. Not in the digest.
                           items:
                             description: |-
-                              API requests that the API server sends to a server in a planned entity: an admission webhook, an
-                              aggregated API or a conversion webhook.
+                              API requests that depend on a planned entity: on an admission webhook, an aggregated API, a
+                              conversion webhook or the parameters of an admission policy.
                             properties:
                               name:
                                 description: "The object that registers the server. Example: `ValidatingWebhookConfiguration/label-check`."

@@ -68,6 +68,8 @@ pub enum ConditionType {
     SnapshotsReady,
     /// Every PVC and dump of the Backup is in the backup store.
     DataStored,
+    /// No Pod of the held entities is running. This condition is informational and blocks nothing.
+    Quarantined,
 }
 
 impl ConditionType {
@@ -96,6 +98,7 @@ impl ConditionType {
             Self::DataStored => "DataStored",
             Self::LossDetected => "LossDetected",
             Self::DataRestored => "DataRestored",
+            Self::Quarantined => "Quarantined",
         }
     }
 }

@@ -52,6 +52,7 @@ conditions! {
         RetentionElapsed: WindowPassed WaitingForEarlierGate WindowNotBegun WindowRunning ClocksDisagree;
         AlertsClear: AlertsClear WaitingForEarlierGate NotConfigured UnexpectedAlert AlertSourceDown
             AlertSourceInvalid AlertSourceRestarted WatchdogMissing InvalidMatcher PolicyNotFound;
+        Quarantined: WorkloadsStopped PodsRunning WorkloadsStarted;
         Succeeded: Purged Rejected Expired CancelledByUser CancelledByAlert RequestDeleted PlanChanged
             PurgedBefore EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive
             SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded OverrideRequired

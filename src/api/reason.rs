@@ -99,6 +99,17 @@ reasons! {
     FromEarlierBackup: Some("Delete the object if it was removed on purpose."),
     /// The restored object manages data outside the cluster, which no backup contains.
     ExternalData: Some("Check that the external resource still exists, and that its controller has adopted it."),
+    /// A cluster-scoped object that the site depended on does not exist.
+    ReferenceMissing: Some(
+        "Create the object. To include it in the site's backups, give it the label `reprieve.dev/site`."
+    ),
+    /// A custom resource existed briefly without its status, so its controller may have treated it as new.
+    StatusRestoredLate: Some(
+        "Check what the controller generates, such as a password. To rule this out, stop the controller \
+         during a restore."
+    ),
+    /// Admission control would refuse the Pods of a workload after a restore.
+    PodRefused: Some("Fix the workload or the policy that the message names, then take a new backup."),
     /// A snapshot that the backup refers to is missing or unusable.
     SnapshotMissing: Some(
         "Take a new backup or snapshot. If the storage system was only unavailable, run `kubectl \
@@ -452,6 +463,12 @@ reasons! {
     Released: None,
     /// The entity is held.
     Held: None,
+    /// The hold has stopped every Pod.
+    WorkloadsStopped: None,
+    /// Pods keep running during the hold, so their users will not notice the coming deletion.
+    PodsRunning: Some("Stop the owners that the message names, if you want the hold to test their absence."),
+    /// The request has ended, and the workloads that its hold stopped are started again.
+    WorkloadsStarted: None,
     /// Another client reactivated a held workload.
     QuarantineContested: Some(
         "Configure the client named in the event, such as a GitOps tool or an autoscaler, to \

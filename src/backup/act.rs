@@ -1,27 +1,25 @@
 //! Collects a Site's objects, writes them to the backup store and verifies the archive.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use super::batch::View;
 use super::claims::{self, Claim, Located};
+use super::contents::{Inventory, record_bindings};
 use super::decide::replaced_namespace;
 use super::decision::{Job, SiteUpdate};
 use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
 use super::retention;
 use super::unchanged::{self, ReadBack, Unchanged};
-use crate::api::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time, names};
-use crate::cluster::objects::discovery::Kinds;
+use crate::api::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
 use crate::cluster::objects::pages::Freshness;
-use crate::cluster::objects::site_objects::{Collected, FullObject, SharedMetadata, Walk};
+use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
 use crate::store::{
-    ArchiveWriter, CatalogueEntry, CataloguedApp, CataloguedData, CataloguedKind,
-    CataloguedSnapshot, Contents, Entry, Expected, Header, Storage, Store, StoreError, Volumes,
-    Written, archive, catalogue,
+    ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Contents, Entry, Expected,
+    Header, Storage, Store, StoreError, Volumes, Written, archive, catalogue,
 };
 
 /// An archive that is written, but not yet verified or in the catalogue.
@@ -130,6 +128,9 @@ pub async fn publish(
         keys_digest: Some(store.keys_digest()),
         ..entry
     };
+    if let Some(contents) = &mut entry.contents {
+        record_bindings(ctx, &job.namespaces, contents).await.map_err(discovery_failed)?;
+    }
     if !volumes.is_empty() || !snapshots.is_empty() || !result.stored_volumes.is_empty() {
         let cluster = ctx.cluster_id().await.map_err(discovery_failed)?;
         let volumes = Volumes::Clear(volumes);
@@ -215,36 +216,6 @@ fn clamp(number: u64) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
 }
 
-/// Collects the catalogue entry's contents: the Apps in the archive, and the kinds that a cluster
-/// must serve to restore it.
-#[derive(Default)]
-struct Inventory {
-    apps: Vec<CataloguedApp>,
-    kinds: BTreeSet<CataloguedKind>,
-}
-
-impl Inventory {
-    fn add(&mut self, object: &Collected, kinds: &Kinds) {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        if object.key.is(names::GROUP, "App") {
-            self.apps.push(CataloguedApp {
-                id: text(&object.form["spec"]["id"]),
-                namespace: object.key.namespace.clone().unwrap_or_default(),
-                name: object.key.name.clone(),
-            });
-        }
-        // Every cluster serves the core group and groups without a domain, such as `apps`.
-        if !object.key.group.contains('.') || object.key.group == names::GROUP {
-            return;
-        }
-        let (api_version, kind) = (text(&object.form["apiVersion"]), text(&object.form["kind"]));
-        if let Some(served) = kinds.find(&api_version, &kind) {
-            let crd = format!("{}.{}", served.resource.plural, served.resource.group);
-            self.kinds.insert(CataloguedKind { api_version, kind, crd });
-        }
-    }
-}
-
 async fn start_walk(job: &Job, view: &View) -> Result<Walk> {
     let site = &job.header.site.name;
     Walk::from_site(
@@ -293,8 +264,7 @@ async fn write(
     }
     let (versions, changed) =
         walk.changes(view.survey.as_deref()).await.map_err(discovery_failed)?;
-    let contents = Contents { apps: inventory.apps, kinds: inventory.kinds.into_iter().collect() };
-    Ok(CollectedSite { tally, versions, changed, contents: Some(contents) })
+    Ok(CollectedSite { tally, versions, changed, contents: Some(inventory.finish()) })
 }
 
 /// Records the newest backup in the Site's status. Patches only the backup fields, and only if the

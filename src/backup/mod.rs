@@ -11,6 +11,7 @@
 mod act;
 mod batch;
 mod claims;
+mod contents;
 mod data;
 mod decide;
 mod decision;

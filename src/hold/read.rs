@@ -117,11 +117,16 @@ pub fn version_of(metadata: &Value) -> ObjectVersion {
     }
 }
 
-/// Returns the last field manager of an object, ignoring status updates and the hold.
+/// Returns the field manager that last started a workload, or else the last one to change it. Ignores status
+/// updates and the hold.
 fn last_writer(metadata: &Value) -> Option<String> {
     let entries = metadata["managedFields"].as_array()?.iter().filter(|entry| {
         entry["manager"] != names::HOLD_MANAGER && entry["subresource"] != "status"
     });
-    let last = entries.max_by_key(|entry| entry["time"].as_str().unwrap_or_default())?;
+    // A write to the scale subresource has no time, but it takes over the field.
+    let last = entries.max_by_key(|entry| {
+        let owns = |field: &str| !entry["fieldsV1"]["f:spec"][field].is_null();
+        (owns("f:replicas") || owns("f:suspend"), entry["time"].as_str().unwrap_or_default())
+    })?;
     last["manager"].as_str().map(str::to_owned)
 }

@@ -6,6 +6,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 
+use crate::api::format::counted;
 use crate::api::{Protection, Reason, VolumeProtection, names};
 pub use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
@@ -313,7 +314,7 @@ impl HeldObject {
     }
 
     /// Whether a StatefulSet's PVCs survive both scale-down and deletion.
-    fn keeps_claims(&self) -> bool {
+    pub(crate) fn keeps_claims(&self) -> bool {
         let retention = &self.value["spec"]["persistentVolumeClaimRetentionPolicy"];
         let retains = |field: &str| retention[field].is_null() || retention[field] == RETAIN;
         retains("whenScaled") && retains("whenDeleted")
@@ -389,6 +390,26 @@ impl HeldObject {
             json!({ "spec": { "replicas": 0 } })
         };
         Some((self.edit(fields, Some(&record)), event))
+    }
+
+    /// Whether the workload is scaled to zero, so that its remaining Pods are about to stop.
+    pub(crate) fn is_scaled_down(&self) -> bool {
+        self.value["spec"]["replicas"] == 0
+    }
+
+    /// Describes the workload if the release of this request starts it again.
+    pub(crate) fn describe_restart(&self, request_uid: &str) -> Option<String> {
+        let (edit, _) = self.release(request_uid)?;
+        match (edit.patch["spec"]["replicas"].as_i64(), &edit.patch["spec"]["suspend"]) {
+            (Some(replicas), _) => {
+                Some(format!("{} ({})", self.path(), counted(replicas, "replica")))
+            }
+            // Kubernetes starts the most recent missed run, unless its deadline has passed.
+            (None, Value::Bool(false)) => {
+                Some(format!("{} (a missed run may start now)", self.path()))
+            }
+            _ => None,
+        }
     }
 
     /// Returns the edit that removes this request's hold, if any, and an event for changed fields.

@@ -14,7 +14,9 @@ use super::view::plan;
 use super::view::terms::terms;
 use super::{Exit, kinds};
 use crate::api::format::quoted;
-use crate::api::{ConditionType, Conditions as _, DeletionRequest, RequestAction, Restore, names};
+use crate::api::{
+    ConditionType, Conditions as _, DeletionRequest, Reason, RequestAction, Restore, names,
+};
 use crate::cli::permissions::require;
 use crate::cli::terminal::{is_interactive, prompt};
 use crate::cluster::objects::digest::digest_of;
@@ -213,6 +215,13 @@ async fn report_outcome(session: &Session, name: &str) -> Result<Exit> {
     let down = session.operator_down().await.filter(|_| !live.has_ended());
     if live.has_ended() || outcome.is_some() && down.is_none() {
         say!("deletionrequest/{name}: {}", message(&live));
+        let quarantine =
+            live.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Quarantined));
+        if let Some(started) =
+            quarantine.filter(|it| it.reason == Reason::WorkloadsStarted.as_str())
+        {
+            say!("deletionrequest/{name}: {}", started.message);
+        }
         return Ok(Exit::Success);
     }
     say!(

@@ -262,6 +262,15 @@ mod tests {
     }
 
     #[test]
+    fn exit_codes_of_bad_arguments_stay_as_released() {
+        let is_usage_error = |line: &str| Cli::try_parse_from(line.split(' ')).is_err();
+        assert!(is_usage_error("plugin watch --interval=0"));
+        // The command itself refuses this, with exit code 1.
+        assert!(!is_usage_error("plugin restore site a --object secret/"));
+        assert!(restore_object::selectors(&["secret/".to_owned()]).is_err());
+    }
+
+    #[test]
     fn usage_puts_the_kind_before_the_ids() {
         for name in ["plan", "request"] {
             let usage =

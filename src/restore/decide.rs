@@ -137,8 +137,9 @@ pub fn report(
         ),
     };
     truncate_entries(&mut status.failures);
-    // Sort missing volumes first, so that harmless notices cannot hide them.
-    status.notices.sort_by_key(|notice| !is_missing_volume(&notice));
+    // Sort missing volumes first and the most common notice last, so that it cannot hide the others.
+    let is_common = |notice: &RestoreFailure| notice.reason == Reason::StatusRestoredLate.as_str();
+    status.notices.sort_by_key(|notice| (!is_missing_volume(&notice), is_common(notice)));
     truncate_entries(&mut status.notices);
     let mut notes = vec![];
     if old.start_time.is_none() {

@@ -182,6 +182,7 @@ impl Reconciler {
             accept_data_loss: restore.spec.accept_data_loss,
             run_hooks: restore.spec.run_hooks.unwrap_or(restore.spec.include.is_none()),
             reserved: ReservedVolumes::default(),
+            references: Arc::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),
         }

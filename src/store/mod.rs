@@ -68,7 +68,8 @@ pub use catalogue::Listing;
 pub use catalogue::data::RepositorySize;
 pub use catalogue::data::{CataloguedData, Placement};
 pub use catalogue::entry::{
-    CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedTenant, Contents, Summary,
+    CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedReference, CataloguedTenant, Contents,
+    Summary,
 };
 pub use catalogue::retention::{ExtraRetention, Hold};
 pub use catalogue::site_archives::{ArchiveFile, SiteArchives};

@@ -11,6 +11,7 @@ mod bad_input;
 mod deletion;
 mod demo;
 mod docs;
+mod environments;
 mod everyday;
 mod faults;
 mod gitops;
@@ -29,6 +30,7 @@ mod real_node;
 mod restore;
 mod site;
 mod support;
+mod surroundings;
 mod writes;
 // Go tools that other test binaries also use.
 #[path = "../tools/mod.rs"]

@@ -168,9 +168,12 @@ pub struct PlanEntity {
     /// The number of these custom resources, including those that are not listed. Not in the digest.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub external_count: i64,
-    /// Workloads that keep running during the hold, as `Kind/namespace/name`. These include
-    /// DaemonSets and workloads that another controller manages for a custom resource. Truncated to
-    /// fit the status. Not in the digest.
+    /// The number of custom resources that the hold pauses, such as KEDA ScaledObjects. Not in the digest.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub paused: i64,
+    /// The top owners of the Pods that keep running during the hold, as `Kind/namespace/name`. Before
+    /// the hold, this is a prediction. During the hold, it is observed. Truncated to fit the status. Not in
+    /// the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub runs_on: Vec<String>,
     /// Workloads that lose their scratch volumes (emptyDir and generic ephemeral volumes) when they
@@ -186,6 +189,11 @@ pub struct PlanEntity {
     /// to fit the status. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub serves: Vec<PlanServed>,
+    /// Objects outside the entity that refer to it, such as a ClusterRoleBinding for one of its
+    /// ServiceAccounts. The purge leaves them in place, so they apply to a later namespace of the same
+    /// name. Truncated to fit the status. Not in the digest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub referenced_by: Vec<String>,
     /// The newest verified backup when the plan was computed. Unset if there was none. The operator
     /// takes another backup before it deletes anything. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -261,8 +269,8 @@ pub struct ExternalResource {
     pub retainable: bool,
 }
 
-/// API requests that the API server sends to a server in a planned entity: an admission webhook, an
-/// aggregated API or a conversion webhook.
+/// API requests that depend on a planned entity: on an admission webhook, an aggregated API, a
+/// conversion webhook or the parameters of an admission policy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PlanServed {

@@ -311,7 +311,7 @@ const BLOCKERS: &[Row] = &[
         |_, f| {
             let app =
                 CataloguedApp { id: "a-1".into(), namespace: "acme".into(), name: "w".into() };
-            let contents = Some(Contents { apps: vec![app], kinds: vec![] });
+            let contents = Some(Contents { apps: vec![app], ..Contents::default() });
             archives(f).listing.entries.push(CatalogueEntry { contents, ..entry("su", 2) });
         },
         "b2",

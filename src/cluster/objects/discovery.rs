@@ -115,6 +115,12 @@ impl Kinds {
         self.find(api_version, kind).or_else(|| self.all.iter().find(same))
     }
 
+    /// Finds a cluster-scoped kind that can hold site data, in any group unless one is given.
+    pub fn find_cluster_scoped(&self, kind: &str, group: Option<&str>) -> Option<&Kind> {
+        let in_group = |it: &Kind| group.is_none_or(|group| it.resource.group == group);
+        self.cluster_scoped_data().find(|it| it.resource.kind == kind && in_group(it))
+    }
+
     /// Whether this kind has a status subresource.
     pub fn has_status(&self, kind: &Kind) -> bool {
         let ApiResource { api_version, plural, .. } = &kind.resource;

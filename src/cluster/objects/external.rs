@@ -26,10 +26,10 @@ const NOT_EXTERNAL: [&str; 12] = [
 const PROVIDER_CONFIGURATION: [&str; 4] =
     ["ProviderConfig", "ClusterProviderConfig", "ProviderConfigUsage", "StoreConfig"];
 
-/// A way to make a controller keep the external data of an object.
+/// A way to make a controller keep the external data of an object, or stop its Pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// An annotation or a field. Each of the values keeps the data, and the hold sets the first.
+    /// An annotation or a field. Each of the values has the effect, and the hold sets the first.
     Setting { path: Vec<String>, values: Vec<Value> },
     /// Crossplane's `spec.managementPolicies` without `Delete`. In v1 the default `*` defers to
     /// `spec.deletionPolicy`, but an explicit `Delete` overrides it.
@@ -103,14 +103,14 @@ fn is_below(group: &str, parent: &str) -> bool {
     group.strip_suffix(parent).is_some_and(|rest| rest.ends_with('.'))
 }
 
-fn annotation(key: &str, values: &[&str]) -> Mechanism {
+pub(super) fn annotation(key: &str, values: &[&str]) -> Mechanism {
     Mechanism::Setting {
         path: ["metadata", "annotations", key].map(str::to_owned).into(),
         values: values.iter().map(|value| json!(value)).collect(),
     }
 }
 
-fn field(path: &str, value: Value) -> Mechanism {
+pub(super) fn field(path: &str, value: Value) -> Mechanism {
     Mechanism::Setting { path: path.split('.').map(str::to_owned).collect(), values: vec![value] }
 }
 

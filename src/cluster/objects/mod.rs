@@ -2,6 +2,7 @@
 //! objects.
 
 pub mod apply_order;
+pub mod bindings;
 pub(crate) mod canonical;
 pub mod digest;
 pub mod discovery;
@@ -12,7 +13,9 @@ pub mod hold_record;
 pub mod json_text;
 pub mod key;
 pub mod pages;
+pub mod pause;
 pub mod readiness;
+pub mod references;
 pub mod site_objects;
 pub(crate) mod unapproved_delete;
 pub(crate) mod untyped;

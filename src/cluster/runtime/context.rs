@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, Notify, OnceCell};
 use crate::api::Time;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
+use crate::cluster::objects::bindings::Bindings;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::{Kinds, discover};
 use crate::cluster::objects::pages::Lists;
@@ -45,6 +46,7 @@ pub struct Context {
     pub once: Client,
     /// Shares list requests between concurrent readers.
     pub lists: Lists,
+    pub bindings: Arc<Bindings>,
     pub metrics: Arc<Metrics>,
     pub guard: Arc<Guard>,
     /// Wakes the housekeeping when the backups of a purged Site are to be erased.
@@ -82,6 +84,7 @@ impl Context {
             client,
             metrics,
             concurrency,
+            bindings: Arc::default(),
             guard: Arc::default(),
             erase_ordered: Arc::default(),
             history: Arc::default(),

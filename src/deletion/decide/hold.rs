@@ -7,6 +7,7 @@ use super::decision::{
     target, without_command,
 };
 use super::protection::{backups, retain_and_quarantine};
+use super::quarantine::report_running;
 use crate::api::{
     ConditionType, Conditions, DeletionRequestStatus, Reason, RequestState, RetentionWindow,
 };
@@ -63,6 +64,11 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
         true => message,
         false => format!("{names}: {message}"),
     });
+    // While edits are pending, their workloads have had no time to stop.
+    if status.retention.is_some() && !effects.iter().any(|effect| matches!(effect, Effect::Edit(_)))
+    {
+        report_running(input, &mut status);
+    }
     set_progress_conditions(input, &mut status, !effects.is_empty() || !backed_up, None);
     Decision { effects, status, events, requeue: Some(requeue) }
 }

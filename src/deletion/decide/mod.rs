@@ -10,6 +10,7 @@ mod erase;
 mod hold;
 mod protection;
 mod purge;
+mod quarantine;
 mod release;
 mod site_steps;
 pub mod step;

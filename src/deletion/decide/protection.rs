@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::ResourceExt;
 
 use super::decision::Effect;
+use super::quarantine::stops_workloads;
 use crate::api::{
-    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, EntityPhase, Quarantine,
-    Reason,
+    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, EntityPhase, Reason,
 };
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::{EventRecord, ObjectVersion};
@@ -16,7 +16,7 @@ use crate::deletion::facts::backup::{
     backup_of, initial_backup_of, is_verified, needs_new_backup, sequence_number,
 };
 use crate::deletion::gates::backups::{expires_early, keep_until, next_backup_at};
-use crate::deletion::gates::input::{GateInput, effective_policies, pending_entities};
+use crate::deletion::gates::input::{GateInput, pending_entities};
 use crate::hold::workload::Edit;
 
 /// Extra time for which a backup is kept, so that its expiry need not be extended for each purge.
@@ -38,7 +38,7 @@ pub(super) fn retain_and_quarantine(
         gate.status == ConditionStatus::True || gate.reason == Reason::DataNotStored.as_str()
     });
     let uid = input.facts.request_uid();
-    let stops = effective_policies(input).iter().any(|p| p.quarantine == Quarantine::ScaleDown);
+    let stops = stops_workloads(input);
     let mut edits: BTreeMap<String, Edit> = BTreeMap::new();
     for (_, live) in pending_entities(input) {
         // Wait for the marker, because the entity's controllers would otherwise revert the edits.
@@ -53,6 +53,12 @@ pub(super) fn retain_and_quarantine(
             }
         }
         for edit in live.external().into_iter().filter_map(|object| object.keep(&uid)) {
+            edits.entry(edit.precondition.uid.clone()).or_insert(edit);
+        }
+        // An operator may delete Pods and PVCs when it pauses, so all volumes must be retained first.
+        let is_retained = live.held().all(|held| held.keep(&uid, &site).is_none());
+        let pausable = live.pausable().into_iter().filter(|_| backed_up && stops && is_retained);
+        for edit in pausable.filter_map(|object| object.pause(&uid)) {
             edits.entry(edit.precondition.uid.clone()).or_insert(edit);
         }
     }

@@ -7,6 +7,7 @@ use super::decision::{
     Decision, Effect, REQUEUE_BUSY, end, hold_mark, progress, set_progress_conditions, target,
 };
 use super::purge::{resume, set_phase};
+use super::quarantine;
 use crate::api::format::counted;
 use crate::api::{
     ConditionStatus, ConditionType, Conditions, DeletionPhase, DeletionRequestStatus, EntityPhase,
@@ -90,7 +91,11 @@ pub(super) fn release(
             live.workloads().chain(live.disks_to_release(purged(entity))).chain(live.copies());
         let mut edits = restore_original(held, &uid, &mut events);
         edits.extend(unmark_external(&live.external_to_release(purged(entity)), &uid, &mut events));
-        let unread = live.site().external_read_error.as_ref().filter(|_| entity.external_count > 0);
+        let unread = live
+            .site()
+            .external_read_error
+            .as_ref()
+            .filter(|_| entity.external_count > 0 || entity.paused > 0);
         if !edits.is_empty() {
             effects.extend(edits);
             remaining += 1;
@@ -146,6 +151,7 @@ pub(super) fn release(
         let type_ = ConditionType::Succeeded;
         status.conditions.set(type_, fails, reason, message, generation, input.now);
         record_objections(input.facts, &mut status);
+        quarantine::report_release(input, &mut status);
         effects.clear();
         events.clear();
         requeue = Duration::ZERO;

@@ -1,6 +1,7 @@
 //! Objects with third-party finalizers. Their deletion blocks until a controller removes the
 //! finalizer, which never happens if the hold has stopped that controller. Pure.
 
+use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::json;
 
@@ -18,6 +19,8 @@ pub struct WithFinalizers {
     pub third_party: Vec<String>,
     /// The finalizers of Kubernetes and Reprieve, which need no intervention.
     pub built_in: Vec<String>,
+    /// Whether the finalizers are in the `spec` of a Namespace, which only a subresource can change.
+    pub in_spec: bool,
 }
 
 impl WithFinalizers {
@@ -36,7 +39,19 @@ impl WithFinalizers {
             owners: owners.map(|owner| owner.uid.clone()).collect(),
             third_party: others,
             built_in: own,
+            in_spec: false,
         })
+    }
+
+    /// Returns the third-party finalizers in the metadata and in the spec of a Namespace.
+    pub fn of_namespace(namespace: &Namespace) -> Vec<Self> {
+        let of = |meta: &ObjectMeta| Self::of("Namespace", "namespace".to_owned(), meta);
+        let finalizers = namespace.spec.as_ref().and_then(|spec| spec.finalizers.clone());
+        let in_spec = of(&ObjectMeta { finalizers, ..namespace.metadata.clone() });
+        of(&namespace.metadata)
+            .into_iter()
+            .chain(in_spec.map(|it| Self { in_spec: true, ..it }))
+            .collect()
     }
 
     /// Formats the object for the plan: `KafkaTopic/acme/orders: strimzi.io/topic-operator`.
@@ -56,15 +71,23 @@ impl WithFinalizers {
     pub(crate) fn removal_advice(&self) -> String {
         let left = if self.built_in.is_empty() { json!(null) } else { json!(self.built_in) };
         let patch = json!({ "metadata": { "finalizers": left } });
-        let namespace_flag = self.namespace.iter().map(|namespace| format!(" -n {namespace}"));
+        let Self { resource, name, .. } = self;
+        let namespace: String = self.namespace.iter().map(|it| format!(" -n {it}")).collect();
+        let command = match self.in_spec {
+            true => format!(
+                "kubectl get namespace {name} -o json | jq '.spec.finalizers -= {}' | kubectl replace \
+                 --raw /api/v1/namespaces/{name}/finalize -f -",
+                json!(self.third_party)
+            ),
+            false => {
+                format!("kubectl patch {resource} {name}{namespace} --type=merge -p '{patch}'")
+            }
+        };
         format!(
             "{} is waiting for the removal of finalizer {}; if the responsible controller is not \
-             running, remove it manually: kubectl patch {} {}{} --type=merge -p '{patch}'",
+             running, remove it manually: {command}",
             self.object(" "),
             self.third_party.join(", "),
-            self.resource,
-            self.name,
-            namespace_flag.collect::<String>(),
         )
     }
 }
@@ -81,7 +104,7 @@ pub(crate) fn resource_at(path: &str) -> String {
 fn is_built_in(finalizer: &str) -> bool {
     let domain = finalizer.split_once('/').map_or("", |(domain, _)| domain);
     let is = |of: &str| domain.strip_suffix(of).is_some_and(|b| b.is_empty() || b.ends_with('.'));
-    matches!(finalizer, "foregroundDeletion" | "orphan")
+    matches!(finalizer, "foregroundDeletion" | "orphan" | "kubernetes")
         || is("kubernetes.io")
         || is("reprieve.dev")
 }
@@ -89,6 +112,21 @@ fn is_built_in(finalizer: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_namespace_has_finalizers_in_two_places() {
+        let advice = |metadata: &[&str], spec: &[&str]| -> Vec<String> {
+            let namespace = json!({ "metadata": { "name": "a", "finalizers": metadata }, "spec": { "finalizers": spec } });
+            let found = WithFinalizers::of_namespace(&serde_json::from_value(namespace).unwrap());
+            found.iter().map(WithFinalizers::removal_advice).collect()
+        };
+        assert_eq!(advice(&[], &["kubernetes"]), [""; 0]);
+        let both = advice(&["a.example/auth"], &["kubernetes", "b.example/net"]);
+        assert!(
+            both[0].contains("a.example/auth") && both[0].contains("kubectl patch namespace a --")
+        );
+        assert!(both[1].contains(r#"-= ["b.example/net"]"#) && both[1].contains("/a/finalize"));
+    }
 
     #[test]
     fn reports_third_party_finalizers_with_the_removal_command() {

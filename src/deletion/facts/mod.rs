@@ -11,8 +11,10 @@ pub mod final_snapshot;
 pub mod finalizers;
 pub mod matchers;
 mod planned;
+pub mod pods;
 pub mod purge_ledger;
 pub mod request;
+mod running;
 pub mod stored_data;
 
 use std::collections::{BTreeMap, HashMap};
@@ -24,11 +26,14 @@ use self::alerts::AlertResponses;
 use self::api_backends::ApiBackend;
 use self::external::object::ExternalObject;
 use self::finalizers::WithFinalizers;
+use self::pods::PodGroup;
 use self::purge_ledger::RollingFacts;
 use crate::api::{
     App, Backup, Deletion, DeletionPolicySpec, DeletionRequest, PlanEntity, Site, Target, Time,
     names,
 };
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::references;
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 use crate::hold::workload::{Claim, HeldObject};
 use crate::store::erasure::PurgedSite;
@@ -140,7 +145,7 @@ pub struct SiteFacts {
     pub shutdowns: BTreeMap<String, Shutdown>,
     /// Whether the data must be copied again. See [`stored_data::is_due`].
     pub data_is_due: bool,
-    /// The custom resources that own data outside the cluster.
+    /// The custom resources that own data outside the cluster, or that the hold can pause.
     pub external: Vec<ExternalObject>,
     /// Why that list may be incomplete.
     pub external_read_error: Option<String>,
@@ -148,8 +153,12 @@ pub struct SiteFacts {
     pub held: Vec<HeldObject>,
     /// Objects with third-party finalizers. Read during planning and when a purge is blocked.
     pub with_finalizers: Vec<WithFinalizers>,
-    /// The Services that the API server calls. Only read during planning.
+    /// The objects that the API server depends on. Only read during planning.
     pub api_backends: Vec<ApiBackend>,
+    /// Objects elsewhere, each with what it refers to in the Site. Only read during planning.
+    pub referrers: Vec<(ObjectKey, references::Target)>,
+    /// The running Pods. `None` if they were not read.
+    pub pods: Option<Vec<PodGroup>>,
     /// The digest of all live objects, if a comparison with the backup was needed.
     pub live_digest: Option<String>,
     /// The keys of the objects that are known to differ from the backup.
@@ -184,6 +193,8 @@ impl SiteFacts {
             held: vec![],
             with_finalizers: vec![],
             api_backends: vec![],
+            referrers: vec![],
+            pods: None,
             live_digest: None,
             changed: vec![],
             read_error: None,

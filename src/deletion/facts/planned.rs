@@ -1,5 +1,7 @@
 //! Converts a live entity to its entry in the plan. Pure.
 
+use std::collections::BTreeSet;
+
 use kube::ResourceExt;
 
 use super::api_backends::ApiBackend;
@@ -11,6 +13,8 @@ use crate::api::{
     PlanEntity, PlanServed, PlanSite, Protection, TargetKind, VolumeProtection, names,
 };
 use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::references::Target;
 use crate::hold::workload::{Claim, HeldObject};
 
 /// Returns the entry of a Site with nothing in it.
@@ -36,10 +40,12 @@ pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity 
         disks: vec![],
         external: vec![],
         external_count: 0,
+        paused: 0,
         runs_on: vec![],
         scratch: vec![],
         finalizers: vec![],
         serves: vec![],
+        referenced_by: vec![],
         last_backup: None,
         last_drill: None,
         phase: EntityPhase::Planned,
@@ -68,14 +74,40 @@ impl<'a> LiveEntity<'a> {
         })
     }
 
-    /// Returns the entity's API backends. For an App, these are the Services that it applied.
+    /// Returns the third-party finalizers on a Site itself and on its namespaces.
+    fn own_finalizers(self) -> Vec<WithFinalizers> {
+        let Self::Site(site) = self else { return vec![] };
+        let own = WithFinalizers::of("Site", format!("sites.{}", names::GROUP), self.meta());
+        site.namespaces.iter().flat_map(WithFinalizers::of_namespace).chain(own).collect()
+    }
+
+    /// Returns the objects outside the entity that refer to it. For an App, they must name one of its
+    /// objects.
+    fn referrers(self) -> Vec<String> {
+        let (namespace, own) = (self.namespace(), self.site().site.namespace_names());
+        let is_target = |target: &Target| match self {
+            Self::Site(_) => true,
+            Self::App(app, _) => {
+                namespace.as_ref() == Some(&target.namespace)
+                    && app.applied().any(|object| target.name.as_ref() == Some(&object.name))
+            }
+        };
+        let is_outside = |key: &ObjectKey| {
+            namespace.is_some() || key.namespace.as_ref().is_none_or(|it| !own.contains(it))
+        };
+        let all = self.site().referrers.iter().filter(|(key, to)| is_target(to) && is_outside(key));
+        let keys: BTreeSet<&ObjectKey> = all.map(|(key, _)| key).collect();
+        keys.into_iter().map(ToString::to_string).collect()
+    }
+
+    /// Returns the entity's API backends. For an App, these are among the objects that it applied.
     fn serves(self) -> impl Iterator<Item = &'a ApiBackend> {
         let namespace = self.namespace();
         self.site().api_backends.iter().filter(move |backend| match self {
             Self::Site(_) => true,
             Self::App(app, _) => {
                 namespace.as_ref() == Some(&backend.namespace)
-                    && app.applied().any(|o| o.kind == "Service" && o.name == backend.service)
+                    && app.applied().any(|object| backend.is(object))
             }
         })
     }
@@ -118,9 +150,14 @@ impl<'a> LiveEntity<'a> {
             claims: count(self.claims().count()),
             unprotected: count(disks.iter().filter(|d| is_lost(d)).count()),
             disks,
-            runs_on: self.still_running().map(HeldObject::path).collect(),
+            runs_on: self.expected_to_run(),
             scratch: self.workloads().filter(|w| w.scratch).map(HeldObject::path).collect(),
-            finalizers: self.with_finalizers().map(WithFinalizers::describe).collect(),
+            finalizers: self
+                .with_finalizers()
+                .chain(&self.own_finalizers())
+                .map(WithFinalizers::describe)
+                .collect(),
+            referenced_by: self.referrers(),
             serves: self.serves().map(|backend| backend.summary.clone()).collect(),
             last_backup: status.and_then(|s| s.last_backup.clone()),
             last_drill: status.and_then(|s| s.last_drill.clone()),

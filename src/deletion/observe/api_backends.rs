@@ -1,5 +1,5 @@
-//! Finds the Services in Sites that the API server calls, from webhook configurations, APIServices
-//! and CRD conversion settings.
+//! Finds the objects in Sites that the API server depends on, from webhook configurations, admission
+//! policy bindings, APIServices and CRD conversion settings.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,19 +10,21 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::cache::Cache;
-use super::workloads::{Sites, list_error, owners};
+use super::workloads::{KINDS_MAX_AGE, Sites, list_error, owners};
 use crate::cluster::client::request;
 use crate::cluster::objects::pages::{Freshness, list};
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Result};
 use crate::deletion::facts::api_backends::{
-    ApiBackend, aggregated_api_backend, conversion_backend, webhook_backends,
+    ApiBackend, aggregated_api_backend, conversion_backend, parameter_backend, webhook_backends,
 };
 
 const WEBHOOKS: [(&str, &str); 2] = [
     ("ValidatingWebhookConfiguration", "validatingwebhookconfigurations"),
     ("MutatingWebhookConfiguration", "mutatingwebhookconfigurations"),
 ];
+const POLICY_BINDINGS: [&str; 2] =
+    ["ValidatingAdmissionPolicyBinding", "MutatingAdmissionPolicyBinding"];
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// The page size for CRDs, which is small because their schemas are large.
 const PAGE: usize = 20;
@@ -57,6 +59,14 @@ async fn list_backends(ctx: &Context) -> Result<Vec<ApiBackend>> {
         let of = api_kind("admissionregistration.k8s.io/v1", kind, plural, false);
         let found = list(&ctx.client, &of, None, Freshness::Live).await.map_err(list_error)?;
         all.extend(found.iter().flat_map(|configuration| webhook_backends(kind, configuration)));
+    }
+    let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
+    for kind in POLICY_BINDINGS {
+        let Some(of) = kinds.find_cluster_scoped(kind, Some("admissionregistration.k8s.io")) else {
+            continue;
+        };
+        let found = list(&ctx.client, of, None, Freshness::Live).await.map_err(list_error)?;
+        all.extend(found.iter().filter_map(|binding| parameter_backend(kind, binding)));
     }
     let apis = api_kind("apiregistration.k8s.io/v1", "APIService", "apiservices", false);
     let apis = list(&ctx.client, &apis, None, Freshness::Live).await.map_err(list_error)?;

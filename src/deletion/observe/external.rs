@@ -1,5 +1,5 @@
-//! Reads the custom resources that own data outside the cluster, and tests with a dry run whether
-//! the hold can mark them.
+//! Reads the custom resources that own data outside the cluster or can be paused, and tests with a dry
+//! run whether the hold can mark them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,10 +14,12 @@ use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, Kinds, object_path};
 use crate::cluster::objects::external::{Mechanism, mechanisms};
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
+use crate::cluster::objects::pause::pause_setting;
 use crate::cluster::{Context, During, Error, Result, chain, is_not_found};
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::external::object::ExternalObject;
+use crate::hold::workload::Edit;
 
 /// How old the list of kinds may be when no DELETE depends on it.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
@@ -51,11 +53,11 @@ pub(super) async fn read(ctx: &Context, memory: &Memory, facts: &mut Facts) {
     count_lost_records(memory, &uid, &mut objects);
     let tests: Vec<_> = objects
         .iter()
-        .map(|object| refusal(ctx, memory, object, &uid, state.is_dry_run()))
+        .map(|object| refusals(ctx, memory, object, &uid, state.is_dry_run()))
         .collect();
-    let refusals: Vec<Option<String>> = stream::iter(tests).buffered(CONCURRENCY).collect().await;
-    for (mut object, refused) in objects.into_iter().zip(refusals) {
-        object.refused = refused;
+    let refusals: Vec<_> = stream::iter(tests).buffered(CONCURRENCY).collect().await;
+    for (mut object, (keep, pause)) in objects.into_iter().zip(refusals) {
+        (object.refused, object.pause_refused) = (keep, pause.is_some());
         for owner in object.key.namespace.iter().filter_map(|name| owners.get(name)).flatten() {
             facts.sites.entry(owner.clone()).and_modify(|site| site.external.push(object.clone()));
         }
@@ -92,7 +94,7 @@ async fn list_all(
         if found.is_empty() && claims.contains(&(group.clone(), name.clone())) {
             found.push(Mechanism::Unknown);
         }
-        if !found.is_empty() {
+        if !found.is_empty() || pause_setting(group, name).is_some() {
             lists.push(list(ctx, kind, found, namespaces));
         }
     }
@@ -150,18 +152,35 @@ fn count_lost_records(memory: &Memory, request_uid: &str, objects: &mut [Externa
     memory.mark_records.put(request_uid, all);
 }
 
-/// Why the API server does not accept the marks that this object needs. A transient error is no
-/// refusal, because it must not let a request with an override destroy data.
-async fn refusal(
+/// Why the API server does not accept the marks that retain this object's data, and the mark that pauses it.
+async fn refusals(
     ctx: &Context,
     memory: &Memory,
     object: &ExternalObject,
     request_uid: &str,
     planning: bool,
-) -> Option<String> {
-    let edit = object.keep(request_uid)?;
+) -> (Option<String>, Option<String>) {
     // A new request tests again, because the cause may have been fixed.
-    let key = format!("{request_uid}/{}", object.precondition.uid);
+    let key = |what: &str| format!("{request_uid}/{}/{what}", object.precondition.uid);
+    let is_kept = |result: &Value| object.missing_in(result).is_empty();
+    let is_paused = |result: &Value| object.missing_pause_in(result).is_none();
+    tokio::join!(
+        refusal(ctx, memory, key("keep"), object.keep(request_uid), is_kept, planning),
+        refusal(ctx, memory, key("pause"), object.pause(request_uid), is_paused, planning),
+    )
+}
+
+/// Sends an edit as a dry run. A transient error is no refusal, because it must not let a request with an
+/// override destroy data.
+async fn refusal(
+    ctx: &Context,
+    memory: &Memory,
+    key: String,
+    edit: Option<Edit>,
+    is_applied: impl Fn(&Value) -> bool,
+    planning: bool,
+) -> Option<String> {
+    let edit = edit?;
     if planning && let Some(known) = memory.mark_refusals.get(&key, DRY_RUN_MAX_AGE) {
         return known;
     }
@@ -171,7 +190,7 @@ async fn refusal(
     let type_ = "application/merge-patch+json";
     let refused = match request::send::<Value>(&ctx.client, to, type_, edit.patch.to_string()).await
     {
-        Ok(result) if object.missing_in(&result).is_empty() => None,
+        Ok(result) if is_applied(&result) => None,
         Ok(_) => Some("its schema or a webhook drops the value".to_owned()),
         Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 405 | 415 | 422) => {
             Some(status.message.clone())

@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use kube::api::{Api, DynamicObject, PartialObjectMeta};
 
 use super::cache::Cache;
-use super::workloads::{CONCURRENCY, Sites};
+use super::workloads::{CONCURRENCY, KINDS_MAX_AGE, Sites};
 use crate::api::{Time, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::{Context, During, Pages, Result};
@@ -22,8 +22,6 @@ const MAX_LISTS: usize = 500;
 /// With more namespaces, only custom kinds are listed, because they usually carry such finalizers.
 /// These lists are cluster-wide, and kinds with more than this many pages are skipped.
 const MAX_PAGES: usize = 50;
-/// The maximum age of the cached list of kinds.
-const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
 /// How long a namespace may be terminating before its objects are scanned, in seconds.
 const GRACE_SECONDS: i64 = 15;
 /// The interval between such scans.
@@ -47,17 +45,21 @@ pub(super) async fn read(
     }
 }
 
-/// Does the same for namespaces that the namespace controller reports as blocked by finalizers.
+/// Does the same for namespaces that the namespace controller reports as blocked by finalizers. Also adds
+/// the finalizers of a terminating namespace itself.
 pub(super) async fn read_where_stuck(
     ctx: &Context,
     cache: &Cache<Vec<WithFinalizers>>,
     sites: &mut Sites,
 ) {
     let now = ctx.now();
-    let stuck = |namespace: &&Namespace| {
-        let conditions = namespace.status.iter().flat_map(|s| s.conditions.iter().flatten());
+    let is_overdue = |namespace: &&Namespace| {
         let since = namespace.metadata.deletion_timestamp.as_ref().map(Time::from);
         since.is_some_and(|since| now.seconds_since(since) >= GRACE_SECONDS)
+    };
+    let stuck = |namespace: &&Namespace| {
+        let conditions = namespace.status.iter().flat_map(|s| s.conditions.iter().flatten());
+        is_overdue(namespace)
             && conditions
                 .into_iter()
                 .any(|c| c.type_ == "NamespaceFinalizersRemaining" && c.status == "True")
@@ -67,7 +69,8 @@ pub(super) async fn read_where_stuck(
         let old = stuck.iter().filter(|n| cache.get(&uid(n), RESCAN_INTERVAL).is_none()).cloned();
         scan(ctx, cache, &old.collect::<Vec<_>>()).await;
         let found = stuck.iter().filter_map(|n| cache.get(&uid(n), Duration::MAX));
-        site.with_finalizers = found.flatten().collect();
+        let own = site.namespaces.iter().filter(is_overdue).map(WithFinalizers::of_namespace);
+        site.with_finalizers = found.chain(own).flatten().collect();
     }
 }
 

@@ -2,9 +2,12 @@
 
 use std::collections::HashMap;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+
 use super::alertmanager::Sources;
 use super::backup_diff::Changes;
 use super::cache::Cache;
+use super::referrers::References;
 use crate::api::Inventory;
 use crate::deletion::facts::api_backends::ApiBackend;
 use crate::deletion::facts::finalizers::WithFinalizers;
@@ -19,6 +22,10 @@ pub(crate) struct Memory {
     pub(super) finalizers: Cache<Vec<WithFinalizers>>,
     /// The API backends of the whole cluster, under a single key.
     pub(super) api_backends: Cache<Vec<ApiBackend>>,
+    /// The references into namespaces in the whole cluster, under a single key.
+    pub(super) references: Cache<References>,
+    /// The controller of each owner of a Pod, by the owner's UID.
+    pub(super) controllers: Cache<Option<OwnerReference>>,
     /// Object counts, by Site UID.
     pub(super) counted: Cache<Inventory>,
     /// The entities for which this process has sent a DELETE, by UID.

@@ -8,8 +8,8 @@ use kube::{Resource, ResourceExt};
 
 use super::apps::observe_apps;
 use super::memory::Memory;
-use super::{api_backends, finalizers, sites, workloads};
-use crate::api::{DeletionRequest, PlanEntity, Site, Target, TargetKind, Time};
+use super::{api_backends, finalizers, pods, referrers, sites, workloads};
+use crate::api::{DeletionRequest, PlanEntity, RequestState, Site, Target, TargetKind, Time};
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::{
@@ -56,6 +56,9 @@ pub(super) async fn observe_planned(
     sites::read_claims(ctx, &mut sites).await?;
     sites::read_backups(ctx, &mut sites, request).await?;
     workloads::read(ctx, &mut sites).await?;
+    if request.status.as_ref().is_some_and(|status| status.state == Some(RequestState::Held)) {
+        pods::read(ctx, &memory.controllers, &mut sites).await;
+    }
     read_shutdowns(ctx, &mut sites).await?;
     finalizers::read_where_stuck(ctx, &memory.finalizers, &mut sites).await;
     let left_behind = workloads::left_behind(ctx, planned, &sites).await?;
@@ -137,7 +140,9 @@ pub(super) async fn observe_scope(
         if ids.len() > MAX_DETAILED_IDS {
             return Ok(());
         }
+        referrers::read(ctx, &memory.references, max_age, &mut sites).await?;
         workloads::read(ctx, &mut sites).await?;
+        pods::read(ctx, &memory.controllers, &mut sites).await;
         finalizers::read(ctx, &memory.finalizers, max_age, &mut sites).await;
         if *kind == TargetKind::Site {
             sites::count(ctx, &memory.counted, max_age, &mut sites).await;

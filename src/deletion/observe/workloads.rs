@@ -2,6 +2,7 @@
 //! workloads that keep running during a hold.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
@@ -17,6 +18,8 @@ use crate::hold::read::{list_workloads, owner_uids, parse_workload};
 use crate::hold::workload::{Claim, Disk, HeldKind, HeldObject};
 
 pub(super) const CONCURRENCY: usize = 16;
+/// The maximum age of the cached list of kinds.
+pub(super) const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
 pub(super) type Sites = BTreeMap<String, SiteFacts>;
 
 /// Adds its workloads and snapshot contents to each Site. Volumes are read with the PVCs.

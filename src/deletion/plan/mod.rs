@@ -286,16 +286,38 @@ fn shorten(entities: &mut [PlanEntity]) {
         entity.serves.truncate(left);
         left -= entity.serves.len();
     }
+    for entity in &mut *entities {
+        entity.referenced_by.truncate(left);
+        left -= entity.referenced_by.len();
+    }
     limit_external(entities);
     // Drop these informational lists instead of refusing a large plan.
     if bytes_for(entities) > MAX_PLAN_BYTES {
         for entity in &mut *entities {
             entity.finalizers.clear();
             entity.serves.clear();
+            entity.referenced_by.clear();
         }
     }
     if bytes_for(entities) > MAX_PLAN_BYTES {
         entities.iter_mut().for_each(|entity| entity.external.clear());
+    }
+}
+
+/// Replaces `runs_on` of each entity, with as many names as the other lists leave room for.
+pub(crate) fn set_running(entities: &mut [PlanEntity], running: Vec<Vec<String>>) {
+    let others = |it: &PlanEntity| {
+        it.disks.len()
+            + it.scratch.len()
+            + it.finalizers.len()
+            + it.serves.len()
+            + it.referenced_by.len()
+    };
+    let mut left = MAX_NAMES.saturating_sub(entities.iter().map(others).sum());
+    for (entity, mut names) in entities.iter_mut().zip(running) {
+        names.truncate(left);
+        left -= names.len();
+        entity.runs_on = names;
     }
 }
 

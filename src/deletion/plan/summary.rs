@@ -126,10 +126,17 @@ pub(crate) fn warnings(entities: &[PlanEntity]) -> Vec<String> {
     let refused: Vec<_> = entities.iter().flat_map(|e| &e.serves).filter(|s| s.refused).collect();
     if let Some(first) = refused.first() {
         warnings.push(format!(
-            "after its backend stops, the API server will refuse {} ({}{}; see serves in the plan)",
+            "without the targets, the API server will refuse {} ({}{}; see serves in the plan)",
             first.requests,
             first.name,
             more(refused.len())
+        ));
+    }
+    let referrers: Vec<&String> = entities.iter().flat_map(|e| &e.referenced_by).collect();
+    if let Some(first) = referrers.first() {
+        warnings.push(format!(
+            "objects outside the targets refer to them and remain after the purge ({first}{}; see referencedBy in the plan)",
+            more(referrers.len())
         ));
     }
     let finalizers: Vec<&String> = entities.iter().flat_map(|e| &e.finalizers).collect();

@@ -127,9 +127,13 @@ fn warnings(entities: &[PlanEntity]) -> Vec<String> {
     warn("Unprotected volumes will be permanently deleted", lost.map(|e| e.id.clone()).collect());
     let served = entities.iter().flat_map(|entity| &entity.serves).filter(|server| server.refused);
     warn(
-        "These API requests will fail cluster-wide, because the server that handles them will be \
+        "These API requests will fail cluster-wide, because a server or parameter that they need will be \
          deleted",
         served.map(|server| format!("{} ({})", server.requests, server.name)).collect(),
+    );
+    warn(
+        "These objects refer to the targets and remain after the purge",
+        collect(|entity| &entity.referenced_by),
     );
     warn("These workloads keep running during the hold", collect(|entity| &entity.runs_on));
     warn(

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | All objects | Moved to a scratch namespace. Annotations and finalizers, which trigger other controllers, are removed. So are Reprieve's labels and owners outside the drill |
 //! | Deployment, StatefulSet, ReplicaSet, ReplicationController | Scaled to zero |
+//! | Pod templates | Tested against admission with a dry run (`drill_pods.rs`) |
 //! | Job, CronJob | Suspended. Finished Jobs are skipped |
 //! | Service | Type ClusterIP, without its addresses and node ports |
 //! | RoleBinding | Subjects in the site's namespaces move to the scratch namespaces |
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::drill_pods::DrillPod;
 use crate::api::{AfterRestoreHook, Hook, NotProved, names};
 use crate::cluster::objects::canonical::{TOKEN, canonical_form};
 use crate::cluster::objects::digest::{digest_of, object_digest};
@@ -104,6 +106,7 @@ pub struct DrillTransform {
     hooks: Option<DrillHooks>,
     /// The PVCs and dumps in the store. `None` if the drill does not include data.
     stored: Option<BTreeSet<String>>,
+    pub pods: Vec<DrillPod>,
 }
 
 impl DrillTransform {
@@ -118,6 +121,7 @@ impl DrillTransform {
             not_proved: BTreeMap::new(),
             hooks: None,
             stored: None,
+            pods: vec![],
         })
     }
 
@@ -165,6 +169,8 @@ impl DrillTransform {
             self.take_hooks(&entry.key.name, &site);
             return Some(entry);
         }
+        let pod = DrillPod::of(&entry, |namespace| self.scratch(namespace));
+        self.pods.extend(pod);
         let rule = match rule(&entry.key) {
             _ if entry.state == ObjectState::Finished => Rule::LeaveOut(
                 "skipped, because it had finished and a restore would not run it again",

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::derived::{Derived, Expectation, owner_among};
-use super::item::Item;
+use super::drill_pods::DrillPod;
+use super::item::{Item, digest_without_addresses};
 use super::notices::{notices_for, why_left_out};
 use super::revisions::Revisions;
 use super::transform::owner_keys;
-use crate::api::{NotProved, Reason, RestoreFailure, StatusRule, Time, names};
-use crate::cluster::objects::apply_order::rank;
+use crate::api::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
+use crate::cluster::objects::apply_order::{REVISIONS, rank};
 use crate::cluster::objects::disks::snapshots::{self, GROUP, SNAPSHOT};
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
@@ -52,6 +53,8 @@ pub struct Index {
     pub notices: Vec<RestoreFailure>,
     pub not_proved: Vec<NotProved>,
     pub drill_hooks: Option<DrillHooks>,
+    /// For a drill, one Pod of each template.
+    pub drill_pods: Vec<DrillPod>,
     /// The time of the backup.
     pub time: Option<Time>,
     /// The objects that the restore leaves to controllers.
@@ -69,6 +72,24 @@ impl Index {
     pub fn is_revision(&self, key: &ObjectKey) -> bool {
         let controlled = |item: &Item| item.owners.iter().any(|owner| owner["controller"] == true);
         key.is("apps", "ReplicaSet") && self.items.get(key).is_some_and(controlled)
+    }
+
+    /// Returns the inventory of the site once all its objects are restored. Returns `None` if it has Apps,
+    /// because those become ready only after the restore.
+    pub fn inventory(&self, counted_time: Time) -> Option<Inventory> {
+        let is_revision = |key: &ObjectKey, item: &Item| {
+            rank(key) == REVISIONS && item.owners.iter().any(|owner| owner["controller"] == true)
+        };
+        let counted = self.items.iter().filter(|(key, item)| !is_revision(key, item));
+        let (objects, bytes) = counted
+            .fold((0, 0), |(objects, bytes), (_, item)| (objects + 1, bytes + item.size as i64));
+        self.apps.is_empty().then_some(Inventory {
+            apps: 0,
+            apps_ready: 0,
+            objects,
+            bytes,
+            counted_time,
+        })
     }
 
     /// Whether a StatefulSet would create this PVC if it were missing.
@@ -135,6 +156,7 @@ impl IndexBuilder {
             notices: vec![],
             not_proved: vec![],
             drill_hooks: None,
+            drill_pods: vec![],
             time: None,
             derived: HashMap::new(),
             earlier: vec![],
@@ -183,8 +205,12 @@ impl IndexBuilder {
             self.index.apps.insert(key.clone(), named);
         } else if key.group == "apps" {
             self.add_workload(entry, &mut item);
-        } else if key.is("", "Service") && entry.object()["spec"]["selector"].is_null() {
-            self.without_selector.insert(key.clone());
+        } else if key.is("", "Service") {
+            let service = entry.object();
+            if service["spec"]["selector"].is_null() {
+                self.without_selector.insert(key.clone());
+            }
+            item.without_addresses = digest_without_addresses(&service).map(Box::new);
         } else if let Some(claim) = claim_of(entry) {
             self.index.snapshots.entry(claim).or_default().push(key.clone());
         }

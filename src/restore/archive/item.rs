@@ -33,6 +33,11 @@ pub fn digest_without_owners(object: &mut Value) -> Digest {
     digest(&object_digest(object))
 }
 
+/// Computes that digest for a Service without its assigned addresses. `None` if it has none.
+pub fn digest_without_addresses(service: &Value) -> Option<Digest> {
+    Some(digest_without_owners(&mut transform::without_addresses(service)?))
+}
+
 /// Returns the platform ID of an App, or `None` for other kinds.
 pub fn app_id(object: &Value) -> Option<Box<str>> {
     let id = transform::is(object, names::GROUP, "App").then(|| object["spec"]["id"].as_str())?;
@@ -60,6 +65,8 @@ pub struct Item {
     archived: Digest,
     /// The digest of the expected object, without owner references.
     pub expected: Digest,
+    /// For a Service, that digest without the addresses that the cluster assigns.
+    pub without_addresses: Option<Box<Digest>>,
     /// The expected owner references, without UIDs.
     pub owners: Vec<Value>,
     /// Whether the request body differs from the archived bytes.
@@ -94,6 +101,7 @@ impl Item {
             size: text.len(),
             archived,
             expected: archived,
+            without_addresses: None,
             owners: vec![],
             rewritten: false,
             fields: transform::managed_fields(entry)
@@ -143,6 +151,13 @@ impl Item {
         self.ended = returns && rules::has_ended(key, &status, rules);
         let kept = rules::restorable_status(key, status);
         self.status = returns && kept.as_object().is_some_and(|status| !status.is_empty());
+    }
+
+    /// Whether this is a Service from which a live one differs at most in its assigned addresses.
+    pub fn matches_except_for_addresses(&self, form: &Value) -> bool {
+        self.without_addresses
+            .as_deref()
+            .is_some_and(|own| Some(*own) == digest_without_addresses(form))
     }
 
     /// Whether the item was built from this entry, including its `managedFields`.

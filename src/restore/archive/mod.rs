@@ -2,6 +2,7 @@
 
 pub mod claims;
 pub mod derived;
+pub mod drill_pods;
 pub mod drill_transform;
 pub mod index;
 pub mod isolation;

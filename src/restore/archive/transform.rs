@@ -11,6 +11,7 @@
 //! | Object with owners | Gets the new owner UIDs, in the owner pass if an owner does not exist yet |
 //! | StatefulSet or DaemonSet with Pods of an older revision | Starts with that revision, then gets its own (`objects/two_phase.rs`) |
 //! | Custom resource | Gets its status in a separate request (`objects/two_phase.rs`) |
+//! | ResourceQuota | Gets its object counts after the other objects (`objects/two_phase.rs`) |
 //! | Pod | Loses the fields that the API server computes (`rules.rs`) |
 //! | Object of an API version that is not served | Gets a served version |
 //! | Object managed by server-side apply | Gets its `managedFields` in a patch |
@@ -153,6 +154,24 @@ pub fn is_ours(entry: &Value) -> bool {
     entry["manager"] == names::FIELD_MANAGER
         && entry["operation"] == "Update"
         && entry["subresource"].is_null()
+}
+
+/// Returns a copy of a Service without its allocated addresses, or `None` if it has none.
+pub fn without_addresses(service: &Value) -> Option<Value> {
+    let mut without = service.clone();
+    let spec = without.get_mut("spec")?.as_object_mut()?;
+    // A headless Service keeps `clusterIP: None`.
+    if spec.get("clusterIP").is_some_and(|ip| ip != "None") {
+        spec.remove("clusterIP");
+        spec.remove("clusterIPs");
+    }
+    spec.remove("healthCheckNodePort");
+    if let Some(ports) = spec.get_mut("ports").and_then(Value::as_array_mut) {
+        for port in ports.iter_mut().filter_map(Value::as_object_mut) {
+            port.remove("nodePort");
+        }
+    }
+    (without != *service).then_some(without)
 }
 
 pub fn is(object: &Value, group: &str, kind: &str) -> bool {

@@ -131,7 +131,13 @@ impl ObjectWriter<'_> {
             PreparedBody { has_owners: desired.owners.is_some(), ..PreparedBody::default() };
         let other_version = *kind.resource.api_version != *item.api_version;
         // Most objects are sent as archived, without being parsed.
-        if !(item.rewritten || item.status || other_version || desired.template.is_some()) {
+        let is_quota = key.is("", "ResourceQuota");
+        if !(item.rewritten
+            || item.status
+            || other_version
+            || desired.template.is_some()
+            || is_quota)
+        {
             prepared.bytes = desired.entry.object.get().as_bytes().to_vec();
             return Ok(Some(prepared));
         }
@@ -155,6 +161,9 @@ impl ObjectWriter<'_> {
         }
         if let Some(template) = &desired.template {
             two_phase::use_initial_revision(&mut body, item, template, self.restore);
+        }
+        if is_quota {
+            two_phase::lift_object_counts(&mut body, self.restore);
         }
         if self.needs_status_write(kind, item) {
             two_phase::pause_controller(key, &mut body, self.restore);

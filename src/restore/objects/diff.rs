@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::api::{Reason, names};
 use crate::cluster::objects::canonical::{canonical_form, differing_fields};
 use crate::cluster::objects::key::group_of;
-use crate::restore::archive::transform::is_ours;
+use crate::restore::archive::transform::{is_ours, without_addresses};
 use crate::snapshots::objects::quantity;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,24 +197,6 @@ pub fn is_default_object(live: &Value) -> bool {
             _ => false,
         })
     })
-}
-
-/// Returns a copy of a Service without its allocated addresses, or `None` if it has none.
-pub fn without_addresses(service: &Value) -> Option<Value> {
-    let mut without = service.clone();
-    let spec = without.get_mut("spec")?.as_object_mut()?;
-    // A headless Service keeps `clusterIP: None`.
-    if spec.get("clusterIP").is_some_and(|ip| ip != "None") {
-        spec.remove("clusterIP");
-        spec.remove("clusterIPs");
-    }
-    spec.remove("healthCheckNodePort");
-    if let Some(ports) = spec.get_mut("ports").and_then(Value::as_array_mut) {
-        for port in ports.iter_mut().filter_map(Value::as_object_mut) {
-            port.remove("nodePort");
-        }
-    }
-    (without != *service).then_some(without)
 }
 
 /// Returns a copy of a Service without the address that the API server rejected as allocated or out

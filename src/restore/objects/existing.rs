@@ -6,14 +6,15 @@ use serde_json::{Value, json};
 
 use super::client::ObjectWriter;
 use super::diff::{
-    Difference, created_by_us, differences, explain_by_admission, is_default_object, is_unfinished,
-    without_addresses,
+    Cause, Difference, created_by_us, differences, explain_by_admission, is_default_object,
+    is_unfinished,
 };
 use super::outcome::{LiveObject, WriteError, WriteOutcome, WriteResponse, Written, is_transient};
 use super::volumes::awaited_volume;
 use crate::api::{Reason, names};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::disks::snapshots;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{describe, merge_diff};
 use crate::restore::archive::{DesiredObject, transform};
@@ -92,6 +93,11 @@ impl ObjectWriter<'_> {
         let mut found = differences(&desired.expected(), &live);
         // The owner pass adds them.
         found.retain(|d| !d.path.starts_with("metadata.ownerReferences"));
+        // The cluster assigns addresses to whoever creates the object. A different volume is a conflict,
+        // because it has different data.
+        if !key.is_pvc() && key.group != snapshots::GROUP {
+            found.retain(|difference| difference.cause != Cause::Reassigned);
+        }
         if ours {
             found.retain(Difference::is_damage);
             self.explain(kind, desired, &live, &mut found).await;
@@ -141,7 +147,7 @@ impl ObjectWriter<'_> {
             return;
         }
         let mut body = desired.body(self.restore);
-        body = without_addresses(&body).unwrap_or(body);
+        body = transform::without_addresses(&body).unwrap_or(body);
         body["metadata"]["name"] = json!(DRY_RUN_NAME);
         match self.dry_run_create(kind, desired.key().namespace.as_deref(), &body).await {
             Ok(now) => explain_by_admission(found, &desired.expected(), live, &now),

@@ -1,6 +1,7 @@
-//! Creates objects in two phases. A workload starts with the revision that was serving, and a
-//! custom resource starts with its controller paused. Once the rest of the site exists, both get
-//! their archived spec. In between they carry the restore annotation, so that a later attempt can
+//! Creates objects in two phases. A workload starts with the revision that was serving, a
+//! custom resource with its controller paused, and a quota without its object counts. Once the rest of the
+//! site exists, they get their archived spec.
+//! In between they carry the restore annotation, so that a later attempt can
 //! resume.
 
 use http::Method;
@@ -43,6 +44,35 @@ pub fn pause_controller(key: &ObjectKey, body: &mut Value, restore: &str) {
     mark(body, restore);
 }
 
+/// Removes the limits of a ResourceQuota that could refuse objects of the backup. A quota can be lower than
+/// what a site already has. The limits on Pods stay, because controllers create Pods right away.
+pub fn lift_object_counts(body: &mut Value, restore: &str) {
+    let Some(limits) = body.pointer_mut("/spec/hard").and_then(Value::as_object_mut) else {
+        return;
+    };
+    let all = limits.len();
+    limits.retain(|resource, _| !counts_objects(resource));
+    if limits.len() < all {
+        mark(body, restore);
+    }
+}
+
+fn counts_objects(resource: &str) -> bool {
+    let name = resource.split('.').next().unwrap_or_default();
+    let core = [
+        "configmaps",
+        "persistentvolumeclaims",
+        "replicationcontrollers",
+        "resourcequotas",
+        "secrets",
+        "services",
+    ];
+    resource.starts_with("count/") && resource != "count/pods"
+        || core.contains(&name)
+        || resource == "requests.storage"
+        || resource.contains(".storageclass.storage.k8s.io/")
+}
+
 /// Returns what the second phase is waiting for, or `None` if it can start.
 pub fn waits_for(item: &Item, live: &Value) -> Option<String> {
     // The controller's first status write would overwrite the restored status.
@@ -78,6 +108,9 @@ fn second_phase_patch(desired: &DesiredObject<'_>, live: &Value, body: &Value) -
         if !body["spec"]["replicas"].is_null() {
             patch["spec"]["replicas"] = body["spec"]["replicas"].clone();
         }
+    }
+    if desired.key().is("", "ResourceQuota") {
+        patch["spec"]["hard"] = body["spec"]["hard"].clone();
     }
     if let Some((path, _)) = pause(desired.key()) {
         let paused = path.iter().fold(body, |field, step| &field[*step]);
@@ -190,6 +223,31 @@ mod tests {
             json!({"metadata": {"annotations": {"v": "2", "only": null}}, "spec": {"image": "2"}});
         assert_eq!(patch["spec"], json!({"replicas": 3, "template": expected}));
         assert!(patch["metadata"]["annotations"][names::ANNOTATION_RESTORE].is_null());
+    }
+
+    #[test]
+    fn a_quota_counts_objects_only_after_they_are_restored() {
+        let quota = |hard: &Value| json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q", "namespace": "acme"}, "spec": {"hard": hard}});
+        let of_pods = json!({"pods": "1", "count/pods": "1", "requests.cpu": "1", "requests.nvidia.com/gpu": "1"});
+        let mut all = of_pods.clone();
+        for resource in [
+            "count/deployments.apps",
+            "count/kafkas.x.io",
+            "services.nodeports",
+            "requests.storage",
+        ] {
+            all[resource] = json!("1");
+        }
+        let mut body = quota(&all);
+        lift_object_counts(&mut body, "r");
+        assert!(body["spec"]["hard"] == of_pods && is_unfinished(&body));
+        let archived = entry(&quota(&all));
+        let item = item(&archived);
+        let desired = DesiredObject::new(&item, archived, "acme");
+        assert_eq!(second_phase_patch(&desired, &body, &desired.body("r"))["spec"]["hard"], all);
+        let mut body = quota(&of_pods);
+        lift_object_counts(&mut body, "r");
+        assert_eq!(body, quota(&of_pods));
     }
 
     #[test]

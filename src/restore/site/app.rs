@@ -12,6 +12,7 @@ use super::attempt::{AttemptProgress, Interrupted, Preparation, Prepared};
 use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
 use super::prepare::holder_of_id;
+use super::readiness::finish_two_phase;
 use super::status::unmark;
 use super::{create, recreated, verify, volumes};
 use crate::api::{App, Reason, Site, VerifiedSite, names};
@@ -120,11 +121,11 @@ impl RestoreContext {
                 create::create(self, &writer, job, plan, Some(&seen), done, false).await?;
             progress.created = Some(created);
         }
-        let created = progress.created.clone().unwrap_or_default();
-        let mut verified = verify::verify(self, &writer, job, plan, &created).await?.ready()?;
+        let created = progress.created.get_or_insert_default();
+        finish_two_phase(self, &writer, job, plan, created, progress.wait_expired).await?;
+        let mut verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
         let failures =
-            [plan.index.unreadable.clone(), recreated::check(&writer, plan, &created).await?]
-                .concat();
+            [created.refused.clone(), recreated::check(&writer, plan, created).await?].concat();
         if !failures.is_empty() {
             return Err(Interrupted::Failed(failures));
         }

@@ -1,11 +1,13 @@
 //! Holds what the sites of one Restore share: access to the cluster and the backup store, the
 //! Restore's options, and common lookups.
 
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Resource, ResourceExt};
+use parking_lot::Mutex;
 
 use super::attempt::Interrupted;
 use super::namespaces::{self, NamespaceStates};
@@ -49,6 +51,8 @@ pub struct RestoreContext {
     pub accept_data_loss: bool,
     pub run_hooks: bool,
     pub reserved: ReservedVolumes,
+    /// When each cluster-scoped object that a site names was looked up, and whether it existed.
+    pub references: Arc<Mutex<HashMap<ObjectKey, (Instant, bool)>>>,
     pub data: RestoreData,
     pub movers: Option<Movers>,
 }
@@ -160,6 +164,7 @@ impl RestoreContext {
         };
         index.not_proved = reader.not_proved();
         index.drill_hooks = reader.drill_hooks();
+        index.drill_pods = reader.drill_pods();
         index.time = Some(time);
         (index.earlier, index.unreadable) = (earlier, unreadable);
         Ok((Plan::new(&job.site.name, Arc::new(index)), found))

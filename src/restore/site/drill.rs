@@ -10,19 +10,42 @@ use kube::Api;
 
 use super::attempt::{AttemptProgress, Interrupted, Preparation, Prepared};
 use super::context::RestoreContext;
+use super::readiness::finish_two_phase;
 use super::stage::SiteStage;
 use super::{create, verify};
 use crate::api::{DataSource, Reason, Restore, SiteDrill, VerifiedSite};
-use crate::cluster::create_if_absent;
-use crate::restore::archive::{Plan, isolation};
+use crate::cluster::objects::untyped::api_kind;
+use crate::cluster::{create_if_absent, describe};
+use crate::restore::archive::drill_pods::DrillPod;
+use crate::restore::archive::{Plan, isolation, notice};
 use crate::restore::job::{DrillHooks, Job};
-use crate::restore::objects::owners;
+use crate::restore::objects::outcome::is_transient;
+use crate::restore::objects::{ObjectWriter, owners};
 
 /// Removes the Site from the plan, because a drill never creates it.
 fn without_site(plan: &mut Plan) {
     let site = plan.index.site_key.clone();
     let keys = plan.items().map(|(key, _)| key).filter(|key| **key != site).cloned().collect();
     plan.restrict(keys);
+}
+
+/// Sends one Pod of each template as a dry run. A refusal fails the site if the workload was in service,
+/// and is a notice otherwise.
+async fn admit_pods(writer: &ObjectWriter<'_>, plan: &mut Plan) -> Result<(), Interrupted> {
+    let kind = api_kind("v1", "Pod", "pods", true);
+    let mut failures = vec![];
+    for DrillPod { workload: (key, api_version), namespace, pod, was_needed } in
+        &plan.index.drill_pods
+    {
+        let Err(error) = writer.dry_run_create(&kind, Some(namespace), pod).await else { continue };
+        let why = format!("its Pods would be refused: {}", describe(&error));
+        if is_transient(&error) {
+            return Err(Interrupted::Waiting(Reason::PodRefused, format!("{key}: {why}")));
+        }
+        let refusal = notice(&plan.name, key, api_version, Reason::PodRefused, why);
+        if *was_needed { &mut failures } else { &mut plan.notices }.push(refusal);
+    }
+    if failures.is_empty() { Ok(()) } else { Err(Interrupted::Failed(failures)) }
 }
 
 impl RestoreContext {
@@ -78,8 +101,10 @@ impl RestoreContext {
             self.stages.set(&job.name, SiteStage::Verifying);
         }
         let verifying = Instant::now();
-        let created = progress.created.clone().unwrap_or_default();
-        let verified = verify::verify(self, &writer, job, plan, &created).await?.ready()?;
+        let created = progress.created.get_or_insert_default();
+        finish_two_phase(self, &writer, job, plan, created, false).await?;
+        let verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
+        admit_pods(&writer, plan).await?;
         // Every Service in a drill gets new addresses and every PVC a new volume, so these notices are noise.
         let noise = [Reason::Reassigned, Reason::DiskMissing].map(Reason::as_str);
         plan.notices.retain(|notice| !noise.contains(&notice.reason.as_str()));

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use super::attempt::Interrupted;
 use crate::api::{DataSource, NotProved, PlanBackup, RestoreData, Time};
 use crate::cluster::objects::key::ObjectKey;
+use crate::restore::archive::drill_pods::DrillPod;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::storage_classes;
 use crate::restore::job::{DrillHooks, Earlier, Job};
@@ -108,6 +109,11 @@ impl<'a> JobReader<'a> {
     /// Returns the hooks that a drill runs, or `None` if the job is not a drill.
     pub fn drill_hooks(&self) -> Option<DrillHooks> {
         self.drill.as_ref().and_then(DrillTransform::hooks)
+    }
+
+    /// Returns the Pods that a drill tests against admission.
+    pub fn drill_pods(&self) -> Vec<DrillPod> {
+        self.drill.as_ref().map(|drill| drill.pods.clone()).unwrap_or_default()
     }
 
     /// Returns what a drill has skipped or changed so far.

@@ -265,6 +265,13 @@ impl RestoreContext {
                 status["lastBackup"] =
                     json!({ "name": name, "verifiedTime": time, "objects": objects });
             }
+            // The objects were just read back, which saves the Site controller a count and a write.
+            if live.status.as_ref().is_none_or(|status| status.inventory.is_none())
+                && let Some(index) = index.filter(|it| it.items.len() as i64 == verified.objects)
+                && let Some(inventory) = index.inventory(self.cluster.now())
+            {
+                status["inventory"] = json!(inventory);
+            }
             write_status(&self.sites(), &live, status).await?;
             unmark(&self.sites(), &live).await?;
         }

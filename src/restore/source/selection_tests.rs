@@ -39,7 +39,11 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,
-        contents: Some(Contents { apps: apps.to_vec(), kinds: vec![certificate] }),
+        contents: Some(Contents {
+            references: vec![],
+            apps: apps.to_vec(),
+            kinds: vec![certificate],
+        }),
     }
 }
 
@@ -200,7 +204,8 @@ fn reports_unreadable_catalogue_entries() {
     assert_eq!(reasons(&choice.failures), ["CatalogueEntryRefused"]);
     assert_eq!(choice.failures[0].object.as_deref(), Some("sites/s-2/b.json"));
     // The entry is reported only if an App was not found, because it may hide that App.
-    all.entries[0].contents = Some(Contents { apps: vec![app("a-1", "shop")], kinds: vec![] });
+    all.entries[0].contents =
+        Some(Contents { references: vec![], apps: vec![app("a-1", "shop")], kinds: vec![] });
     let apps = |id: &str| apps(&ids(&[id]), None, &all, &HashMap::new());
     assert_eq!(apps("a-1").failures, []);
     assert_eq!(reasons(&apps("a-2").failures), ["UnknownId", "CatalogueEntryRefused"]);

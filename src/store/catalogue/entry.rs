@@ -124,6 +124,19 @@ pub struct Contents {
     /// The kinds of the objects, except core kinds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<CataloguedKind>,
+    /// The cluster-scoped objects that the site depends on. Empty in entries from older versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub references: Vec<CataloguedReference>,
+}
+
+/// A cluster-scoped object that an object of the site names, or a ClusterRoleBinding for its
+/// ServiceAccounts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CataloguedReference {
+    /// The key of the cluster-scoped object, for example `PriorityClass.scheduling.k8s.io/high`.
+    pub object: String,
+    /// The key of one object of the site that needs it.
+    pub by: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -271,7 +271,7 @@ async fn held_and_cancelled(stage: &TestCluster) {
         ("/namespaces/0/name", json!("acme")),
         ("/disks/0/claim", json!("acme/data-run-0")),
         ("/disks/1/claim", json!("acme/data-wiki-db-0")),
-        ("/runsOn", json!(["StatefulSet/acme/run"])),
+        ("/runsOn", json!(["ConfigMap/acme/wiki"])),
     ] {
         assert_eq!(entity.pointer(field), Some(&value), "{field} of {entity}");
     }

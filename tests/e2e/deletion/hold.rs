@@ -275,7 +275,7 @@ async fn held_and_cancelled(stage: &TestCluster) {
         disks.len() == 16 && disks.iter().all(|d| d["protection"] == "RetainedDisk"),
         "{entity}"
     );
-    assert_eq!(entity["runsOn"], json!(["Deployment/acme/ruled", "DaemonSet/acme/agent"]));
+    assert_eq!(entity["runsOn"], json!(["ConfigMap/acme/ruler", "DaemonSet/acme/agent"]));
     assert_eq!(entity["scratch"], json!(["Deployment/acme/web"]));
     let backup = entity["backup"]["name"].as_str().expect("a backup").to_owned();
     let backup = stage.admin.get(&format!("bkp {backup}"));

@@ -37,7 +37,7 @@ spec:
       message: it must be suspended
     - expression: \"request.resource.resource != 'services' || (object.spec.type in ['ClusterIP', 'ExternalName'] && !has(object.spec.externalIPs))\"
       message: it must not accept external traffic
-    - expression: \"!(request.resource.resource in ['pods', 'daemonsets', 'ingresses', 'persistentvolumeclaims', 'databases', 'apps'])\"
+    - expression: \"request.dryRun || !(request.resource.resource in ['pods', 'daemonsets', 'ingresses', 'persistentvolumeclaims', 'databases', 'apps'])\"
       message: this kind has side effects
     - expression: \"!has(object.metadata.annotations) || !object.metadata.annotations.exists(key, key.startsWith('replicator.example/'))\"
       message: it must not be replicated
@@ -322,7 +322,11 @@ impl Fixture {
         let scratch = |r: &&AuditRecord| r.namespace.starts_with("drill-");
         let pods =
             log.iter().filter(scratch).filter(|r| r.resource == "pods" && r.verb == "create");
-        assert_eq!(pods.count(), 0, "Pods were created in scratch namespaces");
+        assert_eq!(
+            pods.filter(|r| !r.dry_run).count(),
+            0,
+            "Pods were created in scratch namespaces"
+        );
     }
 
     fn scheduled_drills(&self) {

@@ -1,5 +1,5 @@
-//! One custom resource that owns external data: how a hold marks it, and how a release reverts
-//! that. Pure.
+//! One custom resource that owns external data or can be paused: how a hold marks it, and how a release
+//! reverts that. Pure.
 
 use serde_json::{Value, json};
 
@@ -7,6 +7,7 @@ use crate::cluster::ObjectVersion;
 use crate::cluster::objects::external::Mechanism;
 use crate::cluster::objects::hold_record::{Mark, OriginalState, merge};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::pause::pause_setting;
 use crate::hold::workload::{Edit, EditWithEvent, MAX_REAPPLIES, changed_while_held};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -17,9 +18,12 @@ pub struct ExternalObject {
     pub precondition: ObjectVersion,
     /// The live object without its status and field owners.
     pub value: Value,
+    /// The settings that retain its external data. Empty if it has none.
     pub mechanisms: Vec<Mechanism>,
     /// Why a dry run of the marks failed.
     pub refused: Option<String>,
+    /// Whether a dry run of the pause failed.
+    pub pause_refused: bool,
     /// How often the record of the hold disappeared. Replacing the object resets the count in the
     /// record.
     pub records_lost: u32,
@@ -44,6 +48,7 @@ impl ExternalObject {
             value: live,
             mechanisms,
             refused: None,
+            pause_refused: false,
             records_lost: 0,
         })
     }
@@ -74,9 +79,14 @@ impl ExternalObject {
         Some(format!("{} cannot be set to {} ({why})", mark.path.join("."), mark.set))
     }
 
-    fn why_unmarkable(&self) -> Option<String> {
+    /// How often another client has reverted the hold, if a mark is missing now.
+    fn reverts(&self) -> u32 {
         let recorded = OriginalState::of(&self.value).map_or(0, |r| r.again.saturating_add(1));
-        let reverts = recorded.saturating_add(self.records_lost);
+        recorded.saturating_add(self.records_lost)
+    }
+
+    fn why_unmarkable(&self) -> Option<String> {
+        let reverts = self.reverts();
         let contested = reverts > MAX_REAPPLIES && !self.missing_in(&self.value).is_empty();
         self.refused
             .clone()
@@ -93,7 +103,41 @@ impl ExternalObject {
             return None;
         }
         let reverted = before.is_some() && !missing.is_empty();
-        let mut record = before.unwrap_or_default();
+        Some(self.mark(missing, reverted, request_uid))
+    }
+
+    fn pause_setting(&self) -> Option<Mechanism> {
+        pause_setting(&self.key.group, &self.key.kind)
+    }
+
+    /// Whether its Pods stop during the hold, as far as that is known in advance.
+    pub(crate) fn can_pause(&self) -> bool {
+        self.pause_setting().is_some() && !self.pause_refused
+    }
+
+    /// The mark that would pause this version of the object, unless it is paused.
+    pub(crate) fn missing_pause_in(&self, version: &Value) -> Option<Mark> {
+        self.pause_setting()?.missing(version)
+    }
+
+    /// The write that pauses it, if one is needed and possible.
+    pub(crate) fn pause(&self, request_uid: &str) -> Option<Edit> {
+        let mark = self.missing_pause_in(&self.value)?;
+        let is_possible = !self.pause_refused && self.reverts() <= MAX_REAPPLIES;
+        is_possible.then(|| self.mark(vec![mark], self.is_paused_by(request_uid), request_uid))
+    }
+
+    /// Whether this request has paused it.
+    pub(crate) fn is_paused_by(&self, request_uid: &str) -> bool {
+        let path = self.pause_setting().and_then(|setting| setting.path());
+        OriginalState::of(&self.value).is_some_and(|record| {
+            record.requests.iter().any(|other| other == request_uid)
+                && record.marks.iter().any(|mark| Some(&mark.path) == path.as_ref())
+        })
+    }
+
+    fn mark(&self, missing: Vec<Mark>, reverted: bool, request_uid: &str) -> Edit {
+        let mut record = OriginalState::of(&self.value).unwrap_or_default();
         record.uid.clone_from(&self.precondition.uid);
         record.again = record.again.saturating_add(u32::from(reverted));
         record.requests.retain(|other| other != request_uid);
@@ -104,7 +148,7 @@ impl ExternalObject {
             record.marks.retain(|old| old.path != mark.path);
             record.marks.push(mark);
         }
-        Some(self.edit(fields, Some(&record)))
+        self.edit(fields, Some(&record))
     }
 
     /// The write that removes this request's marks. An object that is being deleted keeps them,
@@ -120,7 +164,9 @@ impl ExternalObject {
             return Some((self.edit(json!({}), Some(&record)), None));
         }
         // Tenants can write the record, so only the settings of this kind are reverted.
-        let paths: Vec<Vec<String>> = self.mechanisms.iter().filter_map(Mechanism::path).collect();
+        let pause = self.pause_setting();
+        let paths: Vec<_> =
+            self.mechanisms.iter().chain(&pause).filter_map(Mechanism::path).collect();
         let marks = record.marks.into_iter().filter(|mark| paths.contains(&mark.path)).collect();
         let put_back = OriginalState { marks, ..OriginalState::default() }.revert(&self.value);
         let event = changed_while_held(&self.key.to_string(), &put_back.changed);

@@ -1,6 +1,6 @@
 //! Which external resources a purge of an entity could destroy. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::object::ExternalObject;
 use crate::api::{AppliedObject, ExternalResource, PlanEntity};
@@ -13,7 +13,8 @@ impl<'a> LiveEntity<'a> {
     /// be deleted with it: owner chains are not followed, and operators also delete objects they do
     /// not own.
     pub(crate) fn external(self) -> Vec<&'a ExternalObject> {
-        let all = self.external_nearby();
+        let mut all = self.external_nearby();
+        all.retain(|object| !object.mechanisms.is_empty());
         let Self::App(app, _) = self else { return all };
         if all.is_empty() {
             return all;
@@ -29,6 +30,23 @@ impl<'a> LiveEntity<'a> {
             in_doubt || self.owns(object)
         };
         all.into_iter().filter(may_be_deleted).collect()
+    }
+
+    /// The custom resources that its hold pauses. An object that another one controls is left to that one.
+    pub(crate) fn pausable(self) -> Vec<&'a ExternalObject> {
+        let mut all = self.external_nearby();
+        // The hold cannot change a StatefulSet that an operator controls.
+        let would_delete_claims = |uid: &String| {
+            self.site().held.iter().any(|held| held.owners.contains(uid) && !held.keeps_claims())
+        };
+        all.retain(|it| {
+            it.can_pause() && self.owns(it) && !would_delete_claims(&it.precondition.uid)
+        });
+        let uids: BTreeSet<&str> =
+            all.iter().map(|object| object.precondition.uid.as_str()).collect();
+        all.into_iter()
+            .filter(|object| !object.owners().any(|owner| uids.contains(owner)))
+            .collect()
     }
 
     /// The external resources whose marks its release reverts. After another App in the namespace
@@ -52,6 +70,7 @@ impl<'a> LiveEntity<'a> {
         for object in self.external() {
             all.insert(object.key.to_string(), object.obstacle().is_none());
         }
+        entity.paused = entity.paused.max(count(self.pausable().len()));
         entity.external_count = entity.external_count.max(count(all.len()));
         let listed = |(object, retainable)| ExternalResource { object, retainable };
         entity.external = all.into_iter().map(listed).collect();

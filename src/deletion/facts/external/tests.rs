@@ -223,3 +223,52 @@ fn an_app_protects_what_may_be_deleted_with_it() {
     assert_eq!(names(live.external()), ["mu-wiki", "child", "grandchild"]);
     assert_eq!(names(live.external_to_release(true)), ["mu-wiki", "child"]);
 }
+
+fn pausable(name: &str, extra: Value) -> ExternalObject {
+    let mut live = json!({ "kind": "Cluster" });
+    merge(&mut live, extra);
+    object("postgresql.cnpg.io", name, live)
+}
+
+#[test]
+fn a_pause_and_a_retention_mark_on_one_object_are_both_reverted() {
+    let retain =
+        Mechanism::Setting { path: vec!["spec".into(), "keep".into()], values: vec![json!(true)] };
+    let mut both = ExternalObject { mechanisms: vec![retain], ..pausable("db", json!({})) };
+    let before = canonical_form(both.value.clone());
+    mark(&mut both, "r");
+    let pause = both.pause("r").expect("a pause");
+    apply_patch(&mut both.value, &pause.patch);
+    assert!(is_retained(&both) && both.is_paused_by("r") && both.pause("r").is_none());
+    assert_eq!(canonical_form(both.value.clone()), before, "a backup has neither mark");
+    release(&mut both, "r");
+    assert!(!both.has_record());
+    assert_eq!(canonical_form(both.value), before);
+}
+
+#[test]
+fn a_contested_pause_is_given_up() {
+    let mut contested = pausable("db", json!({}));
+    let pause_and_revert = |_: &u32| {
+        let Some(edit) = contested.pause("r") else { return false };
+        apply_patch(&mut contested.value, &edit.patch);
+        contested.value["metadata"]["annotations"]["cnpg.io/hibernation"] = json!("off");
+        true
+    };
+    assert_eq!((0..10).take_while(pause_and_revert).count(), 4);
+}
+
+#[test]
+fn an_object_is_not_paused_if_that_would_delete_claims_or_fight_its_owner() {
+    let mut facts = facts(&["a"]);
+    let child = pausable("child", json!({ "metadata": { "ownerReferences": [{ "uid": "db" }] } }));
+    let policy = json!({ "persistentVolumeClaimRetentionPolicy": { "whenScaled": "Delete" } });
+    let mut set = crate::hold::fixtures::workload("StatefulSet", "a", "cache", policy);
+    set.owners = vec!["cache".into()];
+    let site = facts.site_mut("a");
+    site.external = vec![pausable("db", json!({})), pausable("cache", json!({})), child];
+    site.held.push(set);
+    let live = crate::deletion::facts::entity::LiveEntity::Site(site);
+    assert_eq!(live.pausable().iter().map(|it| &*it.key.name).collect::<Vec<_>>(), ["db"]);
+    assert!(live.external().is_empty(), "they own no external data");
+}

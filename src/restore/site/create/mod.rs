@@ -5,6 +5,7 @@
 //! `managedFields` that had to wait for other objects. Both send their writes through a `Pool`, which
 //! hands each outcome to `Results`. The policy decides what an outcome means for the site.
 
+mod follow_up;
 mod inputs;
 mod object_pass;
 mod owner_pass;
@@ -43,5 +44,8 @@ pub async fn create(
     let mut results = Results::new(inputs, done, wait_expired);
     object_pass::run(inputs, &mut results).await?;
     owner_pass::run(inputs, &mut results).await?;
-    results.finish()
+    let mut created = results.finish()?;
+    let late = follow_up::briefly_without_status(inputs, &created);
+    created.notices.extend(follow_up::missing_references(inputs).await?.into_iter().chain(late));
+    Ok(created)
 }

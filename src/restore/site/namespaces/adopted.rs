@@ -90,8 +90,9 @@ fn is_expected(object: &Collected, plan: &Plan) -> bool {
     if key.is("", "ServiceAccount") && key.name == "default" && is_default_object(&object.form) {
         return true;
     }
-    // Accept the site's Apps, and objects that match the backup exactly.
+    // Accept the site's Apps, and objects that match the backup in all that their author chose.
     let id = app_id(&object.form);
     (id.is_some() && plan.item(key).is_some_and(|item| item.id == id))
+        || plan.item(key).is_some_and(|item| item.matches_except_for_addresses(&object.form))
         || plan.is_equal(key, object.form.clone(), false)
 }

@@ -47,6 +47,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         movers: None,
         run_hooks: true,
         reserved: Default::default(),
+        references: Default::default(),
         cluster: Context::new(client.clone()),
         store: Store::over(Arc::new(InMemory::new()), "memory:///"),
         restore: "r".to_owned(),

@@ -1,0 +1,85 @@
+//! Collects the contents of a catalogue entry: the Apps in the archive, and the kinds and cluster-scoped
+//! objects that a cluster must have to restore it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::api::names;
+use crate::cluster::objects::discovery::Kinds;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::references::to_cluster_scoped;
+use crate::cluster::objects::site_objects::Collected;
+use crate::cluster::{Context, Result};
+use crate::store::{CataloguedApp, CataloguedKind, CataloguedReference, Contents};
+
+/// The maximum number of named objects, and of bindings, in one entry.
+const MAX_REFERENCES: usize = 200;
+const BINDING: &str = "ClusterRoleBinding.rbac.authorization.k8s.io/";
+
+#[derive(Default)]
+pub struct Inventory {
+    apps: Vec<CataloguedApp>,
+    kinds: BTreeSet<CataloguedKind>,
+    /// Each cluster-scoped object that is named, and the first object that names it.
+    references: BTreeMap<ObjectKey, String>,
+}
+
+impl Inventory {
+    pub fn add(&mut self, object: &Collected, kinds: &Kinds) {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        if object.key.is(names::GROUP, "App") {
+            self.apps.push(CataloguedApp {
+                id: text(&object.form["spec"]["id"]),
+                namespace: object.key.namespace.clone().unwrap_or_default(),
+                name: object.key.name.clone(),
+            });
+        }
+        let group_of_kind = |kind: &str, group: Option<&str>| {
+            Some(kinds.find_cluster_scoped(kind, group)?.resource.group.clone())
+        };
+        for named in to_cluster_scoped(&object.form, group_of_kind) {
+            self.references.entry(named).or_insert_with(|| object.key.to_string());
+        }
+        // Every cluster serves the core group and groups without a domain, such as `apps`.
+        if !object.key.group.contains('.') || object.key.group == names::GROUP {
+            return;
+        }
+        let (api_version, kind) = (text(&object.form["apiVersion"]), text(&object.form["kind"]));
+        if let Some(served) = kinds.find(&api_version, &kind) {
+            let crd = format!("{}.{}", served.resource.plural, served.resource.group);
+            self.kinds.insert(CataloguedKind { api_version, kind, crd });
+        }
+    }
+
+    pub fn finish(self) -> Contents {
+        let references = self.references.into_iter().take(MAX_REFERENCES);
+        let references =
+            references.map(|(key, by)| CataloguedReference { object: key.to_string(), by });
+        Contents {
+            apps: self.apps,
+            kinds: self.kinds.into_iter().collect(),
+            references: references.collect(),
+        }
+    }
+}
+
+/// Replaces the recorded ClusterRoleBindings. They can change while the site itself is unchanged.
+pub async fn record_bindings(
+    ctx: &Context,
+    namespaces: &[String],
+    contents: &mut Contents,
+) -> Result<()> {
+    let all = ctx.bindings.by_namespace(&ctx.client).await?;
+    let of_namespace = |namespace: &String| {
+        let by = ObjectKey::new("", "Namespace", None, namespace).to_string();
+        let names = all.get(namespace).into_iter().flatten();
+        names.map(move |name| CataloguedReference {
+            object: format!("{BINDING}{name}"),
+            by: by.clone(),
+        })
+    };
+    contents.references.retain(|reference| !reference.object.starts_with(BINDING));
+    contents.references.extend(namespaces.iter().flat_map(of_namespace).take(MAX_REFERENCES));
+    Ok(())
+}

@@ -1,0 +1,16 @@
+//! Running Pods, grouped by their controller. Pure.
+
+/// The running Pods of one controller, or one Pod without a controller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PodGroup {
+    /// The top owner, as `Kind/namespace/name`.
+    pub top_owner: String,
+    /// The UIDs of the owners, the top owner last.
+    pub owners: Vec<String>,
+}
+
+impl PodGroup {
+    pub(super) fn is_of(&self, uid: &str) -> bool {
+        self.owners.iter().any(|owner| owner == uid)
+    }
+}
