@@ -412,7 +412,10 @@ async fn restore_app(stage: &TestCluster, before: &Snapshot) {
     expect("volume of the dependent StatefulSet", "disk-run", &claim["spec"]["volumeName"], &claim);
     let secret = stage.admin.get("secret run -n acme");
     expect("value changed after the first backup", "Yg==", &secret["data"]["key"], &secret);
-    assert!(live["status"]["notices"].is_null(), "{}", live["status"]);
+    // The static volumes name a StorageClass that does not exist.
+    for notice in live["status"]["notices"].as_array().into_iter().flatten() {
+        assert_eq!(notice["reason"], "ReferenceMissing", "{notice}");
+    }
     let foreign = ["ConfigMap/acme/foreign", "Secret/acme/run"];
     before.without(&foreign).expect_equal(&now.without(&foreign), "after restoring the App");
     for key in PURGED.iter().chain(&GARBAGE_COLLECTED) {
