@@ -82,22 +82,23 @@ async fn follows_the_schedule(client: &Client) {
     let bad = wait_for_schedule(client, "bad", &["False InvalidSchedule"]).await;
     assert_eq!(bad.status.unwrap().next_backup_time, None);
     let api: Api<Site> = Api::all(client.clone());
-    let zone = Patch::Merge(
-        json!({"spec": {"backup": {"schedule": "0 3 * * *", "timeZone": "Mars/Olympus"}}}),
-    );
+    let daily = distant_schedule();
+    let zone =
+        Patch::Merge(json!({"spec": {"backup": {"schedule": daily, "timeZone": "Mars/Olympus"}}}));
     api.patch("bad", &PatchParams::default(), &zone).await.unwrap();
     let bad_zone =
         wait_for_schedule(client, "bad", &["False InvalidSchedule", "spec.backup.timeZone"]).await;
     assert_eq!(bad_zone.status.unwrap().next_backup_time, None);
     let valid_zone = Patch::Merge(json!({"spec": {"backup": {"timeZone": "Europe/Berlin"}}}));
     api.patch("bad", &PatchParams::default(), &valid_zone).await.unwrap();
-    let good =
-        wait_for_schedule(client, "bad", &["True Scheduled", "0 3 * * *", "Europe/Berlin"]).await;
+    let good = wait_for_schedule(client, "bad", &["True Scheduled", &daily, "Europe/Berlin"]).await;
     let created = good.creation_timestamp().map(|t| Time::from(&t)).unwrap();
     assert!(good.status.unwrap().next_backup_time.unwrap() > created);
 
     // After many missed slots only one backup runs, and only when the Site is Active.
-    site(client, "late", json!({"schedule": "@hourly", "keepSeconds": 7200})).await;
+    // The slots are half an hour away in both directions, so none becomes due during the test.
+    let hourly = format!("{} * * * *", (Utc::now().minute() + 30) % 60);
+    site(client, "late", json!({"schedule": hourly, "keepSeconds": 7200})).await;
     set_status(client, "late", json!({"state": "PendingDeletion", "lastScheduleTime": LONG_AGO}))
         .await;
     wait_for_schedule(client, "late", &["False EntityNotActive", "PendingDeletion"]).await;
@@ -111,8 +112,9 @@ async fn follows_the_schedule(client: &Client) {
     let kept = backup.spec.keep_until_time.unwrap().seconds_since(created);
     assert!((7190..=7210).contains(&kept), "{kept}");
     let (last, next) = (status.last_schedule_time.unwrap(), status.next_backup_time.unwrap());
-    assert!(created.seconds_since(last) < 3700, "{last}");
-    assert!(next > created && next.seconds_since(created) < 3600 + 360, "{next}");
+    assert!((1800..3600).contains(&created.seconds_since(last)), "{last} for {created}");
+    // The Site's jitter delays the next slot by up to a tenth of the interval.
+    assert!((3600..3960).contains(&next.seconds_since(last)), "{next} after {last}");
 
     // Simulate a crash or a leader change before the status write. No second Backup may be created.
     set_status(client, "late", json!({"lastScheduleTime": LONG_AGO})).await;
