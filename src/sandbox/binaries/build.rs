@@ -17,6 +17,10 @@ use crate::sandbox::progress::{Progress, Step};
 /// number predicts the compile time.
 const STALE: &str = "{{if .Stale}}{{.ImportPath}} {{len .Deps}}{{end}}";
 
+/// Turns off optimization for the libraries of Kubernetes. They are most of kwok, which needs little CPU.
+const UNOPTIMIZED_CLIENTS: [&str; 2] =
+    ["-gcflags=k8s.io/...=-dwarf=false -N -l", "-gcflags=sigs.k8s.io/...=-dwarf=false -N -l"];
+
 /// Builds the binaries that neither `prebuilt` nor the machine provides.
 pub(super) fn build(
     folder: &Path,
@@ -92,8 +96,10 @@ fn compile(go: &Go, module: &Path, lock: &File, programs: &[Program]) -> Result<
     let names: Vec<&str> = programs.iter().map(|program| program.name()).collect();
     let mut step = Progress::Visible
         .step(&format!("building {} from source (first start only)", names.join(", ")));
+    let has_server = programs.iter().any(|program| Program::SERVERS.contains(program));
+    let flags = [&COMPILE_FLAGS[..], if has_server { &[] } else { &UNOPTIMIZED_CLIENTS }].concat();
     let mut modules = 0;
-    let list = [&["list", "-deps", "-f", STALE][..], &COMPILE_FLAGS, &packages].concat();
+    let list = [&["list", "-deps", "-f", STALE][..], &flags, &packages].concat();
     let stale = go.run(module, lock, &list, |line| {
         modules += usize::from(line.starts_with("go: downloading"));
         step.update(&format!("downloading sources: {modules} modules"));
@@ -101,8 +107,7 @@ fn compile(go: &Go, module: &Path, lock: &File, programs: &[Program]) -> Result<
 
     let mut work = BuildProgress::new(&stale);
     let build =
-        [&["build", "-v", "-ldflags", LDFLAGS, "-o", "bin/"][..], &COMPILE_FLAGS, &packages]
-            .concat();
+        [&["build", "-v", "-ldflags", LDFLAGS, "-o", "bin/"][..], &flags, &packages].concat();
     go.run(module, lock, &build, |line| work.built(line, &mut step))?;
     step.done("built the control plane");
     Ok(())
