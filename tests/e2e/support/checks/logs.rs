@@ -19,18 +19,31 @@ static SCANNED: Mutex<BTreeMap<PathBuf, u64>> = Mutex::new(BTreeMap::new());
 
 pub fn check(sandbox: &Path) -> Findings {
     let mut found = Findings::new();
-    for dir in [sandbox.to_owned(), sandbox.join("logs")] {
-        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if !name.ends_with(".log") || CONTROL_PLANE.iter().any(|of| name.starts_with(of)) {
-                continue;
-            }
-            let panic = first_panic(&entry.path());
-            let problem = panic.unwrap_or_else(|error| Some(format!("cannot be read: {error}")));
-            found.extend(problem.map(|problem| (format!("log {name}"), problem)));
-        }
+    for log in operator_logs(sandbox) {
+        let name = log.file_name().unwrap_or_default().display();
+        let panic = first_panic(&log);
+        let problem = panic.unwrap_or_else(|error| Some(format!("cannot be read: {error}")));
+        found.extend(problem.map(|problem| (format!("log {name}"), problem)));
     }
     found
+}
+
+/// Returns the last lines of the newest operator log. A failed test deletes its sandbox and logs.
+pub fn newest_lines(sandbox: &Path) -> String {
+    let newest =
+        operator_logs(sandbox).max_by_key(|log| log.metadata().and_then(|it| it.modified()).ok());
+    let text = newest.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
+    let lines: Vec<&str> = text.lines().collect();
+    lines[lines.len().saturating_sub(EXCERPT_LINES)..].join("\n")
+}
+
+fn operator_logs(sandbox: &Path) -> impl Iterator<Item = PathBuf> {
+    let dirs = [sandbox.to_owned(), sandbox.join("logs")].into_iter();
+    dirs.flat_map(fs::read_dir).flatten().flatten().filter_map(|entry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_control_plane = CONTROL_PLANE.iter().any(|of| name.starts_with(of));
+        (name.ends_with(".log") && !is_control_plane).then(|| entry.path())
+    })
 }
 
 fn first_panic(log: &Path) -> io::Result<Option<String>> {

@@ -22,7 +22,7 @@ use crate::support::user::{Detail, Session, WAIT_TIMEOUT};
 pub mod archive;
 mod backups;
 pub mod keys;
-mod logs;
+pub mod logs;
 mod objects;
 mod operator;
 mod restores;

@@ -45,8 +45,10 @@ impl User {
             }
             assert!(
                 started.elapsed() < timeout,
-                "{what}: expected {expected} within {timeout:?}; found: {} {error}",
+                "{what}: expected {expected} within {timeout:?}; found: {} {error}\n\
+                 the operator's log ends with:\n{}",
                 brief(&live),
+                crate::support::checks::logs::newest_lines(&self.sandbox_dir),
             );
             // Do not accept a state that is reached after the timeout.
             let remaining = timeout.saturating_sub(started.elapsed());
