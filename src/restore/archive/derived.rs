@@ -42,7 +42,7 @@ impl Derived {
             || is_ephemeral(&object)
             || key.is("apps", "ControllerRevision")
             || key.is("apps", "ReplicaSet") && object["spec"]["replicas"] == 0
-            || owner.is_none() && !key.is("", "ConfigMap")
+            || owner.is_none()
             || Live::of(entry).is_some_and(|live| live.metadata.deletion_timestamp.is_some());
         let expectation = match (is_history, key.is("", "Pod") && entry.state == ObjectState::Ready)
         {

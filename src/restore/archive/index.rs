@@ -241,6 +241,11 @@ impl IndexBuilder {
     /// controller.
     fn add_derived(&mut self, entry: &RawEntry) {
         let key = &entry.key;
+        // This is the cluster's CA certificate, not the tenant's. Kubernetes publishes it with one
+        // worker, which lags behind a fleet restore. Pods that mount it are awaited anyway.
+        if key.is("", "ConfigMap") {
+            return;
+        }
         let derived = Derived::of(entry, self.api_version(entry.api_version()));
         self.index.derived.insert(key.clone(), derived);
         let service = match key.kind.as_str() {
@@ -406,6 +411,18 @@ mod tests {
         let mut other = plain;
         other["data"] = json!({});
         assert!(!b.matches_entry(&fixtures::entry(&other)));
+    }
+
+    #[test]
+    fn waits_for_derived_objects_but_not_for_the_ca_certificate() {
+        let endpoints = json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "web", "namespace": "acme"}});
+        let mut indexing = fixtures::indexing(&[site()]);
+        for object in [map("kube-root-ca.crt", json!([])), endpoints] {
+            indexing.add(&RawEntry { derived: true, ..fixtures::entry(&object) });
+        }
+        let index = indexing.finish().unwrap();
+        assert_eq!(index.derived.keys().map(|key| &*key.name).collect::<Vec<_>>(), ["web"]);
+        assert_eq!(index.items.len(), 1, "only the Site is created");
     }
 
     #[test]
