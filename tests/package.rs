@@ -108,7 +108,7 @@ fn expect_working_binary(binary: &Path) {
 }
 
 #[test]
-#[ignore = "recompiles the binary and runs the demo: cargo test-all"]
+#[ignore = "cargo test-all packaging"]
 fn works_when_installed_from_the_package() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let packed = dir.path().join("packed");
@@ -126,7 +126,7 @@ fn works_when_installed_from_the_package() {
 }
 
 #[test]
-#[ignore = "recompiles the binary and runs the demo: cargo test-all"]
+#[ignore = "cargo test-all packaging"]
 fn works_when_installed_from_the_repository() {
     if !Path::new(ROOT).join(".git").exists() {
         println!("SKIPPED: not a Git checkout");

@@ -99,6 +99,7 @@ fn quiet_times_the_minimum_interval_and_the_rate_limit_delay_messages() {
 }
 
 #[test]
+#[ignore = "cargo test-all operations"]
 fn notifies_ten_thousand_tenants_within_the_rate_limit() {
     let site = |n: usize| {
         let (name, restore) = (

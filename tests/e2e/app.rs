@@ -127,6 +127,7 @@ fn objects(live: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn app_applies_manifests_and_reports_its_status() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     sandbox.install().await.expect("install Reprieve");

@@ -227,6 +227,7 @@ fn waits_for_an_unavailable_api_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn invalid_input_is_reported_and_changes_nothing() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     waits_for_missing_crds(&sandbox);

@@ -20,6 +20,7 @@ fn expect_line(transcript: &str, facts: &[&str]) {
 }
 
 #[test]
+#[ignore = "cargo test-all operations"]
 fn demo_passes_its_checks_and_cleans_up() {
     // Without the pinned control plane, the demo would download another version.
     binaries::locate(Progress::Quiet).expect("a control plane");
@@ -74,7 +75,7 @@ fn demo_passes_its_checks_and_cleans_up() {
 }
 
 #[test]
-#[ignore = "slow: cargo test-all"]
+#[ignore = "cargo test-all restore"]
 fn worst_day_demo_restores_the_whole_fleet() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let record = dir.path().join("worst-day.md");

@@ -168,6 +168,7 @@ fn recording_failures(program: &Path) -> String {
 }
 
 #[test]
+#[ignore = "cargo test-all operations"]
 fn standalone_pages_run() {
     if let Some(reason) = binaries::unavailable() {
         reprieve::sandbox::skipped(&reason);
@@ -207,6 +208,7 @@ impl Drop for Cluster<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn commands_run_in_a_shared_cluster() {
     let Some(cluster) = TestCluster::start().await else { return };
     let TestCluster { sandbox, operator, admin, alice, .. } = &cluster;

@@ -156,6 +156,7 @@ fn each_fault_ends_in_a_failure_that_names_its_cause() -> std::io::Result<()> {
 }
 
 #[test]
+#[ignore = "cargo test-all operations"]
 fn a_copy_outlasts_an_outage_of_the_store_or_the_gateway() -> std::io::Result<()> {
     let Some((mut gateway, source)) = start() else { return Ok(()) };
     let packs = gateway.files("acme").join("data");

@@ -104,6 +104,7 @@ impl Drop for Terminal {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn nothing_happens_until_the_requester_confirms() {
     if !Terminal::is_available() {
         reprieve::sandbox::skipped("script from util-linux is not installed");

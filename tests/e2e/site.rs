@@ -98,6 +98,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn site_manages_namespaces_and_reports_its_status() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     sandbox.install().await.expect("install Reprieve");

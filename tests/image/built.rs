@@ -38,7 +38,7 @@ fn auditable() -> PathBuf {
 }
 
 #[test]
-#[ignore = "release build, 7 to 18 minutes on 2 cores: cargo test-all"]
+#[ignore = "cargo test-all packaging"]
 fn cargo_image_packages_the_operator() {
     let path = std::env::var("PATH").expect("PATH is set");
     let path = format!("{}:{path}", auditable().display());

@@ -203,6 +203,7 @@ fn rejects_unsuitable_binaries() {
 }
 
 #[test]
+#[ignore = "cargo test-all operations"]
 fn image_contains_the_pinned_restic() {
     let small = SmallBinary::build();
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_reprieve"));

@@ -129,6 +129,7 @@ fn two_operators(kinds: &'static [Fault]) -> Scope {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn two_operators_are_safe_with_a_fault() {
     const KINDS: &[Fault] =
         &[Fault::Cancel, Fault::Alert(AlertState::Fires), Fault::Recreate, Fault::GuardOff];
@@ -149,31 +150,32 @@ fn cancellation_is_safe_at_every_point_of_a_purge() {
 }
 
 #[test]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all model"]
 fn tolerates_request_faults() {
     assert_holds(faulty("people", REQUEST_FAULTS));
 }
 
 #[test]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all model"]
 fn tolerates_environment_faults() {
     assert_holds(Scope { ticks: 3, ..faulty("around", ENVIRONMENT_FAULTS) });
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn tolerates_clock_skew() {
     assert_holds(faulty("clocks", CLOCKS));
     assert_holds(faulty("the API server's clock", API_CLOCK));
 }
 
 #[test]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all model"]
 fn tolerates_site_changes() {
     assert_holds(faulty("site", SITE_FAULTS));
 }
 
 #[test]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all model"]
 fn torn_reads_are_safe() {
     const KINDS: &[Fault] = &[
         Fault::Cancel,
@@ -186,6 +188,7 @@ fn torn_reads_are_safe() {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn a_request_for_two_sites_is_safe() {
     const KINDS: &[Fault] = &[Fault::Cancel, Fault::Alert(AlertState::Fires)];
     let requests = vec![vec![0, 1]];
@@ -197,6 +200,7 @@ fn for_apps(scope: Scope) -> Scope {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn two_operators_delete_an_app_safely() {
     assert_holds(for_apps(Scope { name: "one App", ticks: 2, ..one_site() }));
     const KINDS: &[Fault] = &[Fault::Cancel, Fault::Recreate, Fault::GuardOff];
@@ -204,7 +208,7 @@ fn two_operators_delete_an_app_safely() {
 }
 
 #[test]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all model"]
 fn tolerates_faults_while_deleting_an_app() {
     const KINDS: &[Fault] = &[
         Fault::Cancel,
@@ -242,6 +246,7 @@ fn replacing_the_requester_does_not_allow_self_approval() {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn nothing_is_purged_without_a_store_or_alertmanager() {
     const FEW: &[Fault] = &[Fault::Cancel, Fault::GuardOn];
     let nothing = |scope: Scope| assert_eq!(check(scope).purged, 0);
@@ -268,6 +273,7 @@ fn a_lost_archive_blocks_the_purge() {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn a_legal_hold_stops_a_request_at_every_point() {
     for apps in [false, true] {
         let scope = Scope { apps, ..faulty("legal hold", &[Fault::LegalHold]) };
@@ -331,6 +337,7 @@ fn i4_needs_its_gates() {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn i5_needs_its_gates() {
     let ends = false;
     let two = Scope { ends, ..two_requests() };
@@ -342,6 +349,7 @@ fn i5_needs_its_gates() {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn i6_needs_its_gates() {
     assert_violates(Mutant::BackupBelieved, I6, quick(&[]));
     assert_violates(Mutant::Uncompared, I6, quick(&[Fault::Write]));

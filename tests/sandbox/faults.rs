@@ -81,6 +81,7 @@ pub async fn each_component(sandbox: &mut Sandbox) {
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all operations"]
 async fn reopens_a_closed_sandbox_with_the_same_data() {
     let temp = tempfile::tempdir().expect("a temporary directory");
     let dir = temp.path().canonicalize().expect("it exists").join("sandbox");

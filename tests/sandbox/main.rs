@@ -29,6 +29,7 @@ const REPRIEVE: &str = env!("CARGO_BIN_EXE_reprieve");
 const HOLD: &str = "REPRIEVE_TEST_HOLD";
 
 #[tokio::test]
+#[ignore = "cargo test-all operations"]
 async fn a_bare_cluster_works_and_cleans_up() {
     let Some(mut sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     let client = sandbox.admin();

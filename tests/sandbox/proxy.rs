@@ -101,6 +101,7 @@ async fn injects_faults_into_requests() {
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all operations"]
 async fn injects_faults_into_watches() {
     let Some(sandbox) = Sandbox::shared(REPRIEVE).await else { return };
     let fixture = Fixture::start(sandbox).await;

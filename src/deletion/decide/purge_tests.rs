@@ -199,6 +199,7 @@ fn reports_a_stuck_finalizer_once_with_the_removal_command() {
 
 /// Each backup is outdated immediately, and the backups must not fill the store.
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn backs_off_when_a_site_keeps_changing() {
     let mut sim = Simulator::new(&["a"]);
     let mut stalled = String::new();

@@ -261,6 +261,7 @@ fn never_changes_another_site_with_the_same_name() {
 
 /// Simulates `kill -9` before each effect and each status write, in every reconcile.
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn completes_after_a_crash_at_any_point() {
     for crash in [
         Crash::BeforeEffect(0),

@@ -328,6 +328,7 @@ fn takes_the_spread_from_past_errors() {
 /// Simulates runs of 100 sites of very different sizes, on an API server of varying speed. About
 /// 90% of the runs must end before the p90, and about half before the p50.
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn the_p90_holds_in_nine_of_ten_runs() {
     let mut random = Rng::with_seed(7);
     let mut errors = vec![];

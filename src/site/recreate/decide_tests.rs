@@ -492,6 +492,7 @@ fn a_site_is_never_lost_and_recovers_from_every_state() {
 }
 
 #[test]
+#[ignore = "cargo test-all workflows"]
 fn an_app_is_never_lost_and_recovers_from_every_state() {
     let (states, steps) = explore(TargetKind::App);
     println!("{states} states");

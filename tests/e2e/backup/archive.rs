@@ -316,6 +316,7 @@ async fn fails_when_objects_cannot_be_listed(fixture: &Fixture) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn archive_contains_the_whole_site_in_restore_order() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     sandbox.install().await.expect("install Reprieve");

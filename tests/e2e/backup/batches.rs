@@ -26,6 +26,7 @@ struct Fleet {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn batched_backups_contain_only_their_own_site() {
     let Some(mut fleet) = Fleet::start().await else { return };
     let step = crate::support::user::steps();

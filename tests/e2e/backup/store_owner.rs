@@ -137,6 +137,7 @@ async fn rehearsal_cluster_writes_only_after_a_takeover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn new_cluster_signs_archives_restores_and_takes_over_automatically() {
     let Some(first) = Sandbox::for_test(REPRIEVE).await else { return };
     stop(set_up_with_backup(&first).await.1);

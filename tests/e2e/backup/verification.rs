@@ -648,6 +648,7 @@ async fn handles_missing_sources_and_a_store_outage(client: &Client, store_dir: 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn restores_a_lost_site_unchanged() {
     if let Some(why) = binaries::unavailable() {
         eprintln!("skipped: {why}");

@@ -1,8 +1,8 @@
 //! Tests the alerts gate (I4) and the rolling limit (I5) with a real cluster and a real
 //! Alertmanager. The results are checked against the API server's audit log and the live objects.
 //!
-//! The scenarios share one cluster and run in parallel, each with its own Sites, policy and
-//! Alertmanager. The last scenario kills the operator, so it runs alone.
+//! The scenarios of a test share one cluster and run in parallel, each with its own Sites, policy and
+//! Alertmanager. The scenario for the limit kills the operator, so it runs alone.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -25,22 +25,36 @@ pub struct Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn alerts_and_the_rolling_limit_stop_purges() {
-    if alertmanager::binary().is_none() {
-        return;
-    }
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("install succeeds");
-    let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
-    let stage = Stage::new(&sandbox);
-    let scenarios: [fn(&Stage); 7] = [
+    let scenarios = [alerts_cancel_held_requests, unavailable_alertmanager_blocks_the_purge];
+    let Some((sandbox, operator, stage)) = run_scenarios(scenarios).await else { return };
+    many_requests_share_one_limit(&stage, &sandbox, operator).await;
+    finish(sandbox);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn only_a_complete_view_of_the_alerts_allows_a_purge() {
+    let scenarios = [
         missing_watchdog_blocks_the_purge,
-        alerts_cancel_held_requests,
         out_of_scope_alerts_are_ignored,
         an_alert_stops_the_purge_between_sites,
-        unavailable_alertmanager_blocks_the_purge,
         restarted_alertmanager_blocks_the_purge,
         invalid_responses_block_the_purge,
     ];
+    let Some((sandbox, _operator, _)) = run_scenarios(scenarios).await else { return };
+    finish(sandbox);
+}
+
+/// Starts a cluster and runs the scenarios on it. An alert must cancel at least one request, and at
+/// least one must complete.
+async fn run_scenarios<const N: usize>(
+    scenarios: [fn(&Stage); N],
+) -> Option<(Sandbox, Operator, Stage)> {
+    alertmanager::binary()?;
+    let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
+    sandbox.install().await.expect("install succeeds");
+    let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
+    let stage = Stage::new(&sandbox);
     let threads = scenarios.map(|scenario| {
         let stage = stage.clone();
         std::thread::spawn(move || scenario(&stage))
@@ -61,7 +75,10 @@ async fn alerts_and_the_rolling_limit_stop_purges() {
     ] {
         assert!(metrics.contains(line), "/metrics: expected {line}; seen: {metrics}");
     }
-    many_requests_share_one_limit(&stage, &sandbox, operator).await;
+    Some((sandbox, operator, stage))
+}
+
+fn finish(sandbox: Sandbox) {
     assert!(
         crate::support::audit::expect_invariants(&sandbox) > 0,
         "expected a purge in the audit log"
@@ -452,7 +469,7 @@ async fn many_requests_share_one_limit(stage: &Stage, sandbox: &Sandbox, mut fir
     // The purges of the earlier scenarios are still within the limit's one-day window.
     let before = stage.admin.get("configmap reprieve-purges -n reprieve-system");
     let before = before["data"]["entries"].as_str().unwrap_or_default().lines().count();
-    assert!(before >= 4, "expected the earlier purges in the ledger; seen: {before}");
+    assert!(before > 0, "expected the earlier purges in the ledger; seen: {before}");
     let limit =
         json!({"blastRadius": {"rolling": {"maxEntities": before + LIMIT, "maxPercent": 100}}});
     let sites = stage.prepare("many", &limit, 2 * REQUESTS);

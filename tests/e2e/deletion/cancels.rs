@@ -56,7 +56,7 @@ struct Race {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all deletion"]
 async fn cancels_around_the_first_delete() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     sandbox.install().await.expect("install succeeds");

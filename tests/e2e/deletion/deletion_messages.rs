@@ -118,7 +118,7 @@ const TENANTS: [(&str, &str, &str); 6] = [
 const BINDING: &str = "reprieve-delete-namespaces";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all deletion"]
 async fn messages_name_tenants_side_effects_and_blockers() {
     let Some(stage) = TestCluster::start().await else { return };
     let step = crate::support::user::steps();

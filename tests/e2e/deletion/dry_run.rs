@@ -61,6 +61,7 @@ fn documented_script_computes_the_example_digest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn dry_run_reports_the_plan_and_refusals() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     sandbox.install().await.expect("install succeeds");

@@ -85,14 +85,15 @@ impl Stage {
     async fn start() -> Option<Self> {
         let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
         sandbox.install().await.expect("install succeeds");
-        // Use a short Lease, because the test kills the operator twenty times and must wait for it
-        // to expire each time.
-        let lease = [
-            "--leader-elect-lease-duration=2s",
-            "--leader-elect-renew-deadline=1500ms",
+        // The optional steps kill the operator twenty times, and wait for its Lease each time. With
+        // a still shorter Lease, a busy API server makes the operator exit.
+        let short_lease = [
+            "--leader-elect-lease-duration=5s",
+            "--leader-elect-renew-deadline=4500ms",
             "--leader-elect-retry-period=300ms",
         ];
-        let operator = sandbox.start_operator(&lease).await.expect("the operator starts");
+        let lease = if all_steps() { &short_lease[..] } else { &[] };
+        let operator = sandbox.start_operator(lease).await.expect("the operator starts");
         let admin = User::admin(&sandbox);
         let approvers = ["alice", "bob", "carol"].map(|name| {
             let user = User::with_role(&sandbox, name, "reprieve-approver");
@@ -281,6 +282,7 @@ fn expect_recreated(before: &Snapshot, now: &Snapshot, recreated: &[&str], when:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn deletes_that_bypass_the_guard_lose_no_data() {
     let Some(mut stage) = Stage::start().await else { return };
     let step = crate::support::user::steps();

@@ -284,7 +284,8 @@ async fn plain_deletes_are_denied(stage: &TestCluster) {
 
 async fn hold_and_cancel(stage: &TestCluster) {
     let before = stage.snapshots().await;
-    let live = stage.request_sites("undone", &[1, 2]);
+    // The window must not end before the cancellation, even on a busy machine.
+    let live = stage.request_deletion("undone", "Site", &["site-1", "site-2"], 600);
     let digest = live["status"]["plan"]["digest"].as_str().expect("a digest").to_owned();
     expect_condition(&live, "Approved", &["False AwaitingApprovals", "0 of 2", "kubectl annotate"]);
 

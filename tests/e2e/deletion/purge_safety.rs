@@ -14,6 +14,7 @@ const BUCKET: &str = "buckets uploads -n cloud";
 const ACK_POLICY: &str = "services.k8s.aws/deletion-policy";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn a_purge_keeps_backups_and_external_data() {
     let Some(stage) = TestCluster::start().await else { return };
     build(&stage);

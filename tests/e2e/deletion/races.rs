@@ -23,7 +23,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const STEP: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all deletion"]
 async fn late_cancellations_and_weakened_policies_are_safe() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     sandbox.install().await.expect("install succeeds");

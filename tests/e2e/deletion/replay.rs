@@ -15,7 +15,7 @@ use crate::deletion::alerts::Stage;
 use crate::support::user::{Snapshot, condition, request};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all deletion"]
 async fn approvals_and_requests_cannot_be_replayed() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     sandbox.install().await.expect("install succeeds");

@@ -81,6 +81,7 @@ fn is_in_wave(live: &Value, number: i64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn waves_recheck_gates_and_stop_on_cancel() {
     let Some(stage) = TestCluster::start().await else { return };
     let step = crate::support::user::steps();

@@ -55,6 +55,7 @@ fn find<'a>(list: &'a Value, field: &str, value: &Value) -> &'a Value {
 }
 
 #[test]
+#[ignore = "cargo test-all operations"]
 fn each_example_gives_all_pods_what_its_platform_requires() {
     if HELM.is_none() {
         return;

@@ -13,7 +13,7 @@ use crate::support::cluster::TestCluster;
 const MEMORY_LIMIT: u64 = 512 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all restore"]
 async fn reports_stay_small() {
     let Some(cluster) = TestCluster::start().await else { return };
     let office = Office(cluster);

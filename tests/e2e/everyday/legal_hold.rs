@@ -113,6 +113,7 @@ async fn nothing_is_deleted_or_expires_under_a_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn a_site_stays_in_service_until_its_date() {
     let Some(office) = Office::start().await else { return };
     let admin = &office.admin;

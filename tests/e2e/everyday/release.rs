@@ -19,6 +19,7 @@ fn uids(office: &Office, namespace: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn a_release_deletes_nothing_of_the_tenant() {
     let Some(office) = Office::start().await else { return };
     let admin = &office.admin;

@@ -19,6 +19,7 @@ const ADMISSION_API: &str = "admissionregistration.k8s.io/v1";
 const DENIAL: &str = "ask the platform team";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn honours_a_late_cancellation_and_reports_a_denied_delete() {
     let Some(cluster) = FaultCluster::start().await else { return };
     for name in ["slow", "kept"] {

@@ -129,7 +129,7 @@ async fn crash_with_limit(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all crashes"]
 async fn creation_backup_and_deletion_survive_a_crash_after_every_write() {
     let Some(mut cluster) = FaultCluster::start().await else { return };
     let started = Instant::now();
@@ -204,7 +204,7 @@ async fn creation_backup_and_deletion_survive_a_crash_after_every_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all crashes"]
 async fn restore_survives_a_crash_after_every_write() {
     let Some(mut cluster) = FaultCluster::start().await else { return };
     let mut before = BTreeMap::new();
@@ -314,7 +314,7 @@ async fn held_fields(
 /// I7 and I8: a Site with workloads and a volume is held and released, with a crash after each
 /// write. Then one of its Apps is deleted in the same way.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all crashes"]
 async fn hold_survives_a_crash_after_every_write() {
     let Some(mut cluster) = FaultCluster::start().await else { return };
     let started = Instant::now();
@@ -444,7 +444,7 @@ async fn crash_once(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all crashes"]
 async fn operations_survive_a_single_crash_at_any_write() {
     let Some(mut cluster) = FaultCluster::start().await else { return };
     let mut has_more_writes = [true; 3];

@@ -26,7 +26,7 @@ const SLOW_LEASE_FLAGS: [&str; 3] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all faults"]
 async fn two_leaders_share_one_limit() {
     let Some(cluster) = FaultCluster::start_with(&SLOW_LEASE_FLAGS).await else { return };
     let (started, step) = (Instant::now(), crate::support::user::steps());

@@ -177,7 +177,7 @@ async fn for_each<T>(cases: &[Case], action: impl AsyncFn(&str) -> T) -> Vec<T> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all faults"]
 async fn survives_each_fault_on_each_verb() {
     let Some(cluster) = FaultCluster::start().await else { return };
     let step = crate::support::user::steps();

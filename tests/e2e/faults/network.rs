@@ -22,7 +22,7 @@ const DROPPED_CREATES: [&str; 6] =
 const WINDOW_SECONDS: i64 = 60;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all faults"]
 async fn survives_network_and_control_plane_failures() {
     let Some(mut cluster) = FaultCluster::start().await else { return };
     let step = crate::support::user::steps();

@@ -16,6 +16,7 @@ use crate::support::user::{condition, copy_dir, http};
 const CONTROL_PLANE: [Program; 3] = [Program::ControllerManager, Program::ApiServer, Program::Etcd];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn an_executed_request_does_not_run_twice() {
     let Some(mut cluster) = FaultCluster::start().await else { return };
     let snapshot = cluster.sandbox.dir().join("snapshot");

@@ -12,7 +12,7 @@ use super::{Cluster, REPRIEVE, denied, guard_api};
 
 /// Runs the denial table and the restart test after deleting all of the guard's API objects.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all deletion"]
 async fn enforces_every_rule_with_static_policies() {
     let dir = tempfile::tempdir().expect("a directory");
     for part in ["validating", "mutating"] {

@@ -166,6 +166,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn detects_changes_to_the_guard() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     sandbox.install().await.expect("Reprieve installs");

@@ -29,6 +29,7 @@ struct Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn hooks_run_once_and_report_their_outcome() {
     let Some(mut fixture) = Fixture::start().await else { return };
     let step = crate::support::user::steps();

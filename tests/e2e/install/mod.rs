@@ -325,6 +325,7 @@ impl Drop for Pod {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     if HELM.is_none() {
         return;

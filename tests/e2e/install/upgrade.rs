@@ -68,13 +68,13 @@ fn volume_and_claim(site: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds the first release, which takes minutes; run with cargo test-all"]
+#[ignore = "cargo test-all upgrades"]
 async fn upgrades_from_the_first_release() {
     upgrade_from("f2dcbdd").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "builds the second release, which takes minutes; run with cargo test-all"]
+#[ignore = "cargo test-all upgrades"]
 async fn upgrades_from_the_second_release() {
     upgrade_from("d43bc6b").await;
 }

@@ -12,32 +12,41 @@ use crate::tools;
 const VERSIONED_COMPONENTS: [Program; 3] =
     [Program::ApiServer, Program::ControllerManager, Program::Scheduler];
 
-/// Runs the demo, because it covers the whole deletion lifecycle and verifies each step.
 #[test]
-#[ignore = "builds two control planes, which takes half an hour"]
-fn demo_passes_on_older_kubernetes_versions() {
+#[ignore = "cargo test-all kubernetes-1.33"]
+fn demo_passes_on_the_oldest_kubernetes() {
+    run_demo("kubernetes-1.33");
+}
+
+#[test]
+#[ignore = "cargo test-all kubernetes-1.35"]
+fn demo_passes_on_an_intermediate_kubernetes() {
+    run_demo("kubernetes-1.35");
+}
+
+/// Builds the control plane of a module in `tools/`. The demo covers the whole deletion lifecycle and
+/// verifies each step.
+fn run_demo(module: &str) {
     let binaries = locate(Progress::Quiet).expect("a control plane");
-    for module in ["kubernetes-1.33", "kubernetes-1.35"] {
-        let dir = tempfile::tempdir().expect("a directory");
-        for program in Program::ALL {
-            // A newer controller manager or scheduler needs kinds that an older API server lacks.
-            let from = if VERSIONED_COMPONENTS.contains(&program) {
-                let package = format!("k8s.io/kubernetes/cmd/{}", program.name());
-                let built = tools::go_program(module, &package, "");
-                built.unwrap_or_else(|why| panic!("{module}: {why}"))
-            } else {
-                binaries.path(program)
-            };
-            symlink(from, dir.path().join(program.name())).expect("a link");
-        }
-        let output = Command::new(super::REPRIEVE)
-            .args(["demo", "--quick"])
-            .env("REPRIEVE_ASSETS", dir.path())
-            .output()
-            .expect("the command starts");
-        let text = [output.stdout, output.stderr].concat();
-        let text = String::from_utf8_lossy(&text);
-        assert!(output.status.success(), "{module}: {text}");
-        println!("{module}:\n{text}");
+    let dir = tempfile::tempdir().expect("a directory");
+    for program in Program::ALL {
+        // A newer controller manager or scheduler needs kinds that an older API server lacks.
+        let from = if VERSIONED_COMPONENTS.contains(&program) {
+            let package = format!("k8s.io/kubernetes/cmd/{}", program.name());
+            let built = tools::go_program(module, &package, "");
+            built.unwrap_or_else(|why| panic!("{module}: {why}"))
+        } else {
+            binaries.path(program)
+        };
+        symlink(from, dir.path().join(program.name())).expect("a link");
     }
+    let output = Command::new(super::REPRIEVE)
+        .args(["demo", "--quick"])
+        .env("REPRIEVE_ASSETS", dir.path())
+        .output()
+        .expect("the command starts");
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8_lossy(&text);
+    assert!(output.status.success(), "{module}: {text}");
+    println!("{module}:\n{text}");
 }

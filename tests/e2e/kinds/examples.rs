@@ -70,6 +70,7 @@ fn every_kind_has_an_example() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn every_example_has_its_documented_result() {
     let mut examples = examples();
     let mut take =

@@ -2,7 +2,7 @@
 //! The test keeps a model of each tenant's objects and compares the cluster and the archives with
 //! it.
 //!
-//! `REPRIEVE_TEST_SEED=7 cargo test --test e2e -- --ignored --nocapture mistakes` runs another
+//! `REPRIEVE_TEST_SEED=7 cargo test-all mistakes:: --nocapture` runs another
 //! sequence.
 
 use reprieve::sandbox::Sandbox;
@@ -86,7 +86,7 @@ impl Drop for Seed {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long test; run with cargo test-all"]
+#[ignore = "cargo test-all restore"]
 async fn random_actions_and_mistakes_lose_no_data() {
     let seed = Seed::from_environment();
     print_uncaptured(&format!("mistakes: {SEED_VARIABLE}={}", seed.0));

@@ -34,6 +34,7 @@ fn states(pages: &Path) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
     let (sites, cadence) = if all_steps() { (400, 30) } else { (24, 10) };
     let Some(first) = Sandbox::for_test(REPRIEVE).await else { return };

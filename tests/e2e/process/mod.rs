@@ -35,6 +35,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
 async fn operator_handles_failover_startup_errors_and_shutdown() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     sandbox.install().await.expect("Reprieve installs");

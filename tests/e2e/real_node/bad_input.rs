@@ -38,7 +38,7 @@ fn wait_for(stage: &Stage, backup: &str, fragment: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: injects storage faults on a real node"]
+#[ignore = "cargo test-all snapshots"]
 async fn backups_report_each_problem_and_leak_nothing() {
     let step = steps();
     let Some(stage) =
@@ -171,7 +171,7 @@ async fn backups_report_each_problem_and_leak_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: restores from damaged storage on a real node"]
+#[ignore = "cargo test-all snapshots"]
 async fn restores_never_create_an_empty_volume() {
     let step = steps();
     let Some(stage) = Stage::start(None, &[]).await else { return };
@@ -253,7 +253,7 @@ async fn restores_never_create_an_empty_volume() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: starts a cluster without the snapshot API"]
+#[ignore = "cargo test-all snapshots"]
 async fn a_cluster_without_snapshot_crds_names_the_pvc() {
     let Some(cluster) = TestCluster::start().await else { return };
     let admin = &cluster.admin;

@@ -9,7 +9,7 @@ use crate::support::user::{condition, steps};
 const QUICK_TAKEOVER: [&str; 2] = ["--set-string", "settings.REPRIEVE_STORE_TAKEOVER_SECONDS=30"];
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: starts three clusters with real nodes"]
+#[ignore = "cargo test-all snapshots"]
 async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     let step = steps();
     let storage = tempfile::tempdir().expect("a directory");

@@ -75,7 +75,7 @@ pub async fn with_crashes(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: kills the operator dozens of times on a real node"]
+#[ignore = "cargo test-all node-crashes"]
 async fn no_crash_loses_data_or_leaks_a_snapshot() {
     let step = steps();
     let Some(stage) = Stage::bare(None).await else { return };

@@ -6,7 +6,7 @@ use super::stage::Stage;
 use crate::support::checks::elements;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: upgrades the Helm chart on a real node"]
+#[ignore = "cargo test-all snapshots"]
 async fn the_first_install_schedules_a_drill_and_no_advice_breaks_an_upgrade() {
     let Some(stage) = Stage::start(None, &[]).await else { return };
     let admin = &stage.admin;

@@ -103,7 +103,7 @@ async fn owner() {
 }
 
 #[test]
-#[ignore = "long: starts a real node and kills its owner"]
+#[ignore = "cargo test-all snapshots"]
 fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
     if let Some(reason) = RealNode::default().unavailable() {
         return skipped(&reason);

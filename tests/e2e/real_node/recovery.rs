@@ -64,7 +64,7 @@ async fn rows_come_back_after_a_purge_and_after_a_lost_namespace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: restores a deleted PVC on a real node"]
+#[ignore = "cargo test-all snapshots"]
 async fn rows_come_back_after_a_deleted_pvc() {
     let step = steps();
     let Some(stage) = Stage::start(None, &[]).await else { return };

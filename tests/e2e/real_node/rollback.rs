@@ -8,7 +8,7 @@ use crate::support::checks::text;
 use crate::support::user::{condition, expect_condition, steps};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: rolls volumes back on a real node"]
+#[ignore = "cargo test-all snapshots"]
 async fn rows_come_back_after_drop_table() {
     let step = steps();
     let Some(stage) = Stage::start(None, &[]).await else { return };

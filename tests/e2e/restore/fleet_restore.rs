@@ -240,7 +240,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: cargo test-all"]
+#[ignore = "cargo test-all restore"]
 async fn fleet_is_restored_despite_faults() {
     let Some(mut fixture) = Fixture::start().await else { return };
     let step = crate::support::user::steps();

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use crate::support::cluster::TestCluster;
 use crate::support::user::{
-    APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, request, sample,
+    APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, sample,
 };
 use reprieve::api::names;
 use serde_json::{Value, json};
@@ -150,6 +150,7 @@ impl TestCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn restores_deleted_namespaces_and_purged_sites() {
     let Some(mut stage) = TestCluster::start().await else { return };
     let step = crate::support::user::steps();
@@ -384,13 +385,8 @@ async fn conflict_is_reported_or_skipped(stage: &mut TestCluster) {
 async fn restores_a_purged_site(stage: &mut TestCluster) {
     let before = stage.snapshot_of_both().await;
     stage.back_up("acme-3", "acme");
-    let ids = ["site-1".to_owned(), "site-3".to_owned()];
-    stage.alice.create(&request("leaving", "Site", &ids)).expect_ok();
-    stage.alice.wait_for_state("leaving", "AwaitingApproval");
-    stage.bob.approve("leaving", "bob").expect_ok();
-    stage.carol.approve("leaving", "carol").expect_ok();
-    // A Site cannot be restored while it is held.
-    stage.alice.wait_for_state("leaving", "Held");
+    // A Site cannot be restored while it is held. The window must outlast that attempt.
+    stage.hold("leaving", "Site", &["site-1", "site-3"], 30);
     stage
         .admin
         .wait_until("site acme", "held", |live| live["status"]["state"] == "PendingDeletion");

@@ -171,6 +171,7 @@ async fn create_fleet(sandbox: &Sandbox) -> Before {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn restores_a_fleet_into_a_new_cluster() {
     let step = crate::support::user::steps();
     let Some(old) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };

@@ -16,7 +16,7 @@ use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: cargo test-all"]
+#[ignore = "cargo test-all restore"]
 async fn rejects_invalid_restores_and_restores_an_app() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     let step = crate::support::user::steps();

@@ -84,6 +84,7 @@ impl TestCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn restores_objects_of_every_kind_unchanged() {
     let Some(stage) = TestCluster::start().await else { return };
     let step = crate::support::user::steps();

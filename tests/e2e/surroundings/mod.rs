@@ -71,6 +71,7 @@ fn expect_entry(entries: &Value, fragments: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn plans_holds_drills_and_restores_account_for_the_surroundings() {
     let Some(cluster) = TestCluster::start().await else { return };
     define(&cluster.admin, "keda.sh", "ScaledObject");

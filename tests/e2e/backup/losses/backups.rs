@@ -12,6 +12,7 @@ use crate::support::expiry::Housekeeper;
 use crate::support::user::{User, condition, expect_condition};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn keeps_and_suggests_the_more_complete_backup() {
     let Some(fixture) = Fixture::start().await else { return };
     let step = crate::support::user::steps();
@@ -203,6 +204,7 @@ async fn expires_archives_without_backup_objects(fixture: &Fixture, expiry: &Hou
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn reports_missing_backups_and_incomplete_restores() {
     let Some(mut fixture) = Fixture::start().await else { return };
     let step = crate::support::user::steps();

@@ -66,6 +66,7 @@ impl Scenario {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn does_not_verify_a_site_without_its_volume_data() {
     let Some(fixture) = Fixture::start().await else { return };
     let step = crate::support::user::steps();

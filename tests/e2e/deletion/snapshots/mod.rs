@@ -126,6 +126,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn restores_a_pvc_with_a_lost_volume_from_its_snapshot() {
     let Some(cluster) = TestCluster::start().await else { return };
     let driver = StandIn::start(cluster.sandbox.admin());

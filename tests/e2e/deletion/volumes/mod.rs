@@ -17,6 +17,7 @@ use crate::support::user::{SITE, all_steps, sample};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn volumes_are_retained_until_an_announced_release() {
     let Some(stage) = TestCluster::start().await else { return };
     let step = crate::support::user::steps();
@@ -34,10 +35,10 @@ async fn volumes_are_retained_until_an_announced_release() {
     stage.sandbox.stop().expect("the sandbox stops");
 }
 
-/// Runs the fleet test with 50 Sites: `cargo test --test e2e fifty -- --ignored --nocapture`. Most
+/// Runs the fleet test with 50 Sites: `cargo test-all fifty_sites --nocapture`. Most
 /// of the time goes to namespace deletion, in five requests of ten Sites with one Site per wave.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test-all"]
+#[ignore = "cargo test-all deletion"]
 async fn purges_and_restores_fifty_sites_with_volumes() {
     let Some(stage) = TestCluster::start().await else { return };
     fleet::purge_restore_and_drill(&stage, 50, 10, 10).await;

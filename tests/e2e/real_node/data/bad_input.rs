@@ -28,7 +28,7 @@ fn kill_everything(stage: &Stage) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: copies volumes without snapshots on a real node"]
+#[ignore = "cargo test-all data"]
 async fn a_volume_in_use_is_read_only_on_request() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
@@ -80,7 +80,7 @@ async fn a_volume_in_use_is_read_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: kills movers, the gateway and the operator on a real node"]
+#[ignore = "cargo test-all data"]
 async fn kills_are_retried_and_a_missing_key_is_named() {
     let step = steps();
     let Some(stage) =

@@ -36,7 +36,7 @@ fn install_gateway(stage: &Stage) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: kills the operator dozens of times on a real node"]
+#[ignore = "cargo test-all node-crashes"]
 async fn no_crash_loses_data_or_leaks_a_mover() {
     let step = steps();
     let Some(stage) = Stage::bare(None).await else { return };

@@ -35,7 +35,7 @@ fn export(stage: &Stage, id: &str) -> tempfile::TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: purges and restores tenants with their data on a real node"]
+#[ignore = "cargo test-all data"]
 async fn no_tenant_is_purged_before_its_data_is_in_the_store() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };

@@ -22,7 +22,7 @@ fn drill(stage: &Stage, backup: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: drills and inspects PostgreSQL on a real node"]
+#[ignore = "cargo test-all data"]
 async fn a_whole_database_passes_the_drill_and_a_torn_one_fails() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
@@ -76,7 +76,7 @@ async fn a_whole_database_passes_the_drill_and_a_torn_one_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: dumps and loads a database on a real node"]
+#[ignore = "cargo test-all data"]
 async fn a_dump_is_stored_and_is_loaded_only_on_request() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };

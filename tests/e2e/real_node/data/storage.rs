@@ -8,7 +8,7 @@ use crate::real_node::tenant::{claim, create_files, in_files};
 use crate::support::user::steps;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long: copies several volumes of one Pod on a real node"]
+#[ignore = "cargo test-all data"]
 async fn retaining_classes_quotas_and_several_volumes_change_nothing() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };

@@ -359,7 +359,7 @@ fn purged_site_requires_include_purged(stage: &TestCluster) {
 /// On OpenShift, setting an object's owners requires permission to delete it, which the operator
 /// lacks.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: cargo test-all"]
+#[ignore = "cargo test-all restore"]
 async fn restores_owners_with_owner_reference_enforcement() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     sandbox.install().await.expect("the installation succeeds");

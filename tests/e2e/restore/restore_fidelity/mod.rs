@@ -2,10 +2,10 @@
 //! objects, setup steps, and values that must be unchanged after the namespace is deleted and
 //! restored. One Restore covers all rows.
 //!
-//! `cargo test` runs every fourth row, and `cargo test-all` runs all of them. To select rows:
+//! CI runs every fourth row, and `cargo test-all` runs all of them. To select rows:
 //!
 //! ```sh
-//! FIDELITY_ROWS=mariadb,limits cargo test --test e2e restored_objects_match
+//! FIDELITY_ROWS=mariadb,limits cargo test-all restored_objects_match
 //! ```
 
 mod cases;
@@ -252,6 +252,7 @@ fn spec_for_sites(sites: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
 async fn restored_objects_match_the_originals() {
     let rows = rows();
     let Some(stage) = TestCluster::start().await else { return };

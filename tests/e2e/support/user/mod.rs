@@ -28,7 +28,7 @@ pub use api::{Detail, Session};
 
 /// Whether to run the slow steps too. `cargo test-all` enables them.
 pub fn all_steps() -> bool {
-    std::env::var_os("REPRIEVE_TEST_ALL").is_some()
+    std::env::var_os("REPRIEVE_TEST_ALL").is_some_and(|value| value == "1")
 }
 
 /// Returns a function that prints a step's label with the elapsed time.
