@@ -105,6 +105,7 @@ fn running_with(dir: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "cargo test-all operations"]
 fn demo_with_data_recovers_every_row_from_the_store() {
     if let Some(reason) = reprieve::sandbox::RealNode::default().unavailable() {
         return reprieve::sandbox::skipped(&reason);

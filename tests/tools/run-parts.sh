@@ -8,8 +8,8 @@ set -euo pipefail
 
 # docs/internals/testing.md describes each part.
 PARTS=(
-    standard workflows operations deletion restore crashes faults model snapshots data node-crashes
-    upgrades packaging kubernetes-1.33 kubernetes-1.35
+    standard operations workflows integrations deletion restore crashes faults model snapshots data
+    node-crashes upgrades packaging kubernetes-1.33 kubernetes-1.35
 )
 
 is_in() {

@@ -443,13 +443,34 @@ async fn crash_once(
     crashed.is_some()
 }
 
+/// Each crash needs a whole deletion and restore, which mostly wait. The writes are therefore divided
+/// among this many tests, which run in parallel.
+const SHARDS: usize = 3;
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all crashes"]
-async fn operations_survive_a_single_crash_at_any_write() {
+async fn operations_survive_a_single_crash_shard_1() {
+    survive_single_crashes(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all crashes"]
+async fn operations_survive_a_single_crash_shard_2() {
+    survive_single_crashes(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all crashes"]
+async fn operations_survive_a_single_crash_shard_3() {
+    survive_single_crashes(3).await;
+}
+
+/// Backs up, deletes and restores one Site for each write of this shard, with a crash after that write.
+async fn survive_single_crashes(shard: usize) {
     let Some(mut cluster) = FaultCluster::start().await else { return };
     let mut has_more_writes = [true; 3];
     let mut purged: Vec<String> = vec![];
-    for n in 1.. {
+    for n in (shard..).step_by(SHARDS) {
         let site = format!("acme-{n}");
         cluster.create_site(&site).await;
         let before = cluster.snapshot(&site).await;
@@ -490,6 +511,7 @@ async fn operations_survive_a_single_crash_at_any_write() {
             break;
         }
     }
+    assert!(purged.len() > 1, "the operator never crashed");
     assert!(crate::support::audit::expect_invariants(&cluster.sandbox) > 0, "nothing was purged");
     cluster.sandbox.stop().expect("stop the sandbox");
 }

@@ -87,7 +87,7 @@ struct Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all integrations"]
 async fn works_with_argo_cd_and_flux() {
     let (Some(argocd), Some(flux)) = (build_tool("argocd"), build_tool("flux")) else { return };
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };

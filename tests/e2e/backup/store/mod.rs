@@ -215,14 +215,14 @@ async fn stores_archives_on_s3() {
 }
 
 #[tokio::test]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all integrations"]
 async fn stores_archives_on_gcs() {
     let Some(server) = Gcs::start() else { return };
     check_backend_with_prefix(&server).await;
 }
 
 #[tokio::test]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all integrations"]
 async fn stores_archives_on_azure() {
     let Some(server) = Azure::start().await else { return };
     check_backend_with_prefix(&server).await;
