@@ -23,13 +23,15 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use crate::deletion::alerts::Stage;
-use crate::support::user::{WAIT_TIMEOUT, request};
+use crate::support::user::request;
 
 const SITES: usize = 6;
 /// Apps per Site. Each App is used in repeated races until it is purged.
 const APPS: usize = 5;
 /// No new race starts after this time.
 const RACE_DURATION: Duration = Duration::from_secs(70);
+/// All requests advance together, so each step takes long on a busy machine.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a reconcile that started before the cancellation may continue on a busy machine.
 const RECONCILE_GRACE: TimeDelta = TimeDelta::seconds(10);
 

@@ -3,13 +3,14 @@
 //! objects.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::deletion::alerts::Stage;
 use crate::support::user::{Snapshot, User, condition};
 use chrono::{DateTime, Utc};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
+use kube::runtime::wait::await_condition;
 use reprieve::api::{DeletionRequest, EntityPhase, RequestState};
 use reprieve::sandbox::{AuditRecord, Sandbox, audit};
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ use serde_json::{Value, json};
 const REQUESTS: usize = 14;
 const SITES: usize = 3;
 /// Long enough for the last request to be held on a busy machine.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Increase in the delay between purge and cancellation from one request to the next.
 const STEP: Duration = Duration::from_millis(200);
 
@@ -191,16 +192,13 @@ async fn race(
     let state = |live: &DeletionRequest| live.status.as_ref().and_then(|s| s.state);
     let is_final = |live: &DeletionRequest| state(live).is_some_and(RequestState::is_final);
     let until = async |what: &str, predicate: &(dyn Fn(&DeletionRequest) -> bool + Sync)| {
-        let started = Instant::now();
-        loop {
-            let live = api.get(&name).await.expect("the request");
-            if predicate(&live) {
-                return live;
-            }
-            let seen = live.status.and_then(|s| s.message);
-            assert!(started.elapsed() < REQUEST_TIMEOUT, "{name}: expected {what}; seen: {seen:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let is_reached = |live: Option<&DeletionRequest>| live.is_some_and(predicate);
+        let reached = await_condition(api.clone(), &name, is_reached);
+        let Ok(live) = tokio::time::timeout(REQUEST_TIMEOUT, reached).await else {
+            let seen = api.get(&name).await.expect("the request").status.and_then(|s| s.message);
+            panic!("{name}: expected {what}; seen: {seen:?}");
+        };
+        live.expect("watch the request").expect("the request exists")
     };
     until("a purge", &|live| {
         let plan = live.status.as_ref().and_then(|s| s.plan.as_ref());

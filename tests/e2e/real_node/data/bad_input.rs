@@ -121,6 +121,10 @@ async fn kills_are_retried_and_a_missing_key_is_named() {
 
     step("a restore outlasts it too, with one mover and the more important Site first");
     stage.lose_namespaces(&["acme", "bolt"]);
+    // A Site that waits for its namespace lets less important ones go first.
+    eventually("the namespaces to be deleted", || {
+        admin.kubectl("get namespace acme bolt --ignore-not-found -o name").expect_ok().is_empty()
+    });
     stage.restorer.expect_run(&["restore", "all", "--name=fleet", "--no-wait"], 0, &[]);
     let jobs =
         admin.wait_until("jobs -n reprieve-data", "a mover", |list| list["items"][0].is_object());
