@@ -125,3 +125,28 @@ async fn a_store_with_a_private_ca_and_an_archived_entry_can_be_listed() {
         "{trusted}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_store_is_reached_through_a_proxy_unless_it_is_in_no_proxy() {
+    let store = Https::start(&["localhost"], |_| (200, "<ListBucketResult/>".into())).await;
+    let proxy = Proxy::start(store.port).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let ca = write(dir.path(), "ca.crt", &store.ca);
+    let host = format!("localhost:{}", store.port);
+    let (endpoint, proxy_url) = (format!("https://{host}"), format!("http://{}", proxy.address));
+    for (no_proxy, is_proxied) in [(".svc,.cluster.local", true), (".svc,localhost", false)] {
+        let variables = [
+            ("AWS_ENDPOINT", endpoint.as_str()),
+            ("AWS_ACCESS_KEY_ID", "test"),
+            ("AWS_SECRET_ACCESS_KEY", "test"),
+            ("SSL_CERT_FILE", &ca),
+            ("HTTPS_PROXY", &proxy_url),
+            ("NO_PROXY", no_proxy),
+        ];
+        let output = run(REPRIEVE, &["contacts", "--store-url=s3://backups"], &variables);
+        assert!(output.starts_with("id,site,tenant"), "{no_proxy}: {output}");
+        let seen = proxy.take();
+        assert_eq!(!seen.is_empty(), is_proxied, "{no_proxy}: {seen:?}");
+        assert!(seen.iter().all(|it| it.starts_with(&format!("CONNECT {host} "))), "{seen:?}");
+    }
+}
