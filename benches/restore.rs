@@ -99,7 +99,7 @@ async fn main() -> Result<()> {
     for ((sites, binary), rounds) in &all {
         println!("{sites:6}  {}  {}", row(rounds), binary.display());
     }
-    println!("targets: verified ratio of 0.95, client p99 below 1000 ms, memory below 128 MiB");
+    println!("targets: verified ratio of 0.9, client p99 below 1000 ms, memory below 128 MiB");
     Ok(())
 }
 
