@@ -25,6 +25,17 @@ fn run(program: &str, args: &[&str], variables: &[(&str, &str)]) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
+/// Runs `reprieve contacts` against this S3 server, with static credentials and these variables.
+fn list_contacts(store: &Https, variables: &[(&str, &str)]) -> String {
+    let endpoint = format!("https://localhost:{}", store.port);
+    let access = [
+        ("AWS_ENDPOINT", endpoint.as_str()),
+        ("AWS_ACCESS_KEY_ID", "test"),
+        ("AWS_SECRET_ACCESS_KEY", "test"),
+    ];
+    run(REPRIEVE, &["contacts", "--store-url=s3://backups"], &[&access, variables].concat())
+}
+
 fn write(dir: &Path, name: &str, text: &str) -> String {
     fs::write(dir.join(name), text).expect("write the file");
     dir.join(name).display().to_string()
@@ -100,16 +111,7 @@ async fn a_store_with_a_private_ca_and_an_archived_entry_can_be_listed() {
     fs::create_dir(dir.path().join("..data")).expect("a directory");
     write(dir.path(), "..data/corp.pem", &store.ca);
     std::os::unix::fs::symlink("..data/corp.pem", dir.path().join("corp.pem")).expect("a link");
-    let endpoint = format!("https://localhost:{}", store.port);
-    let contacts = |certificates: &str| {
-        let variables = [
-            ("AWS_ENDPOINT", endpoint.as_str()),
-            ("AWS_ACCESS_KEY_ID", "test"),
-            ("AWS_SECRET_ACCESS_KEY", "test"),
-            ("SSL_CERT_DIR", certificates),
-        ];
-        run(REPRIEVE, &["contacts", "--store-url=s3://backups"], &variables)
-    };
+    let contacts = |certificates: &str| list_contacts(&store, &[("SSL_CERT_DIR", certificates)]);
     let other = tempfile::tempdir().expect("a directory");
     write(
         other.path(),
@@ -133,17 +135,11 @@ async fn the_store_is_reached_through_a_proxy_unless_it_is_in_no_proxy() {
     let dir = tempfile::tempdir().expect("a directory");
     let ca = write(dir.path(), "ca.crt", &store.ca);
     let host = format!("localhost:{}", store.port);
-    let (endpoint, proxy_url) = (format!("https://{host}"), format!("http://{}", proxy.address));
+    let proxy_url = format!("http://{}", proxy.address);
     for (no_proxy, is_proxied) in [(".svc,.cluster.local", true), (".svc,localhost", false)] {
-        let variables = [
-            ("AWS_ENDPOINT", endpoint.as_str()),
-            ("AWS_ACCESS_KEY_ID", "test"),
-            ("AWS_SECRET_ACCESS_KEY", "test"),
-            ("SSL_CERT_FILE", &ca),
-            ("HTTPS_PROXY", &proxy_url),
-            ("NO_PROXY", no_proxy),
-        ];
-        let output = run(REPRIEVE, &["contacts", "--store-url=s3://backups"], &variables);
+        let variables =
+            [("SSL_CERT_FILE", ca.as_str()), ("HTTPS_PROXY", &proxy_url), ("NO_PROXY", no_proxy)];
+        let output = list_contacts(&store, &variables);
         assert!(output.starts_with("id,site,tenant"), "{no_proxy}: {output}");
         let seen = proxy.take();
         assert_eq!(!seen.is_empty(), is_proxied, "{no_proxy}: {seen:?}");
