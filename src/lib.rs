@@ -9,8 +9,8 @@
 //! The other modules are public only for the binaries and the tests, and can change in any release.
 //! Each module may import only those above it in this list, which `tests/structure.rs` enforces:
 //!
-//! 1. `api`: the kinds, without I/O.
-//! 2. `guard`: the admission policies and RBAC rules, as data.
+//! 1. `kinds`: the custom resources, without I/O.
+//! 2. `guard`: the admission policies and RBAC rules, as data. `api`: the released form of `kinds`.
 //! 3. `cluster`: the Kubernetes client and the controller runtime.
 //! 4. `hold`: stopping workloads and retaining volumes. `hooks`: the Jobs that run around a backup,
 //!    restore or drill.
@@ -42,6 +42,8 @@ pub mod guard;
 #[doc(hidden)]
 pub mod hold;
 pub(crate) mod hooks;
+#[doc(hidden)]
+pub mod kinds;
 #[doc(hidden)]
 pub mod kubectl;
 pub(crate) mod notify;

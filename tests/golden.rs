@@ -9,12 +9,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use reprieve::api::CopyContent;
-use reprieve::api::{ChangedObjects, Consistency, ReadVersions};
 use reprieve::cluster::objects::digest::object_digest;
 use reprieve::cluster::objects::json_text::JsonText;
 use reprieve::cluster::objects::key::ObjectKey;
 use reprieve::cluster::objects::readiness::ObjectState;
+use reprieve::kinds::CopyContent;
+use reprieve::kinds::{ChangedObjects, Consistency, ReadVersions};
 use reprieve::store::{
     CatalogueEntry, CataloguedData, CataloguedSnapshot, DataKey, Encryption, Entry, Expected,
     Header, Identity, Keys, Options, Placement, Repository, RepositorySize, Storage, Store,
@@ -320,7 +320,7 @@ async fn write_new_ones() {
             backup: "acme-golden".into(),
             site: site(),
             tenant: None,
-            purpose: reprieve::api::BackupPurpose::Manual,
+            purpose: reprieve::kinds::BackupPurpose::Manual,
             time: header.time,
             location: written.location.clone(),
             objects_location: None,

@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 /// The top-level modules. Each may import the earlier ones. Modules on one line may not import each
 /// other.
 const ORDER: [&[&str]; 12] = [
-    &["api"],
-    &["guard"],
+    &["kinds"],
+    &["guard", "api"],
     &["cluster"],
     &["hold", "hooks"],
     &["store"],
@@ -324,6 +324,10 @@ fn imports_follow_the_module_order() {
             }
         }
     }
+    // The operator must see every field of an object, and the released types lack some.
+    let mut users = graph();
+    users.retain(|module, all| module[0] != "api" && all.iter().any(|it| it[0] == "api"));
+    assert_eq!(users, Graph::new());
     assert!(seen > 600, "found only {seen} imports; the parser may be broken");
     assert_eq!(violations, [""; 0]);
 }
@@ -380,7 +384,9 @@ fn the_guard_and_the_api_do_no_io() {
         "std::fs",
         "std::net",
     ];
-    for source in sources().iter().filter(|s| ["guard", "api"].contains(&s.component.as_str())) {
+    for source in
+        sources().iter().filter(|s| ["guard", "kinds", "api"].contains(&s.component.as_str()))
+    {
         if is_test(source) {
             continue;
         }
@@ -465,7 +471,7 @@ const WRITERS: [(&str, &[&str]); 8] = [
     ("App", &["site"]),
     ("DeletionRequest", &["deletion"]),
     ("DeletionPolicy", &["deletion"]),
-    ("Backup", &["backup", "drill", "api"]),
+    ("Backup", &["backup", "drill", "kinds"]),
     ("Restore", &["restore"]),
     ("RestoreDrill", &["drill"]),
     ("Notifier", &["notify"]),
@@ -474,7 +480,7 @@ const WRITERS: [(&str, &[&str]); 8] = [
 #[test]
 fn every_documented_reason_is_used_by_its_controller() {
     let mut unused = vec![];
-    for (kind, conditions) in reprieve::api::CONDITIONS {
+    for (kind, conditions) in reprieve::kinds::CONDITIONS {
         let (_, components) =
             WRITERS.iter().find(|(of, _)| of == kind).expect("every kind is listed");
         let reasons: BTreeSet<&str> =

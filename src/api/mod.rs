@@ -1,93 +1,46 @@
-//! The API of Reprieve: its kinds, CEL rules, printer columns and reasons.
+//! The custom resources of Reprieve, for Rust programs.
 //!
-//! Every name that users read or write is defined here. This module does no I/O and makes no
-//! decisions, so it must not use a client, a runtime or a clock.
+//! No struct or enum here ever gains a member, so struct literals and exhaustive matches keep compiling.
+//! Fields of later releases are ignored when an object is read, and `replace` would drop them. Use `patch`
+//! to change an object, and `DynamicObject` to reach such fields. Types that were added after 0.2.0 are
+//! `#[non_exhaustive]`.
+
+// The operator and the CRDs use `kinds`. Before a type there gains a member, copy its released form to
+// `frozen`, with every type that contains it. `tests/api_compat` does not compile until that is done.
 
 #![deny(missing_docs)]
 
-mod app;
-mod backup;
-mod condition;
-mod condition_reasons;
-pub(crate) mod crds;
-mod data;
-mod deletion;
-pub mod format;
-mod hook;
-mod legal_hold;
-pub mod names;
-pub(crate) mod notifier;
-mod nullable;
-mod reason;
-mod references;
-mod restore;
-mod site;
-mod snapshots;
-mod time;
-mod volumes;
+mod frozen;
 
-pub use app::{App, AppSpec, AppState, AppStatus, AppliedObject, ManifestFailure};
-pub use backup::{
-    Backup, BackupPurpose, BackupSpec, BackupStatus, ChangedObjects, HeldBackup, Protection,
-    ReadVersions, SiteRef, VolumeProtection,
-};
-pub use condition::{Condition, ConditionStatus, ConditionType, Conditions};
-pub use condition_reasons::{CONDITIONS, KindConditions, condition_reasons};
-pub(crate) use crds::with_defaults;
-pub use crds::{CRD_FILES, crds};
-pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
-pub use deletion::plan::{
-    EntityPhase, ExternalResource, Plan, PlanApp, PlanApplied, PlanEntity, PlanHead, PlanServed,
-    PlanSite, PlanTotals, Refusal, RefusalCount, RequestAction, TargetKind,
-};
-pub use deletion::policy::{
-    Alertmanager, Alerts, BackupRequirement, BlastRadius, DeletionPolicy, DeletionPolicySpec,
-    DeletionPolicyStatus, Environment, ExternalKind, Quarantine, Quorum, Retention, Rolling, Waves,
-};
-pub use deletion::request::{
-    Approval, Cancellation, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Erased,
-    Override, Progress, Rejection, RequestState, RetentionWindow, Target, Wave,
+pub use self::frozen::conditions::Conditions;
+pub use self::frozen::restore::{
+    Restore, RestoreData, RestoreSpec, RestoreStatus, RollbackStatus, RollbackVolume,
 };
 // `words` is the released name of this module.
-pub use self::format as words;
-pub use hook::{
-    AfterRestoreHook, Hook, HookMetadata, HookState, HookStatus, HookTemplate, Hooks, OnHookError,
-    RestoreHooks,
+pub use crate::kinds::format as words;
+pub use crate::kinds::released::{CONDITIONS, KindConditions, Reason, condition_reasons};
+pub use crate::kinds::{
+    AfterRestoreHook, Alertmanager, Alerts, App, AppSpec, AppState, AppStatus, AppliedObject,
+    Approval, Audience, Backup, BackupData, BackupPurpose, BackupRequirement, BackupSchedule,
+    BackupSpec, BackupStatus, BlastRadius, CRD_FILES, Cancellation, ChangedObjects, ClaimContent,
+    ClaimRule, CloudEvents, Condition, ConditionStatus, ConditionType, Consistency, Contact,
+    CopyContent, CopyState, DataCopy, DataSource, Deletion, DeletionPhase, DeletionPolicy,
+    DeletionPolicySpec, DeletionPolicyStatus, DeletionRequest, DeletionRequestSpec,
+    DeletionRequestStatus, Delivery, DrillOutcome, DrillRun, DrillSample, DrillSource, DrillStage,
+    DrillState, DrillStrategy, DrillTrigger, DrilledArchive, DryRunReport, Email, EntityPhase,
+    Environment, Erased, EstimateBasis, ExternalKind, ExternalResource, HeldBackup, Hook,
+    HookMetadata, HookState, HookStatus, HookTemplate, Hooks, Inventory, LastBackup, LastDrill,
+    LastRestore, LegalHold, LegalHoldStatus, ManifestFailure, MessageEvent, MessageTemplate,
+    NamespaceRef, NotProved, Notifier, NotifierSpec, NotifierStatus, ObjectCounts, ObjectOutcome,
+    ObjectRef, ObjectSelector, OnConflict, OnHookError, OutcomeCount, Override, Plan, PlanApp,
+    PlanApplied, PlanBackup, PlanEntity, PlanHead, PlanServed, PlanSite, PlanTotals, Progress,
+    Protection, Provider, Quarantine, QuietTime, Quorum, RESTORE_STOPPED, ReadVersions, Refusal,
+    RefusalCount, Rejection, ReportOptions, ReportType, ReportedBackup, ReportedObject,
+    RequestAction, RequestState, RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
+    RestoreFailure, RestoreHooks, RestoreIds, RestoreSource, RestoreStore, RestoredVolume,
+    Retention, RetentionWindow, Rollback, RollbackClaim, RollbackStage, Rolling, Site, SiteCounts,
+    SiteData, SiteDrill, SiteRef, SiteRestore, SiteSpec, SiteState, SiteStatus, Slack,
+    SnapshotState, SnapshotStatus, StageEstimate, StatusRule, StoredVolume, Target, TargetKind,
+    Tenant, Time, UnexpectedDelete, Unreachable, VerifiedSite, VolumeProtection, VolumeSource,
+    Wave, Waves, WithoutSnapshot, crds, format, names,
 };
-pub use legal_hold::{LegalHold, LegalHoldStatus};
-pub use notifier::contact::Contact;
-pub(crate) use notifier::contact::mailbox;
-pub use notifier::{
-    Audience, CloudEvents, Delivery, Email, MessageEvent, MessageTemplate, Notifier, NotifierSpec,
-    NotifierStatus, Provider, QuietTime, Slack, Unreachable,
-};
-pub use reason::Reason;
-pub use references::{NamespaceRef, ObjectRef, PlanBackup};
-pub use restore::data::{
-    DataSource, RestoreData, Rollback, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume,
-};
-pub use restore::drill::{
-    DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,
-    RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
-};
-pub use restore::dry_run::{
-    DryRunReport, ObjectOutcome, OutcomeCount, ReportOptions, ReportType, ReportedBackup,
-    ReportedObject,
-};
-pub use restore::report::{
-    EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
-    VerifiedSite,
-};
-pub(crate) use restore::restore_site_command;
-pub use restore::{
-    DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
-    RestoreSpec, RestoreStatus, RestoreStore,
-};
-pub use site::{
-    BackupSchedule, Deletion, DeletionPhase, Inventory, LastBackup, LastDrill, LastRestore,
-    RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule, Tenant,
-    UnexpectedDelete,
-};
-pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus, WithoutSnapshot};
-pub use time::Time;
-pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};

@@ -13,10 +13,10 @@ use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
 use super::retention;
 use super::unchanged::{self, ReadBack, Unchanged};
-use crate::api::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
+use crate::kinds::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
 use crate::store::{
     ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Contents, Entry, Expected,
     Header, Storage, Store, StoreError, Volumes, Written, archive, catalogue,

@@ -13,11 +13,11 @@ use kube::core::DeserializeGuard;
 use kube::runtime::reflector::Store;
 use tokio::sync::Mutex;
 
-use crate::api::{Backup, BackupPurpose};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Lists;
 use crate::cluster::objects::site_objects::SharedMetadata;
 use crate::cluster::{Context, Error, Result, count};
+use crate::kinds::{Backup, BackupPurpose};
 
 /// Minimum number of pending Backups for a batch. Fewer Backups each read their own Site.
 pub const MIN_BATCH_SIZE: usize = 8;

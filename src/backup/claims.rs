@@ -6,7 +6,6 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
 use serde_json::{Value, json};
 
-use crate::api::{Protection, VolumeProtection, names};
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::{ClaimSnapshot, Content, is_reserved_name};
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim, volume_mismatch};
@@ -14,6 +13,7 @@ use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::{Context, During, Error, Result};
+use crate::kinds::{Protection, VolumeProtection, names};
 use crate::snapshots::{api, objects::catalogued};
 use crate::store::{CataloguedSnapshot, Store};
 

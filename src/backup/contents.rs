@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::api::names;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::references::to_cluster_scoped;
 use crate::cluster::objects::site_objects::Collected;
 use crate::cluster::{Context, Result};
+use crate::kinds::names;
 use crate::store::{CataloguedApp, CataloguedKind, CataloguedReference, Contents};
 
 /// The maximum number of named objects, and of bindings, in one entry.

@@ -7,13 +7,13 @@ use kube::ResourceExt;
 use super::decision::{Decision, Job, LastArchive, Next, SiteUpdate, Step};
 use super::facts::{BackupResult, Facts, Outcome};
 use super::schedule::decide::unrecorded_slot;
-use crate::api::format::counted;
-use crate::api::{
+use crate::cluster::{EventRecord, clock_skew};
+use crate::kinds::format::counted;
+use crate::kinds::{
     BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, Deletion,
     DeletionPhase, HookStatus, LastBackup, NamespaceRef, Reason, Site, SiteRef, SiteState, Time,
     names,
 };
-use crate::cluster::{EventRecord, clock_skew};
 use crate::store::{
     CatalogueEntry, CataloguedTenant, Header, Identity, archive, catalogue, layout,
 };
@@ -265,8 +265,8 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     let verified = EventRecord::normal(Reason::Verified, message);
     let loss = result.loss.as_ref().zip(facts.site.as_ref()).map(|(held, site)| {
         let message = held.describe(&site.spec.id);
-        set(&mut status, ConditionType::LossDetected, true, held.reason(), &message, now);
-        EventRecord::warning(held.reason(), message)
+        set(&mut status, ConditionType::LossDetected, true, held.reason().into(), &message, now);
+        EventRecord::warning(held.reason().into(), message)
     });
     Decision {
         status,

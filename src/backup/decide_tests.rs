@@ -1,7 +1,7 @@
 //! Tests for Backup decisions.
 
 use super::*;
-use crate::api::{ChangedObjects, ReadVersions};
+use crate::kinds::{ChangedObjects, ReadVersions};
 use crate::store::fixtures::catalogued;
 use serde_json::{Value, json};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::{
     BackupStatus, ClaimRule, HeldBackup, LastBackup, LastRestore, NamespaceRef, StoredVolume, Time,
 };
-use crate::cluster::EventRecord;
 use crate::store::{CatalogueEntry, Header};
 
 #[derive(Clone, Debug, PartialEq)]

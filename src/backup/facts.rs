@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::api::{
+use crate::kinds::{
     Backup, ChangedObjects, Deletion, HeldBackup, ReadVersions, Reason, Site, StoredVolume, Time,
     VolumeProtection,
 };

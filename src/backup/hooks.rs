@@ -8,9 +8,9 @@ use super::data::Data;
 use super::decide;
 use super::decision::Decision;
 use super::facts::Facts;
-use crate::api::{Backup, Hook, HookState, HookStatus, Time, names};
 use crate::cluster::{ObjectVersion, Result, patch_status_if_unchanged};
 use crate::hooks::{Progress, Run, Turn, step, turn, upsert_record};
+use crate::kinds::{Backup, Hook, HookState, HookStatus, Time, names};
 
 /// How long the `afterSnapshot` hooks wait for the snapshots. A database may be locked meanwhile.
 const MAX_QUIESCED_SECONDS: i64 = 300;

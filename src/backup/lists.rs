@@ -4,8 +4,8 @@
 use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 
-use crate::api::{Backup, DeletionRequest, Restore, names};
 use crate::cluster::{Context, During, Error, Pages, Result, escape_selector_value};
+use crate::kinds::{Backup, DeletionRequest, Restore, names};
 
 pub const PAGE: u32 = 200;
 

@@ -42,9 +42,9 @@ use self::batch::Batches;
 use self::decision::{Decision, Next};
 use self::facts::Facts;
 use self::runner::Runner;
-use crate::api::Backup;
 use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_status};
 use crate::data::{Movers, cleanup};
+use crate::kinds::Backup;
 use crate::store::Store;
 
 /// Maximum number of concurrent backups. Each keeps pages of objects in memory, and a page of large

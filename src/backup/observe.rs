@@ -9,10 +9,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::facts::Facts;
-use crate::api::{App, Backup, Deletion, DeletionPolicy, Site, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::{Context, During, Error, Result, get_cached};
+use crate::kinds::{App, Backup, Deletion, DeletionPolicy, Site, names};
 
 /// Reads the Backup and its Site. Returns `None` if the Backup does not exist.
 pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {

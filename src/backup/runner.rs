@@ -16,10 +16,10 @@ use super::decision::{Decision, Job, Next, Step};
 use super::facts::{Facts, Outcome};
 use super::snapshots::{self, Slots};
 use super::{decide, hooks};
-use crate::api::{Backup, ConditionType, Conditions};
 use crate::cluster::objects::site_objects::SharedMetadata;
 use crate::cluster::{Context, Result, write_status};
 use crate::data::Movers;
+use crate::kinds::{Backup, ConditionType, Conditions};
 use crate::store::Store;
 
 /// How long a backup runs before its status reports `Progressing`.

@@ -7,9 +7,9 @@ use super::decide::may_reuse_archive;
 use super::decision::Job;
 use super::loss::Tally;
 use super::retention::verify;
-use crate::api::ReadVersions;
 use crate::cluster::Context;
 use crate::cluster::objects::site_objects::Archived;
+use crate::kinds::ReadVersions;
 use crate::store::{CatalogueEntry, Damage, Expected, Header, Manifest, Store, StoreError};
 
 pub struct Unchanged {

@@ -15,8 +15,8 @@ use kube::{Api, Client, ResourceExt};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::retention::is_pending;
-use crate::api::{Backup, BackupPurpose, Time};
 use crate::cluster::events;
+use crate::kinds::{Backup, BackupPurpose, Time};
 
 type Watched = DeserializeGuard<Backup>;
 

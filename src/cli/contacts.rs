@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 
 use super::text::cell;
-use crate::api::Contact;
+use crate::kinds::Contact;
 use crate::store::StoreArgs;
 
 /// Arguments of `reprieve contacts`.

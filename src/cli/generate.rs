@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use crate::cli::files::{Generated, generated};
 use crate::cli::install::{self, ADMISSION, monthly_drill};
 use crate::cli::{reference, rules};
-use crate::{api, guard};
+use crate::{guard, kinds};
 
 /// Arguments of `reprieve generate`.
 #[derive(Debug, clap::Args)]
@@ -24,9 +24,9 @@ pub struct Args {
 }
 
 pub fn generated_files() -> Vec<Generated> {
-    let crds = api::CRD_FILES
+    let crds = kinds::CRD_FILES
         .into_iter()
-        .zip(api::crds())
+        .zip(kinds::crds())
         .map(|(file, crd)| generated(Path::new("crds").join(file), &[crd]));
     let policy_file = |directory: &'static str| {
         move |guard::GuardPolicy { policy, binding, .. }| {

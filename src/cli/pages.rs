@@ -16,7 +16,7 @@ use chrono::Utc;
 use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::api::Time;
+use crate::kinds::Time;
 use crate::notify::pages::ALIVE_FILE;
 use crate::notify::pages::html::OLD;
 use crate::notify::text::in_utc;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::api::names::OPERATOR_NAMESPACE;
+use crate::kinds::names::OPERATOR_NAMESPACE;
 
 /// The directory of the runbooks in the repository.
 pub const RUNBOOKS: &str = "docs/runbooks";

@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow};
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone as _, Utc};
 
-use crate::api::Time;
+use crate::kinds::Time;
 
 /// Keeps the arithmetic on times in range.
 const MAX_SECONDS: u64 = 100 * 366 * 86_400;

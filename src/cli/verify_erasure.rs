@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 use super::text::printable;
-use crate::api::format::counted;
+use crate::kinds::format::counted;
 use crate::store::StoreArgs;
 use crate::store::erasure::Erasure;
 

@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use super::job::PREFIX;
 use super::movers::{Movers, list};
 use super::volumes::{self, FILLED_FOR, claim_and_volume, claim_of, is_alias, is_provisioned_for};
-use crate::api::names::{DATA_NAMESPACE, LABEL_MOVER};
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result, Shutdown};
+use crate::kinds::names::{DATA_NAMESPACE, LABEL_MOVER};
 use crate::snapshots::objects::{OWNER, Owner};
 use crate::snapshots::{self, cleanup::is_running};
 

@@ -5,9 +5,9 @@ use serde_json::json;
 
 use super::movers::Movers;
 use super::ticket::Access;
-use crate::api::Hook;
 use crate::cluster::Result;
 use crate::hooks::dump::{Dump, Task};
+use crate::kinds::Hook;
 use crate::store::Repository;
 
 /// The reason why nothing is copied without movers.

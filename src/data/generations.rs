@@ -7,9 +7,9 @@ use bytes::Bytes;
 use tokio::process::Command;
 
 use super::movers::{Movers, random_hex};
-use crate::api::Time;
 use crate::cluster::runtime::schedule::hash;
 use crate::cluster::{Error, Result};
+use crate::kinds::Time;
 use crate::store::{DataKey, Generation, Mark, Repository, StoreError};
 
 const DAY: i64 = 86_400;

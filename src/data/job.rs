@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use super::mover::VOLUME;
 use super::queue::Rank;
 use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
-use crate::api::format::duration;
-use crate::api::{HookState, names};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::hold_record::merge;
 use crate::hooks::job::{pod_problem, read};
+use crate::kinds::format::duration;
+use crate::kinds::{HookState, names};
 use crate::snapshots::objects::Owner;
 use crate::store::{Placement, Repository};
 
@@ -219,7 +219,7 @@ impl LiveMover {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::CopyContent;
+    use crate::kinds::CopyContent;
 
     fn mover(condition: (&str, &str), attempts: &[(i32, Value)]) -> LiveMover {
         let condition = json!({"type": condition.0, "reason": condition.1, "status": "True"});

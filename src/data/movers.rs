@@ -17,11 +17,11 @@ use super::metrics::DataMetrics;
 use super::queue::{MAX_START, Queue};
 use super::report::{Cause, Failure, Report, hex};
 use super::ticket::{Access, KEY_BYTES, TicketKey};
-use crate::api::{Time, names};
 use crate::cluster::objects::disks::snapshot_lists::select;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::untyped::{self, api_kind};
 use crate::cluster::{Context, Error, Result};
+use crate::kinds::{Time, names};
 use crate::store::{Placement, Repository, Store};
 
 /// How long callers share one list of the Jobs and their Pods.

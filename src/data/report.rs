@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::CopyContent;
+use crate::kinds::CopyContent;
 
 /// The exit code of a mover after a failure that another attempt cannot fix.
 pub const EXIT_PERMANENT: u8 = 3;

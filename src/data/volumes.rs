@@ -6,11 +6,11 @@
 use serde_json::{Value, json};
 
 use super::job::{PREFIX, Transfer};
-use crate::api::names::{self, DATA_NAMESPACE};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::{RETAIN, merge};
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
+use crate::kinds::names::{self, DATA_NAMESPACE};
 use crate::snapshots::api::check_storage_class;
 use crate::snapshots::objects::provision_from;
 use crate::snapshots::staging::{Availability, stage};

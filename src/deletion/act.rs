@@ -17,9 +17,6 @@ use super::gates::token::PurgeToken;
 use super::gates::{drills, stored_data};
 use super::ledger::{purged, rate_limit};
 use super::unmanage;
-use crate::api::{
-    App, Backup, BackupPurpose, BackupSpec, Deletion, DeletionRequest, Site, SiteRef, Time, names,
-};
 use crate::cluster::client::write::patch_status_if_unchanged;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::runtime::metrics::Kind;
@@ -28,6 +25,9 @@ use crate::cluster::{
     patch_if_unchanged, set_finalizer,
 };
 use crate::hold::write::apply_edit;
+use crate::kinds::{
+    App, Backup, BackupPurpose, BackupSpec, Deletion, DeletionRequest, Site, SiteRef, Time, names,
+};
 use crate::store::Store;
 
 #[derive(Default)]

@@ -10,10 +10,10 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 
 use super::facts::entity::deletion_of;
-use crate::api::{App, Deletion, DeletionPhase, Reason, Site, TargetKind};
 use crate::cluster::{
     Context, During, EntityRow, Error, EventRecord, Result, Shutdown, list_entities,
 };
+use crate::kinds::{App, Deletion, DeletionPhase, Reason, Site, TargetKind};
 use crate::store::{Purge, Store};
 
 /// The retry interval while the store or the API server is unavailable.

@@ -5,8 +5,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-use crate::api::{ConditionType, Conditions, DeletionRequestStatus, Time};
 use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
+use crate::kinds::{ConditionType, Conditions, DeletionRequestStatus, Time};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OutcomeLabels {
     state: String,
@@ -89,8 +89,8 @@ mod tests {
     use prometheus_client::registry::Registry;
 
     use super::*;
-    use crate::api::{Approval, RequestState};
     use crate::cluster::runtime::metric_set::MetricSet;
+    use crate::kinds::{Approval, RequestState};
 
     fn at(seconds: i64) -> Time {
         chrono::DateTime::from_timestamp(seconds, 0).unwrap().into()

@@ -33,12 +33,12 @@ use self::decide::decision::Effect;
 use self::facts::request::is_draft_status;
 use self::metrics::{RequestMetrics, set_state_time};
 use self::observe::Memory;
-use crate::api::{Backup, ConditionStatus, Conditions, DeletionRequest, RequestState, names};
 use crate::cluster::runtime::history;
 use crate::cluster::runtime::metrics::{Kind, RequestCounts};
 use crate::cluster::{
     Context, Error, Result, Shutdown, chain, drive, spawn_all, watch_guard, write_status,
 };
+use crate::kinds::{Backup, ConditionStatus, Conditions, DeletionRequest, RequestState, names};
 use crate::store::Store;
 use crate::store::history::RequestRecord;
 

@@ -11,11 +11,11 @@ use kube::runtime::watcher;
 use kube::{Resource, ResourceExt};
 
 use super::gates::alerts::Matchers;
-use crate::api::{
+use crate::cluster::{Context, During, Error, Result, Shutdown, drive, write_status};
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DeletionPolicy, DeletionPolicySpec,
     DeletionPolicyStatus, Environment, Reason, Time,
 };
-use crate::cluster::{Context, During, Error, Result, Shutdown, drive, write_status};
 use crate::store::{Store, StoredPolicy, policies};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -9,10 +9,10 @@ use serde_json::json;
 
 use super::decide::step::UnmanageStep;
 use super::gates::token::ReleaseToken;
-use crate::api::{App, Site, names};
 use crate::cluster::{
     Context, Result, orphan_if_unchanged, patch_if_unchanged, patch_status_if_unchanged,
 };
+use crate::kinds::{App, Site, names};
 
 pub(super) async fn apply(
     ctx: &Context,

@@ -11,13 +11,13 @@ use serde_json::json;
 
 use super::decision::Effect;
 use super::evidence::SiteResult;
-use crate::api::{
-    Backup, ConditionStatus, ConditionType, Conditions, DrillOutcome, LastDrill, NamespaceRef,
-    Restore, RestoreDrill, Site, names,
-};
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, create_if_absent, delete_if_unchanged,
     patch_if_unchanged, patch_site_status, patch_status_if_unchanged, set_finalizer,
+};
+use crate::kinds::{
+    Backup, ConditionStatus, ConditionType, Conditions, DrillOutcome, LastDrill, NamespaceRef,
+    Restore, RestoreDrill, Site, names,
 };
 use crate::store::{DrillEvidence, DrilledBackup, Store, drills, layout};
 

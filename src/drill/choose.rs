@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::facts::Candidate;
-use crate::api::{DrillStrategy, DrilledArchive, Time};
 use crate::cluster::runtime::schedule::hash;
+use crate::kinds::{DrillStrategy, DrilledArchive, Time};
 use crate::store::CatalogueEntry;
 
 /// Returns the newest backup of each Site. `entries` must be sorted by time. `drilled` maps a Site

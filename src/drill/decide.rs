@@ -8,12 +8,12 @@ use super::decision::{AFTER_WRITE, BLOCKED_INTERVAL, Decision, Effect};
 use super::facts::Facts;
 use super::run::{advance_run, delete_scratch, describe_scratch, may_keep};
 use super::timing::{self, Due};
-use crate::api::format::listed;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::format::listed;
+use crate::kinds::{
     ConditionType, Conditions, DrillRun, DrillStage, DrillState, Reason, RestoreDrill,
     RestoreDrillStatus, Time, names,
 };
-use crate::cluster::EventRecord;
 
 const MAX_REQUEUE_SECONDS: i64 = 600;
 

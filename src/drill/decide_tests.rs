@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::{ConditionStatus, DrillOutcome, DrilledArchive, NamespaceRef, Restore};
 use crate::drill::facts::{Candidate, SampleError, Scratch};
+use crate::kinds::{ConditionStatus, DrillOutcome, DrilledArchive, NamespaceRef, Restore};
 
 fn time(text: &str) -> Time {
     serde_json::from_value(json!(text)).unwrap()
@@ -320,7 +320,7 @@ fn starts_on_schedule_on_request_or_on_creation() {
     asked.metadata.annotations =
         Some([(names::ANNOTATION_RUN_NOW.to_owned(), "1".to_owned())].into());
     let decision = decide(&facts(asked.clone()), time(NOW));
-    assert_eq!(decision.status.run.as_ref().unwrap().trigger, crate::api::DrillTrigger::Asked);
+    assert_eq!(decision.status.run.as_ref().unwrap().trigger, crate::kinds::DrillTrigger::Asked);
     assert_eq!(decision.status.last_run_now.as_deref(), Some("1"));
     asked.status = Some(RestoreDrillStatus { run: None, ..decision.status });
     assert_eq!(

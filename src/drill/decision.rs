@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::evidence::SiteResult;
 use super::facts::Facts;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DrillOutcome, DrillState, NamespaceRef, Reason,
     Restore, RestoreDrillStatus, Time,
 };
-use crate::cluster::EventRecord;
 use crate::store::DrillEvidence;
 
 /// Requeue delay after a write.

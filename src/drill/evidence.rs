@@ -4,8 +4,8 @@
 use kube::ResourceExt;
 
 use super::facts::Facts;
-use crate::api::format::counted;
-use crate::api::{DrillRun, DrillSource, DrilledArchive, Reason, Restore, Time};
+use crate::kinds::format::counted;
+use crate::kinds::{DrillRun, DrillSource, DrilledArchive, Reason, Restore, Time};
 use crate::store::{DrillEvidence, DrilledSite, Identity, drills};
 
 pub fn evidence(facts: &Facts, run: &DrillRun, now: Time) -> DrillEvidence {

@@ -1,6 +1,6 @@
 //! The observed state that a drill decision is based on.
 
-use crate::api::{DrilledArchive, NamespaceRef, Reason, Restore, RestoreDrill, Time};
+use crate::kinds::{DrilledArchive, NamespaceRef, Reason, Restore, RestoreDrill, Time};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {

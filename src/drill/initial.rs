@@ -6,8 +6,8 @@ use std::time::Duration;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 
-use crate::api::RestoreDrill;
 use crate::cluster::{Context, Shutdown, describe};
+use crate::kinds::RestoreDrill;
 
 const RETRY: Duration = Duration::from_secs(10);
 /// The field manager of Helm, whose later changes would otherwise conflict.

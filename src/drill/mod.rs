@@ -29,8 +29,8 @@ use kube::runtime::controller::{Action, Controller};
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt};
 
-use crate::api::{DrillOutcome, RestoreDrill};
 use crate::cluster::{Context, Result, Shutdown, drive, write_status};
+use crate::kinds::{DrillOutcome, RestoreDrill};
 use crate::store::Store;
 
 use self::metrics::{DrillGauges, DrillMetrics, Outcome};

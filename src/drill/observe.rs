@@ -9,12 +9,12 @@ use kube::{Api, ResourceExt};
 
 use super::facts::{Candidate, Facts, SampleError, Scratch};
 use super::{choose, timing};
-use crate::api::{
+use crate::cluster::objects::readiness::termination_blockers;
+use crate::cluster::{Context, During, Result};
+use crate::kinds::{
     Backup, ConditionType, Conditions, DrillStage, DrillStrategy, DrilledArchive, NamespaceRef,
     Reason, Restore, RestoreDrill, Time, names,
 };
-use crate::cluster::objects::readiness::termination_blockers;
-use crate::cluster::{Context, During, Result};
 use crate::store::{Store, StoreError};
 
 /// Reads the drill and the related state. Returns `None` if the drill does not exist.

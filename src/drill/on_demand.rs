@@ -12,11 +12,11 @@ use kube::runtime::controller::{Action, Controller};
 use kube::runtime::watcher;
 use kube::{Resource, ResourceExt};
 
-use crate::api::{
+use crate::cluster::{Context, Shutdown, create_if_absent, drive};
+use crate::kinds::{
     Backup, ConditionType, Conditions, DrillSample, ObjectRef, RestoreDrill, RestoreDrillSpec,
     names,
 };
-use crate::cluster::{Context, Shutdown, create_if_absent, drive};
 
 const TIMEOUT_SECONDS: i64 = 3600;
 const DATA_TIMEOUT_SECONDS: i64 = 86_400;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::{
+use crate::kinds::{
     ConditionType, Conditions, DrillOutcome, DrillRun, NotProved, Reason, Restore, RestoreFailure,
     VerifiedSite,
 };
@@ -27,7 +27,7 @@ pub fn evaluate(run: &mut DrillRun, restore: &Restore) {
         run.recovery_seconds = Some(seconds);
         run.objects_per_second = Some(run.objects / seconds.max(1));
     }
-    let sorted = |field: fn(&crate::api::SiteDrill) -> i64| -> Vec<i64> {
+    let sorted = |field: fn(&crate::kinds::SiteDrill) -> i64| -> Vec<i64> {
         let mut all: Vec<i64> =
             verified.iter().filter_map(|s| s.drill.as_ref()).map(field).collect();
         all.sort_unstable();

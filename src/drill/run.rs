@@ -7,13 +7,13 @@ use kube::api::ObjectMeta;
 use super::decision::{AFTER_WRITE, BLOCKED_INTERVAL, Decision, Effect, POLL_INTERVAL};
 use super::facts::{Facts, SampleError, Scratch};
 use super::{choose, evidence, outcome};
-use crate::api::format::counted;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::format::counted;
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DataSource, DrillOutcome, DrillRun, DrillSource,
     DrillStage, DrillState, DrilledArchive, NamespaceRef, ObjectRef, OnConflict, Reason, Restore,
     RestoreData, RestoreDrillStatus, RestoreSource, RestoreSpec, Time,
 };
-use crate::cluster::EventRecord;
 use crate::store::layout;
 
 const MAX_RUN_HISTORY: usize = 10;

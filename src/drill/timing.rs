@@ -2,8 +2,8 @@
 
 use kube::ResourceExt;
 
-use crate::api::{DrillTrigger, RestoreDrill, Time, names};
 use crate::cluster::runtime::schedule::{Schedule, hash};
+use crate::kinds::{DrillTrigger, RestoreDrill, Time, names};
 
 /// Time after a run's timeout that is allowed for cleanup and recording before the drill is
 /// overdue.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::policy;
 use super::static_form::STATIC_SUFFIX;
-use crate::api::names;
+use crate::kinds::names;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Probe {

@@ -7,11 +7,11 @@ use kube::Client;
 use serde_json::{Value, json};
 
 use super::workload::{HeldKind, HeldObject};
-use crate::api::names;
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::volumes::claim_templates;
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
 use crate::cluster::objects::untyped::api_kind;
+use crate::kinds::names;
 
 /// The workload kinds to read: API version, kind, plural and hold category.
 const WORKLOADS: [(&str, &str, &str, HeldKind); 5] = [

@@ -6,11 +6,11 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 
-use crate::api::format::counted;
-use crate::api::{Protection, Reason, VolumeProtection, names};
 pub use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::{EventRecord, ObjectVersion};
+use crate::kinds::format::counted;
+use crate::kinds::{Protection, Reason, VolumeProtection, names};
 
 /// How often the hold reapplies a reverted change before it gives up.
 pub(crate) const MAX_REAPPLIES: u32 = 3;

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::workload::Edit;
-use crate::api::names;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::{Context, During, Result};
+use crate::kinds::names;
 
 /// Conflicts are likely, because the controller of a restarted workload keeps updating its status.
 const DISOWN_ATTEMPTS: usize = 10;

@@ -11,10 +11,10 @@ use super::decide::{Step, Turn, describe_hook, next, timeout_message, turn};
 use super::dump::{self, Dump};
 use super::job::{self, LiveJob};
 use super::metrics::{HookMetrics, HookOutcome};
-use crate::api::{Hook, HookState, HookStatus, OnHookError, Reason, Time, names};
 use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permission, request_as};
 use crate::cluster::client::request::{self, get};
 use crate::cluster::{During, Error, EventRecord, Metrics, Result, is_conflict, is_not_found};
+use crate::kinds::{Hook, HookState, HookStatus, OnHookError, Reason, Time, names};
 
 /// Retries of a forbidden request. A permission that was just granted may not be effective yet.
 const RBAC_RETRIES: usize = 10;
@@ -106,7 +106,7 @@ pub async fn step(run: &Run<'_>, records: &[HookStatus], now: Time) -> Result<Pr
     let (hook, record) = match turn(run.hooks, records) {
         Turn::Done => return Ok(Progress::Done),
         Turn::Stopped(record) => {
-            return Ok(Progress::Failed(record.state.reason(), describe_hook(record)));
+            return Ok(Progress::Failed(record.state.reason().into(), describe_hook(record)));
         }
         Turn::Current(hook, record) => (hook, record),
     };
@@ -305,8 +305,8 @@ impl HookRunner<'_> {
         let suffix = if continues { "; continuing because onError is Continue" } else { "" };
         let event = format!("{}{suffix}", describe_hook(&record));
         let event = match state.is_error() {
-            true => EventRecord::warning(state.reason(), event),
-            false => EventRecord::normal(state.reason(), event),
+            true => EventRecord::warning(state.reason().into(), event),
+            false => EventRecord::normal(state.reason().into(), event),
         };
         Progress::Record(record, Some(event))
     }

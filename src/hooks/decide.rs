@@ -1,7 +1,7 @@
 //! Selects the current hook and its next step. Pure functions.
 
 use super::job::{LiveJob, describe};
-use crate::api::{Hook, HookState, HookStatus, OnHookError, Time};
+use crate::kinds::{Hook, HookState, HookStatus, OnHookError, Time};
 
 /// Extra time for the Job to report its own timeout. The Job's deadline counts from when it was
 /// resumed, which is later than the hook's start time.

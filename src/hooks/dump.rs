@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::api::{Hook, names};
 use crate::cluster::objects::hold_record::merge;
+use crate::kinds::{Hook, names};
 
 /// The volume for restic or for the dump. A template can define it, to give a large dump more room.
 const VOLUME: &str = "reprieve-dump";

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::api::{Hook, HookState, names};
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::{Hook, HookState, names};
 
 /// TTL of a finished Job after its result is recorded: one day.
 pub const RECORDED_TTL_SECONDS: i64 = 86_400;

@@ -4,8 +4,8 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 
-use crate::api::HookState;
 use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
+use crate::kinds::HookState;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct HookOutcome {

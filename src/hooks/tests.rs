@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::decide::{GRACE_SECONDS, Step, Turn, next, turn};
 use super::job::{self, JobResult, LiveJob, job, name, pod_problem, pod_summary, read};
-use crate::api::{Hook, HookState, HookStatus, Time};
+use crate::kinds::{Hook, HookState, HookStatus, Time};
 
 const SUBJECT: &str = "Backup acme-1 (u)";
 

@@ -13,13 +13,13 @@ use super::status::message;
 use super::view::plan;
 use super::view::terms::terms;
 use super::{Exit, kinds};
-use crate::api::format::quoted;
-use crate::api::{
-    ConditionType, Conditions as _, DeletionRequest, Reason, RequestAction, Restore, names,
-};
 use crate::cli::permissions::require;
 use crate::cli::terminal::{is_interactive, prompt};
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::format::quoted;
+use crate::kinds::{
+    ConditionType, Conditions as _, DeletionRequest, Reason, RequestAction, Restore, names,
+};
 
 /// How long to wait for the operator to process a change.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(10);

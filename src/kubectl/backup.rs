@@ -10,10 +10,10 @@ use super::output::{print, say, show};
 use super::session::{Session, with_advice, with_operation};
 use super::view::reasons::reasons;
 use super::{Exit, backup_list, kinds};
-use crate::api::format::quoted;
-use crate::api::format::size;
-use crate::api::{Backup, ConditionType, Conditions as _, CopyContent, DataCopy, Site, names};
 use crate::cluster::list_where;
+use crate::kinds::format::quoted;
+use crate::kinds::format::size;
+use crate::kinds::{Backup, ConditionType, Conditions as _, CopyContent, DataCopy, Site, names};
 
 /// How long to wait for a backup or a drill to finish.
 pub const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);

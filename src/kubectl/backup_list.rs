@@ -8,10 +8,10 @@ use super::output::{is_for_programs, is_wide, print, print_value, say, show};
 use super::session::Session;
 use super::view::report;
 use super::{Exit, Interrupted, dry_run, kinds};
-use crate::api::format::quoted;
-use crate::api::{Backup, ConditionType, Conditions as _, Restore, Site, Time};
 use crate::cli::permissions::require;
 use crate::cli::times;
+use crate::kinds::format::quoted;
+use crate::kinds::{Backup, ConditionType, Conditions as _, Restore, Site, Time};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

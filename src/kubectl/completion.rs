@@ -9,8 +9,8 @@ use kube::ResourceExt as _;
 
 use super::Exit;
 use super::session::{self, Session};
-use crate::api::{Backup, DeletionRequest, TargetKind};
 use crate::cluster::{list_entities, list_where};
+use crate::kinds::{Backup, DeletionRequest, TargetKind};
 
 const SCRIPT: &str = "\
 #!/bin/sh

@@ -10,7 +10,7 @@ use super::Exit;
 use super::output::{print_value, say};
 use super::session::Session;
 use super::view::health::{Facts, Health, Operator, findings};
-use crate::api::names;
+use crate::kinds::names;
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
     let mut findings = findings(&observe(session).await?, &session.reader);

@@ -12,9 +12,9 @@ use serde_json::json;
 use super::session::{Session, with_operation};
 use super::status::message;
 use super::{Interrupted, MANAGER};
-use crate::api::{DeletionRequest, RequestState};
 use crate::cli::terminal::Interrupt;
 use crate::cluster::{is_conflict, is_not_found};
+use crate::kinds::{DeletionRequest, RequestState};
 
 /// How long to wait for a plan. Planning 100 Sites among 10,000 takes two seconds.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);

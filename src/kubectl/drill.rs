@@ -9,8 +9,8 @@ use super::Exit;
 use super::backup::COMPLETION_TIMEOUT;
 use super::output::{print, say};
 use super::session::{Session, with_advice};
-use crate::api::{DrillOutcome, DrillRun, RestoreDrill, Time, names};
 use crate::cluster::list_where;
+use crate::kinds::{DrillOutcome, DrillRun, RestoreDrill, Time, names};
 
 /// The drill that the command creates. The name differs from that of the chart's drill.
 const ON_DEMAND: &str = "on-demand";

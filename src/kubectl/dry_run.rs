@@ -14,11 +14,11 @@ use super::session::Session;
 use super::view::advice::with_flags;
 use super::view::report;
 use super::{Exit, Interrupted, kinds};
-use crate::api::{
-    Backup, ConditionType, Conditions as _, DryRunReport, Restore, RestoreStatus, Time, names,
-};
 use crate::cli::terminal::{Interrupt, confirm};
 use crate::cli::times;
+use crate::kinds::{
+    Backup, ConditionType, Conditions as _, DryRunReport, Restore, RestoreStatus, Time, names,
+};
 
 /// How often a wait checks that the operator is running.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -9,11 +9,11 @@ use super::view::plan::plan;
 use super::view::reasons::reasons;
 use super::view::terms::terms;
 use super::{Exit, history, kinds};
-use crate::api::format::quoted;
-use crate::api::{App, DeletionRequest, Site};
 use crate::cli::history::rows::Row;
 use crate::cli::history::table;
 use crate::cluster::find_by_id;
+use crate::kinds::format::quoted;
+use crate::kinds::{App, DeletionRequest, Site};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -7,9 +7,9 @@ use kube::ResourceExt as _;
 
 use super::Exit;
 use super::session::Session;
-use crate::api::{Backup, DeletionRequest, Restore, Site};
 use crate::cli::history::Query;
 use crate::cli::history::rows::{Records, Row};
+use crate::kinds::{Backup, DeletionRequest, Restore, Site};
 use crate::store::history::{RequestRecord, RestoreRecord};
 
 pub async fn history(session: &Session, query: &Query) -> Result<Exit> {

@@ -11,9 +11,9 @@ use super::Exit;
 use super::kinds;
 use super::output::{print, say};
 use super::session::{Session, with_operation};
-use crate::api::format::{counted, quoted};
-use crate::api::{DrillOutcome, RestoreDrill, Time, names};
 use crate::cli::times;
+use crate::kinds::format::{counted, quoted};
+use crate::kinds::{DrillOutcome, RestoreDrill, Time, names};
 
 /// The longest time that a drill may take.
 const TIMEOUT_SECONDS: u64 = 86_400;

@@ -5,10 +5,10 @@ use kube::Resource;
 use kube::api::{Api, ApiResource};
 
 use super::session::{Session, with_advice, with_operation};
-use crate::api::{
+use crate::cluster::find_by_id;
+use crate::kinds::{
     App, Backup, DeletionPolicy, DeletionRequest, Notifier, Restore, RestoreDrill, Site, TargetKind,
 };
-use crate::cluster::find_by_id;
 
 /// Returns each kind with the names that select it.
 pub fn kinds() -> [(&'static [&'static str], ApiResource); 8] {

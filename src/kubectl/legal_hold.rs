@@ -9,9 +9,9 @@ use serde_json::json;
 use super::output::{print, say, show};
 use super::session::Session;
 use super::{Exit, kinds};
-use crate::api::{Site, names};
 use crate::cli::permissions::require;
 use crate::cli::text::printable;
+use crate::kinds::{Site, names};
 
 const ROLE: &str = "reprieve-legal";
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(20);

@@ -34,9 +34,9 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::api::RequestAction;
 use crate::cli::adopt;
 use crate::cli::terminal::{EXIT_INTERRUPTED, listen_for_interrupts};
+use crate::kinds::RequestAction;
 
 /// The plugin's field manager. GitOps tools remove fields whose manager starts with `kubectl`.
 const MANAGER: &str = "reprieve-cli";

@@ -13,10 +13,10 @@ use super::session::Session;
 use super::view::plan;
 use super::view::terms::terms;
 use super::{Exit, Interrupted, ids, status};
-use crate::api::format::counted;
-use crate::api::{DeletionRequest, RequestAction, RequestState, Time, names};
 use crate::cli::terminal::{confirm, is_interactive};
 use crate::cli::times;
+use crate::kinds::format::counted;
+use crate::kinds::{DeletionRequest, RequestAction, RequestState, Time, names};
 
 /// How long the operator may take to reconcile a confirmed request.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,12 +15,12 @@ use super::session::Session;
 use super::view::advice::with_flags;
 use super::view::overview::progress;
 use super::{Exit, dry_run, kinds};
-use crate::api::{
+use crate::cli::terminal::is_interactive;
+use crate::cli::times;
+use crate::kinds::{
     Backup, ConditionType, Conditions as _, DeletionRequest, Restore, RestoreStatus, Site,
     SiteState, TargetKind, Time, names,
 };
-use crate::cli::terminal::is_interactive;
-use crate::cli::times;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Source {

@@ -5,8 +5,8 @@ use kube::api::PostParams;
 use serde_json::json;
 
 use super::session::{Session, with_operation};
-use crate::api::Restore;
-use crate::api::format::quoted;
+use crate::kinds::Restore;
+use crate::kinds::format::quoted;
 
 /// Creates a Restore, unless an older CRD would drop fields that change what it does.
 pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {

@@ -13,13 +13,13 @@ use super::restore_object::create;
 use super::session::{Session, with_operation};
 use super::view::reader::Reader;
 use super::{Exit, Interrupted, kinds};
-use crate::api::format::quoted;
-use crate::api::{
+use crate::cli::terminal::{Interrupt, confirm, is_interactive};
+use crate::cli::times;
+use crate::kinds::format::quoted;
+use crate::kinds::{
     Backup, Consistency, Restore, RollbackStage, RollbackStatus, RollbackVolume, TargetKind, Time,
     names,
 };
-use crate::cli::terminal::{Interrupt, confirm, is_interactive};
-use crate::cli::times;
 
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
 

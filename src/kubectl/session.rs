@@ -15,10 +15,10 @@ use super::MANAGER;
 use super::view::advice::with_flags;
 use super::view::health::Operator;
 use super::view::reader::Reader;
-use crate::api::names;
 use crate::cli::kubeconfig::Connection;
 use crate::cli::times;
 use crate::cluster::{During as _, Error, list_where};
+use crate::kinds::names;
 
 /// The delay between two reads while waiting for an object.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -20,9 +20,9 @@ use super::output::{is_for_programs, print, print_value, say, show};
 use super::session::{Session, with_advice, with_operation};
 use super::view::advice::with_flags;
 use super::view::overview::{Facts, overview};
-use crate::api::format::duration;
-use crate::api::{DeletionRequest, RequestState, Restore, RestoreDrill, Site};
 use crate::cluster::{chain, events, list_where};
+use crate::kinds::format::duration;
+use crate::kinds::{DeletionRequest, RequestState, Restore, RestoreDrill, Site};
 
 #[derive(Debug, clap::Args)]
 pub struct WatchArgs {

@@ -9,7 +9,7 @@ use super::facts::Parsed;
 use super::quiet;
 use super::rate_limiter::RateLimiter;
 use super::topics::{History, Notification, Topic};
-use crate::api::{Audience, Contact, Notifier, NotifierSpec, Time};
+use crate::kinds::{Audience, Contact, Notifier, NotifierSpec, Time};
 use crate::store::{DeliveredMessage, DeliveryRecord, messages};
 
 /// The recipient name of a Slack channel, whose real address is a secret. It is stored in records.

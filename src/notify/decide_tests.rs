@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::MessageEvent;
+use crate::kinds::MessageEvent;
 use crate::notify::facts::{Facts, SiteRow};
 use crate::notify::fixtures::parsed;
 use crate::notify::topics::topics;

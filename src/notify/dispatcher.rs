@@ -20,8 +20,8 @@ use super::send::{self, Outcome, Task};
 use super::status::{self, DeliveryStatus};
 use super::text;
 use super::topics::{Topic, topics};
-use crate::api::{Notifier, Reason};
 use crate::cluster::{Context, EventRecord, Shutdown, write_status};
+use crate::kinds::{Notifier, Reason};
 use crate::store::{DeliveryRecord, Store};
 
 /// The maximum number of concurrent deliveries per Notifier.

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 
-use crate::api::{
+use crate::cluster::runtime::schedule::hash;
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Contact, DeletionRequest, DeletionRequestStatus,
     LastRestore, MessageEvent, Notifier, Quarantine, Reason, RestoreDrill, Site, SiteRestore,
     Tenant, Time,
 };
-use crate::cluster::runtime::schedule::hash;
 
 /// A cached object that was deserialized successfully.
 #[derive(Clone, Debug)]

@@ -20,11 +20,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::facts::{Facts, Parsed, SiteRow, contacts};
-use crate::api::{
+use crate::cluster::{Context, events};
+use crate::kinds::{
     Contact, DeletionRequest, EntityPhase, Notifier, PlanBackup, PlanEntity, Restore, RestoreDrill,
     Site,
 };
-use crate::cluster::{Context, events};
 use crate::store::Store;
 
 /// How often to check for pending notifications.

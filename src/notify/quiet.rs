@@ -5,7 +5,7 @@ use std::str::FromStr;
 use chrono::{NaiveTime, TimeDelta, TimeZone, Utc};
 use chrono_tz::Tz;
 
-use crate::api::{QuietTime, Time};
+use crate::kinds::{QuietTime, Time};
 
 /// Returns the end of the current quiet time for a recipient in `zone`, or `None` outside quiet
 /// times.

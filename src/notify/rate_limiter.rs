@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
-use crate::api::{Time, Unreachable};
+use crate::kinds::{Time, Unreachable};
 
 /// The delay after the first failure, in seconds. It doubles with each further failure.
 const INITIAL_BACKOFF: i64 = 5;

@@ -15,9 +15,9 @@ use super::pages::PageUrls;
 use super::rate_limiter::redacted;
 use super::text::{Text, text};
 use super::topics::Notification;
-use crate::api::{Audience, Contact, Notifier, Reason, names};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::{Context, EventRecord};
+use crate::kinds::{Audience, Contact, Notifier, Reason, names};
 use crate::store::{DeliveryRecord, Store};
 
 /// The recipient under which the rate limiter tracks test messages.

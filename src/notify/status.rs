@@ -1,7 +1,7 @@
 //! Computes the status of a Notifier. Pure.
 
-use crate::api::format::counted;
-use crate::api::{
+use crate::kinds::format::counted;
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Notifier, NotifierStatus, Reason, Time, Unreachable,
 };
 

@@ -7,12 +7,12 @@ use super::estimate::{Estimate, Eta, Milestone};
 use super::job::{SitePhase, SiteReport};
 use super::source::selection::SourceError;
 use super::source::{self, Facts, RestoreScope};
-use crate::api::format::counted;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::format::counted;
+use crate::kinds::{
     Condition, ConditionStatus, ConditionType, Conditions, EstimateBasis, ObjectCounts, Reason,
     RestoreFailure, RestoreStatus, SiteCounts, StageEstimate, Time,
 };
-use crate::cluster::EventRecord;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {

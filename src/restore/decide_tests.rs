@@ -1,7 +1,7 @@
 //! Table tests for `decide` and `report`.
 
 use super::*;
-use crate::api::Backup;
+use crate::kinds::Backup;
 use crate::restore::fixtures;
 use serde_json::{Value, json};
 

@@ -11,9 +11,9 @@ use tower::BoxError;
 
 use super::archive::{IndexBuilder, Item};
 use super::job::{Job, JobScope};
-use crate::api::{PlanBackup, VerifiedSite};
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{PlanBackup, VerifiedSite};
 use crate::store::{Identity, RawEntry};
 
 /// The stored objects, and the method, path and body of every write except dry runs.

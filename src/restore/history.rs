@@ -3,9 +3,9 @@
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
-use crate::api::{Backup, DeletionRequest, Restore};
 use crate::cluster::runtime::history::RETRY;
 use crate::cluster::{Context, During, Error, Result, by_name};
+use crate::kinds::{Backup, DeletionRequest, Restore};
 use crate::store::Store;
 use crate::store::history::{RequestRecord, RestoreRecord};
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, VerifiedSite};
+use crate::kinds::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, VerifiedSite};
 use crate::store::{CataloguedApp, Identity};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

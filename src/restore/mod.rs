@@ -33,9 +33,9 @@ use kube::{Api, ResourceExt};
 use tokio::sync::watch;
 
 use self::objects::ReservedVolumes;
-use crate::api::{ConditionType, Conditions, Restore, RestoreSpec, Time};
 use crate::cluster::{Context, Result, Shutdown, controller, drive, write_status};
 use crate::data::{self, Movers};
+use crate::kinds::{ConditionType, Conditions, Restore, RestoreSpec, Time};
 use crate::snapshots::{cleanup, objects::Owner};
 use crate::store::Store;
 use archive::Selection;

@@ -6,8 +6,8 @@ use kube::{Api, ResourceExt};
 
 use super::source::Facts;
 use super::source::catalogue;
-use crate::api::{Backup, DeletionRequest, Restore, RollbackStage};
 use crate::cluster::{Context, During, Result, by_name};
+use crate::kinds::{Backup, DeletionRequest, Restore, RollbackStage};
 use crate::store::Store;
 
 /// Reads the Restore and its source. Returns `None` if the Restore does not exist.

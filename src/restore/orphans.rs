@@ -10,8 +10,8 @@ use kube::{Api, ResourceExt};
 use super::job::Job;
 use super::registry::Reconciler;
 use super::site::status::{give_up, unmark};
-use crate::api::{RESTORE_STOPPED, Restore, Site, names};
 use crate::cluster::{Context, During, Pages, Result, Shutdown};
+use crate::kinds::{RESTORE_STOPPED, Restore, Site, names};
 
 /// How often to check whether a running Restore was deleted.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::job::failure;
 use super::site::context::RestoreContext;
 use super::source::selection;
-use crate::api::{DeletionPolicy, Reason, RestoreFailure, names};
 use crate::cluster::{During, Error, EventRecord, Result, describe, is_conflict};
+use crate::kinds::{DeletionPolicy, Reason, RestoreFailure, names};
 use crate::store::StoredPolicy;
 
 /// Creates the missing policies. Returns notices for those that could not be created or that

@@ -12,9 +12,9 @@ use super::job::{SitePhase, SiteReport};
 use super::metrics::{AtStage, RestoreMetrics, State};
 use super::scheduler::forecast::Forecast;
 use super::scheduler::progress::SitesProgress;
-use crate::api::Restore;
 use crate::cluster::Context;
 use crate::data::Movers;
+use crate::kinds::Restore;
 use crate::store::Store;
 
 /// The state of each Restore, by UID. It is only a cache, and can be rebuilt from the cluster.

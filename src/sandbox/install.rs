@@ -18,12 +18,12 @@ use super::cluster::Sandbox;
 use super::components::ADMIN;
 use super::kubeconfig::Credential;
 use super::manifests::documents;
-use crate::api::DeletionRequest;
-use crate::api::names::{
-    ANNOTATION_REQUESTED_BY, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER,
-};
 use crate::cli::install;
 use crate::guard;
+use crate::kinds::DeletionRequest;
+use crate::kinds::names::{
+    ANNOTATION_REQUESTED_BY, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER,
+};
 
 const POLICY: &str = include_str!("../../deploy/sandbox/policy.yaml");
 const TEN_YEARS: i64 = 315_360_000;
@@ -34,7 +34,7 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
     let mut applier = Applier::new(admin.clone());
 
     let step = sandbox.progress.step("installing CRDs, RBAC and the guard");
-    let crds = crate::api::crds();
+    let crds = crate::kinds::crds();
     for crd in &crds {
         applier.apply(serde_json::to_value(crd)?).await?;
     }
@@ -74,7 +74,7 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
 
 /// Waits until the guard is enforced, and applies the sandbox's default policy.
 pub(super) async fn finish(admin: &Client) -> Result<()> {
-    wait_for_guard(&Api::all(admin.clone()), &crate::api::crds()[0].name_any()).await?;
+    wait_for_guard(&Api::all(admin.clone()), &crate::kinds::crds()[0].name_any()).await?;
     wait_for_requests(admin).await?;
     let applied = Applier::new(admin.clone()).apply_all(documents(POLICY)?).await;
     applied.context("cannot apply the default policy")

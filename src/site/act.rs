@@ -11,11 +11,11 @@ use super::decision::Effect;
 use super::facts::{Facts, NamespaceFacts};
 use super::observe::read_namespace;
 use super::watch::rows::{Account, NamespaceRow};
-use crate::api::{Site, names};
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, create_if_absent, is_conflict,
     patch_if_unchanged, set_finalizer,
 };
+use crate::kinds::{Site, names};
 
 /// Applies the effects in order, and updates the facts with their results. Stops at the first
 /// error. The next reconcile decides on the rest again.

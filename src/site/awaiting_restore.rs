@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::decision::{Decision, Effect, restore_command};
 use super::facts::{Facts, NamespaceFacts, PurgeFacts, StoreLookup};
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Reason, Site, SiteState, SiteStatus, Time, names,
 };
-use crate::cluster::EventRecord;
 
 /// Requeue interval while a Site is awaiting a restore.
 const AWAITING_INTERVAL: Duration = Duration::from_secs(300);

@@ -9,8 +9,8 @@ use tokio::sync::Semaphore;
 
 use super::awaiting_restore::is_new;
 use super::facts::{Facts, PurgeFacts, StoreLookup};
-use crate::api::{DeletionRequest, EntityPhase, Site};
 use crate::cluster::Context;
+use crate::kinds::{DeletionRequest, EntityPhase, Site};
 use crate::store::{Purge, Store};
 
 /// Timeout of one lookup. A waiting Site occupies a reconcile slot.

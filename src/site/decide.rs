@@ -13,12 +13,12 @@ use super::hook_validation;
 use super::lost_namespace::{accepts_loss, lost};
 use super::protection::decide as protection;
 use super::watch::rows::{Account, NamespaceRow};
-use crate::api::format::counted;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::format::counted;
+use crate::kinds::{
     Condition, ConditionStatus, ConditionType, Conditions, Contact, NamespaceRef, Reason, Site,
     SiteState, Time, names,
 };
-use crate::cluster::EventRecord;
 
 /// Requeue interval for a Site with a lost namespace while a Restore may be about to report a
 /// result.

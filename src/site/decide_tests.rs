@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::{Site, TargetKind};
 use crate::cluster::EntityRef;
 use crate::cluster::objects::hold_record::merge;
+use crate::kinds::{Site, TargetKind};
 use crate::site::facts::{HookCheck, PurgeFacts, StoreLookup};
 
 pub(in crate::site) fn site(extra: Value) -> Site {

@@ -7,11 +7,11 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::recreate::decide::unexpected_delete_pause;
-use crate::api::{
+use crate::cluster::{EntityRef, EventRecord};
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DeletionPhase, DeletionRequest, RESTORE_STOPPED,
     Reason, Site, SiteRestore, SiteState, SiteStatus, TargetKind, Time, names,
 };
-use crate::cluster::{EntityRef, EventRecord};
 
 /// Requeue interval for a Site that waits for a user or another controller.
 pub(super) const WAIT_INTERVAL: Duration = Duration::from_secs(60);

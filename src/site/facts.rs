@@ -1,9 +1,9 @@
 //! The observed state that a Site decision is based on.
 
 use super::watch::rows::{Account, NamespaceRow};
-use crate::api::{Inventory, Site, Time};
 use crate::cluster::EntityRef;
 use crate::hooks::RejectedHook;
+use crate::kinds::{Inventory, Site, Time};
 
 #[derive(Clone, Debug)]
 pub struct Facts {

@@ -9,10 +9,10 @@ use kube::{Api, ResourceExt};
 use tokio::sync::Mutex;
 
 use super::facts::FailedRestore;
-use crate::api::{
+use crate::cluster::{Context, Result, list_where};
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Reason, Restore, RestoreFailure, Site, Time,
 };
-use crate::cluster::{Context, Result, list_where};
 
 /// Maximum age of the cached list.
 const LIST_MAX_AGE: Duration = Duration::from_secs(5);

@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 
 use super::facts::{Facts, HookCheck};
 use super::watch::rows::Account;
-use crate::api::format::counted;
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, Hook, Reason, Site, SiteStatus, Time,
-};
 use crate::cluster::{Context, EventRecord};
 use crate::hooks::check;
+use crate::kinds::format::counted;
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, Hook, Reason, Site, SiteStatus, Time,
+};
 
 /// Retry interval for rejected hooks. A missing permission may have been granted since.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);

@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 use super::facts::Count;
 use super::watch::Fleet;
-use crate::api::{DeletionPhase, Inventory, RESTORE_STOPPED, Site, Time, names};
 use crate::cluster::objects::site_objects;
 use crate::cluster::{Context, Error, Result, Shutdown};
+use crate::kinds::{DeletionPhase, Inventory, RESTORE_STOPPED, Site, Time, names};
 
 /// How long to wait for more Sites to join a batch.
 const QUIET_SECONDS: i64 = 1;
@@ -330,7 +330,7 @@ mod tests {
         }))
         .unwrap();
         site.status =
-            Some(crate::api::SiteStatus { inventory, ..crate::api::SiteStatus::default() });
+            Some(crate::kinds::SiteStatus { inventory, ..crate::kinds::SiteStatus::default() });
         site
     }
 

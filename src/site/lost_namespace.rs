@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::awaiting_restore::starts_empty;
 use super::decision::{Problem, restore_command};
 use super::facts::{Facts, FailedRestore, NamespaceFacts, StoreLookup};
-use crate::api::{NamespaceRef, Reason, Site, names};
+use crate::kinds::{NamespaceRef, Reason, Site, names};
 
 /// Returns whether the loss is accepted, so that the namespace is set up like that of a new Site.
 pub fn accepts_loss(facts: &Facts, namespace: &NamespaceFacts) -> bool {

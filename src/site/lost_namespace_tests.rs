@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::api::SiteState;
+use crate::kinds::SiteState;
 use crate::site::decide::decide;
 use crate::site::decide::tests::{
     absent, at, facts, message, namespace, ours, ready_reason, recorded,

@@ -36,10 +36,10 @@ use self::failed_restores::FailedRestores;
 use self::hook_validation::HookChecker;
 use self::inventory::Inventories;
 use self::watch::{Fleet, OWN_WRITE_DELAY};
-use crate::api::Site;
 use crate::cluster::{
     Context, During, LastWritten, Result, Shutdown, drive, spawn_all, write_status,
 };
+use crate::kinds::Site;
 use crate::store::Store;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,8 +10,8 @@ use super::inventory::{Inventories, is_purging_or_restoring};
 use super::owners;
 use super::watch::Fleet;
 use super::watch::rows::NamespaceRow;
-use crate::api::{Backup, NamespaceRef, Site, names};
 use crate::cluster::{Context, During, Result, escape_selector_value};
+use crate::kinds::{Backup, NamespaceRef, Site, names};
 
 /// Gathers the facts from the caches. A namespace that appears lost is read live, so that a stale
 /// cache cannot cause a false alarm.

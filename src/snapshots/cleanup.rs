@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use super::api;
 use super::objects::{Owner, is_missing_in_storage};
-use crate::api::{Backup, Reason, Restore, names};
 use crate::cluster::objects::disks::snapshot_lists::{content_kind, not_ours, snapshot_kind};
 use crate::cluster::objects::disks::snapshots::{API_VERSION, CONTENT, Content, is_reserved_name};
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, During, EventRecord, Result};
+use crate::kinds::{Backup, Reason, Restore, names};
 
 /// The sidecar acts on a deleted content only if it has this annotation.
 const BEING_DELETED: &str = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted";

@@ -3,11 +3,11 @@
 use chrono::DateTime;
 use serde_json::{Value, json};
 
-use crate::api::names;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::snapshots::{API_VERSION, CONTENT, Content, GROUP, SNAPSHOT};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
+use crate::kinds::names;
 use crate::store::CataloguedSnapshot;
 
 /// The annotation that names the [`Owner`], as `Backup/NAME` or `Restore/NAME`.

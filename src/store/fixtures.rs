@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::archive::FORMAT;
 use super::backend::PROBE;
 use super::*;
-use crate::api::{BackupPurpose, TargetKind, Time};
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::kinds::{BackupPurpose, TargetKind, Time};
 
 pub const LOCATION: &str = "sites/site-1/b.u.jsonl.zst";
 

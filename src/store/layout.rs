@@ -2,8 +2,8 @@
 
 use chrono::{DateTime, Utc};
 
-use crate::api::Time;
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::Time;
 
 /// The maximum length of the readable part of a segment. Longer segments end in a digest.
 const MAX_SEGMENT_LENGTH: usize = 120;

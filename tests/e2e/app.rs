@@ -5,7 +5,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use crate::support::user::{User, condition, expect_condition};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::support::user::{
     APP, REPRIEVE, SITE, Snapshot, User, expect_condition, http, request, sample,
 };
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Process, Sandbox, free_address, process};
 use serde_json::json;
 

@@ -2,12 +2,12 @@
 //! controllers, clock ticks, and faults.
 
 use kube::{Resource, ResourceExt};
-use reprieve::api::{
+use reprieve::deletion::facts::SiteFacts;
+use reprieve::deletion::plan::digest::digest;
+use reprieve::kinds::{
     BackupStatus, ConditionStatus, ConditionType, Conditions, DeletionPhase, DeletionRequest,
     LegalHold, Reason, names,
 };
-use reprieve::deletion::facts::SiteFacts;
-use reprieve::deletion::plan::digest::digest;
 use reprieve::site::app::stale_hold::is_stale;
 use serde_json::json;
 
@@ -259,7 +259,7 @@ impl Model {
     pub fn unmarked(&self, state: &mut State, site: usize) -> Option<()> {
         let requests: Vec<_> =
             state.requests.iter().flatten().map(|id| self.request(*id)).collect();
-        let late = |app: &reprieve::api::App| {
+        let late = |app: &reprieve::kinds::App| {
             let named = app.status.as_ref()?.deletion.as_ref()?.request_ref.name.clone();
             let live = requests.iter().find(|r| r.metadata.name.as_ref() == Some(&named));
             is_stale(app, live.map(|live| &**live)).then_some(())

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use kube::ResourceExt;
-use reprieve::api::{App, AppStatus, PlanEntity, TargetKind};
 use reprieve::deletion::facts::{AppFacts, OwnObject, SiteFacts};
+use reprieve::kinds::{App, AppStatus, PlanEntity, TargetKind};
 use serde_json::json;
 
 /// Records the Site's Deployment and PVC as applied by its App.

@@ -1,7 +1,7 @@
 //! Checks that every state converges (I7, I8). It kills all operators, clears all faults, and runs
 //! one operator until nothing changes.
 
-use reprieve::api::RequestState;
+use reprieve::kinds::RequestState;
 
 use crate::actions::USERS;
 use crate::invariants::I8;
@@ -69,7 +69,7 @@ impl Model {
             let Some(id) = state.sites[site] else { continue };
             if state.ghost.first_delete[site] != NEVER {
                 let mut live = (*self.site(id)).clone();
-                let late = |a: &reprieve::api::App| a.spec.product == "late";
+                let late = |a: &reprieve::kinds::App| a.spec.product == "late";
                 live.apps.retain(|a| !late(a) || self.scope.apps);
                 for value in values(&mut live).filter(|v| v["kind"] == "PersistentVolume") {
                     value["spec"]["persistentVolumeReclaimPolicy"] = "Retain".into();

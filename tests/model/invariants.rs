@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 
 use kube::ResourceExt;
-use reprieve::api::{
-    App, DeletionPolicySpec, EntityPhase, Environment, PlanEntity, RequestState, names,
-};
 use reprieve::deletion::decide::decision::Effect;
 use reprieve::deletion::decide::step::Step;
 use reprieve::deletion::facts::SiteFacts;
 use reprieve::deletion::facts::entity::LiveEntity;
 use reprieve::deletion::plan::digest::digest;
+use reprieve::kinds::{
+    App, DeletionPolicySpec, EntityPhase, Environment, PlanEntity, RequestState, names,
+};
 
 use crate::apps;
 use crate::objects::{AlertState, SITES, TICK, at, is_stored, spec};

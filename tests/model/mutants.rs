@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use reprieve::api::{
-    Backup, ConditionStatus, ConditionType, Conditions, Environment, Reason, Time, names,
-};
 use reprieve::deletion::facts::alerts::{Alert, AlertResponse};
 use reprieve::deletion::facts::purge_ledger::Ledger;
 use reprieve::deletion::facts::{ArchiveState, Facts, PriorPurge};
+use reprieve::kinds::{
+    Backup, ConditionStatus, ConditionType, Conditions, Environment, Reason, Time, names,
+};
 use serde_json::json;
 
 use crate::objects::{self, at};

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use reprieve::api::{
-    Alerts, App, Backup, DeletionPolicySpec, DeletionRequest, DeletionRequestStatus, Time, names,
-};
 use reprieve::cluster::ObjectVersion;
 use reprieve::deletion::facts::alerts::{Alert, AlertResponse};
 use reprieve::deletion::facts::{PolicyFacts, SiteFacts};
 use reprieve::hold::workload::{Claim, ClaimSnapshot, Disk, HeldKind, HeldObject};
+use reprieve::kinds::{
+    Alerts, App, Backup, DeletionPolicySpec, DeletionRequest, DeletionRequestStatus, Time, names,
+};
 use serde_json::{Value, json};
 
 pub const SITES: [&str; 2] = ["a", "b"];
@@ -195,7 +195,7 @@ pub fn alert_responses(
     alerts: Option<&Alerts>,
     queried_at: i64,
     time: i64,
-) -> Vec<(reprieve::api::Alertmanager, Arc<AlertResponse>)> {
+) -> Vec<(reprieve::kinds::Alertmanager, Arc<AlertResponse>)> {
     let Some(alerts) = alerts else { return vec![] };
     let alert = |name: &str, namespace: &str, updated| Alert {
         labels: [("alertname", name), ("namespace", namespace)]

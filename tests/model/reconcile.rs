@@ -3,16 +3,16 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
-use reprieve::api::{
-    App, Deletion, DeletionRequest, EntityPhase, PlanEntity, RequestState, Site, TargetKind,
-    condition_reasons, names,
-};
 use reprieve::cluster::{EntityRef, GuardState, ObjectVersion};
 use reprieve::deletion::decide::decide;
 use reprieve::deletion::decide::decision::Effect;
 use reprieve::deletion::facts::purge_ledger::{Ledger, RollingFacts};
 use reprieve::deletion::facts::request::purging_entity;
 use reprieve::deletion::facts::{ArchiveState, Facts, OpenRequest, PriorPurge, SiteFacts};
+use reprieve::kinds::{
+    App, Deletion, DeletionRequest, EntityPhase, PlanEntity, RequestState, Site, TargetKind,
+    condition_reasons, names,
+};
 
 use crate::apps;
 use crate::mutants::falsify;
@@ -64,7 +64,7 @@ impl Model {
         for condition in &decision.status.conditions {
             let known = condition_reasons("DeletionRequest", &condition.type_);
             let known = known.iter().any(|reason| reason.as_str() == condition.reason);
-            assert!(known, "src/api/condition_reasons.rs does not list {condition:?}");
+            assert!(known, "src/kinds/condition_reasons.rs does not list {condition:?}");
         }
         decision.status = normalize_status(&decision.status);
         decision.events.clear();
@@ -251,7 +251,7 @@ fn unmark_parts(live: &SiteFacts, request_uid: &str) -> Vec<Write> {
 
 /// Sets the digest of the live objects. Mirrors `observe::read_digest`.
 fn read_digest(site: &mut SiteFacts, content: u8) {
-    let verified = site.backups.last().is_some_and(reprieve::api::Backup::is_verified);
+    let verified = site.backups.last().is_some_and(reprieve::kinds::Backup::is_verified);
     let complete = site.namespaces.iter().all(|n| n.metadata.deletion_timestamp.is_none())
         && site
             .site

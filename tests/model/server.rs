@@ -2,15 +2,15 @@
 //! invariant checks at each destructive step.
 
 use kube::{Resource, ResourceExt};
-use reprieve::api::{
-    Backup, BackupPurpose, BackupSpec, Deletion, DeletionPhase, DeletionRequest, SiteRef, names,
-};
 use reprieve::cluster::ObjectVersion;
 use reprieve::deletion::decide::decision::Effect;
 use reprieve::deletion::decide::step::Step;
 use reprieve::deletion::facts::SiteFacts;
 use reprieve::deletion::facts::purge_ledger;
 use reprieve::hold::workload::Disk;
+use reprieve::kinds::{
+    Backup, BackupPurpose, BackupSpec, Deletion, DeletionPhase, DeletionRequest, SiteRef, names,
+};
 use serde_json::json;
 
 use crate::invariants::{I1, I6, I8, I13};
@@ -232,7 +232,7 @@ impl Model {
         let guard = state.env.guard;
         // The value of the timestamp does not matter.
         let time = serde_json::from_value(json!(at(0))).ok();
-        let purging = |d: Option<&reprieve::api::Deletion>| {
+        let purging = |d: Option<&reprieve::kinds::Deletion>| {
             !guard || d.is_some_and(|d| d.phase == DeletionPhase::Purging)
         };
         let part = match step {
@@ -418,7 +418,7 @@ fn mark(live: &mut SiteFacts, kind: u8, wanted: &str, deletion: Option<&Deletion
     }
 }
 
-fn new_backup(live: &SiteFacts, name: &str, keep_until: reprieve::api::Time) -> Backup {
+fn new_backup(live: &SiteFacts, name: &str, keep_until: reprieve::kinds::Time) -> Backup {
     let site = live.site.name_any();
     let site_ref = SiteRef { name: site, uid: Some(live.uid()), id: None };
     let spec = BackupSpec {

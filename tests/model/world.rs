@@ -5,11 +5,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
-use reprieve::api::{DeletionRequest, RequestState};
 use reprieve::deletion::decide::decision::Effect;
 use reprieve::deletion::decide::step::Step;
 use reprieve::deletion::facts::SiteFacts;
 use reprieve::deletion::facts::purge_ledger::Entry;
+use reprieve::kinds::{DeletionRequest, RequestState};
 
 use crate::apps::applied;
 use crate::objects::{Policy, request, site};
@@ -288,7 +288,7 @@ impl Model {
                         Some(app) => app.status.as_ref().and_then(|s| s.deletion.as_ref()),
                         None => live.deletion().filter(|_| live.uid() == entity.uid),
                     };
-                    let verified = |b: &reprieve::api::Backup| b.is_verified();
+                    let verified = |b: &reprieve::kinds::Backup| b.is_verified();
                     mark.is_some_and(|mark| mark.request_uid == uid)
                         && live.backups.last().is_some_and(verified)
                 })

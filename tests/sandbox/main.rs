@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, DeleteParams, ListParams, PostParams};
-use reprieve::api::DeletionPolicy;
+use reprieve::kinds::DeletionPolicy;
 use reprieve::sandbox::{Options, Sandbox, binaries, process};
 use serde_json::json;
 

@@ -7,14 +7,14 @@ use tokio::sync::OnceCell;
 
 use super::placement::{self, User};
 use super::plan::fail;
-use crate::api::format::size;
-use crate::api::{BackupPurpose, Consistency, CopyState, DataCopy, Reason, Site, Time};
 use crate::backup::facts::Facts;
 use crate::backup::snapshots::owner;
 use crate::cluster::{Context, Error, EventRecord, Result};
 use crate::data::mover::PARTS;
 use crate::data::report::{Cause, Failure, Report};
 use crate::data::{Direction, Movers, Progress, Rank, Transfer, cleanup, dumps, volumes};
+use crate::kinds::format::size;
+use crate::kinds::{BackupPurpose, Consistency, CopyState, DataCopy, Reason, Site, Time};
 use crate::snapshots::staging::Availability;
 use crate::store::{
     CataloguedData, CataloguedSnapshot, Mark, Placement, Repository, Store, StoreError,

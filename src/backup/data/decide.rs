@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use crate::api::format::{counted, listed, size};
-use crate::api::{
-    BackupData, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, DataCopy,
-    Reason, Time,
-};
 use crate::backup::claims::Claim;
 use crate::backup::decide::{pending_status, reference_to, refused, set};
 use crate::backup::decision::{Decision, Next};
 use crate::backup::facts::Facts;
 use crate::backup::snapshots::plan::{MAX_NAMED, is_wanted};
+use crate::kinds::format::{counted, listed, size};
+use crate::kinds::{
+    BackupData, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, DataCopy,
+    Reason, Time,
+};
 
 /// A poll reads the Backup and its Site, and shares one list of the movers with all others.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -16,15 +16,15 @@ use super::claims::Claim;
 use super::decision::Decision;
 use super::facts::Facts;
 use super::snapshots;
-use crate::api::{
-    Backup, BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
-};
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::{Context, Result, request_verification, write_status};
 use crate::data::generations::Need;
 use crate::data::metrics::DataMetrics;
 use crate::data::{Movers, cleanup, dumps};
 use crate::hooks::dump::{Dump, Task};
+use crate::kinds::{
+    Backup, BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
+};
 use crate::store::{CataloguedData, CataloguedSnapshot, Mark, Repository, Store};
 
 #[derive(Clone, Copy)]

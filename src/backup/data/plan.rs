@@ -1,11 +1,11 @@
 //! Decides how each PVC and dump gets to the backup store. Pure.
 
-use crate::api::{
-    BackupPurpose, Consistency, CopyState, DataCopy, HookState, SnapshotStatus, WithoutSnapshot,
-};
 use crate::backup::facts::Facts;
 use crate::backup::snapshots::plan::{LiveClaim, snapshot_of};
 use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::kinds::{
+    BackupPurpose, Consistency, CopyState, DataCopy, HookState, SnapshotStatus, WithoutSnapshot,
+};
 
 /// Returns a copy for each PVC with data and each dump. Those in the status stay as they are. A copy
 /// that is impossible is `Failed`, except in a backup for a DeletionRequest: its workloads stop only
@@ -106,11 +106,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::api::Consistency::{Live, Snapshot, Stopped};
-    use crate::api::CopyState::{Failed, Pending, Skipped};
     use crate::backup::decide::tests::facts;
     use crate::cluster::objects::disks::users::ClaimUser;
     use crate::cluster::objects::hold_record::merge;
+    use crate::kinds::Consistency::{Live, Snapshot, Stopped};
+    use crate::kinds::CopyState::{Failed, Pending, Skipped};
 
     /// Plans for a PVC that is in use and has no snapshot, with these changes.
     fn planned(changes: Value) -> Vec<DataCopy> {

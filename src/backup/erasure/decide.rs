@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use crate::api::{Time, names};
 use crate::cluster::objects::disks::snapshots::CONTENT;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{Time, names};
 use crate::store::Purge;
 
 /// What no erasure covers.
@@ -68,7 +68,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::api::ExternalResource;
+    use crate::kinds::ExternalResource;
     use crate::store::fixtures::purge;
 
     fn volume(namespace: &str, policy: &str, phase: &str, metadata: Value) -> Value {

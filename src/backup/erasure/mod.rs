@@ -13,13 +13,13 @@ use serde_json::{Value, json};
 
 use super::expiry;
 use super::lists::{PAGE, requests};
-use crate::api::{DeletionRequest, Erased, Reason, TargetKind, Time, names};
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{
     Context, During, Error, EventRecord, ObjectVersion, Pages, Result, find_by_id, is_not_found,
     patch_status_if_unchanged,
 };
+use crate::kinds::{DeletionRequest, Erased, Reason, TargetKind, Time, names};
 use crate::store::erasure::{Erasure, FORMAT, PurgedSite};
 use crate::store::{Store, layout};
 

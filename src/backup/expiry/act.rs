@@ -4,10 +4,10 @@ use kube::Api;
 
 use super::generations;
 use super::observe::Facts;
-use crate::api::{Backup, Reason};
 use crate::backup::lists::running_restore;
 use crate::backup::snapshots::lifetime;
 use crate::cluster::{Context, Error, EventRecord, ObjectVersion, Result, delete_if_unchanged};
+use crate::kinds::{Backup, Reason};
 use crate::store::{CatalogueEntry, Store, StoreError};
 
 pub async fn expire(

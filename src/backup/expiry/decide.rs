@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::{BackupPurpose, Time};
 use crate::cluster::clock_skew;
+use crate::kinds::{BackupPurpose, Time};
 use crate::store::{ArchiveFile, CatalogueEntry, ExtraRetention, SiteArchives};
 
 /// Minimum age of an archive without a catalogue entry before it is deleted. No backup is still

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::api::HeldBackup;
+use crate::kinds::HeldBackup;
 use crate::store::fixtures::catalogued;
 use crate::store::{Damage, Hold, Identity, Listing, StoreError, Summary, layout};
 

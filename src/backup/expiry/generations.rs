@@ -1,10 +1,10 @@
 //! Deletes the restic repositories that no backup needs any more.
 
 use super::observe::expiry_error;
-use crate::api::Backup;
 use crate::backup::lists::{backups, running_restore};
 use crate::cluster::{Context, Result};
 use crate::data::metrics::DataMetrics;
+use crate::kinds::Backup;
 use crate::store::{CatalogueEntry, Mark, Repository, Store};
 
 /// Retires the generations of an expired backup that no `remaining` backup has data in.

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::BackupPurpose;
 use crate::backup::watch::Ended;
+use crate::kinds::BackupPurpose;
 
 /// The number of verified Backups to keep for each Site, and the number of permanently failed ones.
 const HISTORY_LIMIT: usize = 3;
@@ -35,7 +35,7 @@ pub fn over_limit<'a>(backups: &'a [Ended], referenced: &BTreeSet<String>) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Backup;
+    use crate::kinds::Backup;
     use serde_json::json;
 
     fn backup(n: i64, type_: &str, purpose: &str, until: Option<&str>) -> Backup {

@@ -14,8 +14,8 @@ use futures::{StreamExt, stream};
 use self::decide::{Purges, decide, may_have_expired};
 pub use self::observe::time;
 use self::observe::{Open, expiry_error};
-use crate::api::Time;
 use crate::cluster::{Context, Error, Result};
+use crate::kinds::Time;
 use crate::store::{CatalogueEntry, SiteArchives, Store};
 
 /// Number of Sites that share one read of the clock and of open requests and Restores. They expire

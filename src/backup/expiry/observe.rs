@@ -6,11 +6,11 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
 use super::decide::{self, Needed, Owner, Purges};
-use crate::api::{Backup, DeletionRequest, EntityPhase, RequestState, Site, TargetKind, Time};
 use crate::backup::lists::{open_requests, requests, running_restore};
 use crate::cluster::{
     Context, During, Error, Result, api_server_time, by_name, escape_selector_value,
 };
+use crate::kinds::{Backup, DeletionRequest, EntityPhase, RequestState, Site, TargetKind, Time};
 use crate::store::{CatalogueEntry, Identity, Restored, Store};
 
 pub fn expiry_error(error: impl ToString) -> Error {

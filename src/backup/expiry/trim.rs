@@ -8,11 +8,11 @@ use kube::{Api, ResourceExt};
 
 use super::act::delete;
 use super::history_limit::over_limit;
-use crate::api::{Backup, BackupPurpose};
 use crate::backup::lists::{open_requests, open_restores, requests};
 use crate::backup::retention::is_pending;
 use crate::backup::watch::{Ended, History};
 use crate::cluster::{Context, During, Error, Result, Shutdown};
+use crate::kinds::{Backup, BackupPurpose};
 use crate::store::{Store, layout};
 
 const TICK: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashSet};
 
 use serde_json::{Value, json};
 
-use crate::api::format::{counted, listed};
-use crate::api::{ClaimContent, ClaimRule, Reason, names};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::format::{counted, listed};
+use crate::kinds::{ClaimContent, ClaimRule, Reason, names};
 use crate::store::Summary;
 
 /// The objects of an empty namespace: the Namespace, two ServiceAccounts and a RoleBinding.

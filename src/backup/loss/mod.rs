@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use super::claims::Claim;
 use super::decision::Job;
-use crate::api::{HeldBackup, Reason, names};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::kinds::{HeldBackup, Reason, names};
 use crate::store::{CatalogueEntry, Expected, Hold, Store, StoreError, Summary};
 
 /// How long the fullest recent backup is used for comparison, in seconds.

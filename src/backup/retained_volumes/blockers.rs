@@ -4,8 +4,10 @@
 use kube::ResourceExt;
 
 use super::facts::{Facts, RetainedVolume, Used};
-use crate::api::{Backup, DeletionRequest, EntityPhase, Site, SiteState, TargetKind, Time, names};
 use crate::cluster::objects::hold_record::OriginalState;
+use crate::kinds::{
+    Backup, DeletionRequest, EntityPhase, Site, SiteState, TargetKind, Time, names,
+};
 use crate::store::{CatalogueEntry, Purge};
 
 /// An archive that was modified up to this long after a purge may have been started before it.

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::blockers::{Blocker, blocker};
 use super::facts::{Facts, RetainedVolume, Used};
-use crate::api::{Reason, Time, names};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::disks::snapshots::CONTENT;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
+use crate::kinds::{Reason, Time, names};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {

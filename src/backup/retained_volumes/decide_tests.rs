@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::*;
-use crate::api::{Backup, DeletionRequest, Site, TargetKind};
 use crate::cluster::ObjectVersion;
+use crate::kinds::{Backup, DeletionRequest, Site, TargetKind};
 use crate::store::fixtures::{self, catalogued};
 use crate::store::{
     ArchiveFile, CatalogueEntry, CataloguedApp, Contents, Damage, Identity, Listing, Purge,

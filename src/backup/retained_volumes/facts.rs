@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::api::{Backup, DeletionRequest, Site, TargetKind, Time};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::snapshots::CONTENT;
 use crate::cluster::objects::hold_record::OriginalState;
+use crate::kinds::{Backup, DeletionRequest, Site, TargetKind, Time};
 use crate::store::{Purge, SiteArchives};
 
 /// A PersistentVolume or VolumeSnapshotContent with the label `reprieve.dev/kept`.

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use super::blockers::{by_metadata, own_blocker};
 use super::facts::{Facts, RetainedVolume, Used};
-use crate::api::{App, DeletionRequest, Site, TargetKind, names};
 use crate::backup::expiry;
 use crate::backup::lists::{PAGE, backups_for, requests, running_restore};
 use crate::cluster::objects::disks::snapshot_lists;
@@ -20,6 +19,7 @@ use crate::cluster::{
     Context, During, Error, ObjectVersion, Pages, ProbeTargets, Result, find_by_id, is_not_found,
     observe_guard,
 };
+use crate::kinds::{App, DeletionRequest, Site, TargetKind, names};
 use crate::store::{Documents, Purge, Store, layout};
 
 fn release_error(error: impl ToString) -> Error {

@@ -6,7 +6,7 @@ pub mod verify;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use crate::api::{Backup, HeldBackup, Reason, TargetKind, Time, names};
+use crate::kinds::{Backup, HeldBackup, Reason, TargetKind, Time, names};
 
 use crate::cluster::{
     Context, Error, EventRecord, ObjectVersion, Result, find_by_id, patch_if_unchanged,

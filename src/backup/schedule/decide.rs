@@ -2,11 +2,11 @@
 
 use kube::ResourceExt;
 
-use crate::api::{
+use crate::cluster::runtime::schedule::{Schedule, hash};
+use crate::kinds::{
     Backup, BackupPurpose, BackupSchedule, BackupSpec, ConditionStatus, ConditionType, Conditions,
     LastBackup, Reason, Site, SiteRef, SiteState, Time, names,
 };
-use crate::cluster::runtime::schedule::{Schedule, hash};
 
 /// Maximum length of the Site's name within a Backup's name.
 const MAX_PREFIX_LENGTH: usize = 200;

@@ -18,11 +18,11 @@ use serde_json::json;
 
 use self::decide::{Decision, decide, defer_recording, with_clocks, with_last};
 use super::batch::MIN_BATCH_SIZE;
-use crate::api::{Backup, ConditionType, Conditions, Site, SiteStatus, Time};
 use crate::cluster::{
     Context, During, ObjectVersion, Result, Shutdown, clock_skew, create_if_absent, get_cached,
     patch_status_if_unchanged,
 };
+use crate::kinds::{Backup, ConditionType, Conditions, Site, SiteStatus, Time};
 
 const TICK: Duration = Duration::from_secs(1);
 const MAX_IN_FLIGHT: usize = 16;

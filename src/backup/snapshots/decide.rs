@@ -5,17 +5,17 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::plan::{MAX_NAMED, is_wanted};
-use crate::api::format::{counted, duration, listed};
-use crate::api::{
-    BackupStatus, ConditionStatus, ConditionType, Conditions, Consistency, HookState, Reason,
-    SnapshotState, SnapshotStatus, Time, names,
-};
 use crate::backup::claims::Claim;
 use crate::backup::decide::{pending_status, poll, reference_to, refused, set};
 use crate::backup::decision::{Decision, Next};
 use crate::backup::facts::Facts;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::kinds::format::{counted, duration, listed};
+use crate::kinds::{
+    BackupStatus, ConditionStatus, ConditionType, Conditions, Consistency, HookState, Reason,
+    SnapshotState, SnapshotStatus, Time, names,
+};
 use crate::snapshots::objects::error_of;
 
 #[derive(Clone, Debug, Default)]

@@ -3,9 +3,9 @@
 use kube::ResourceExt;
 
 use super::{observe, owner};
-use crate::api::{Backup, names};
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::{Context, Error, Result};
+use crate::kinds::{Backup, names};
 use crate::snapshots::objects::Owner;
 use crate::snapshots::staging::{self, Availability};
 use crate::snapshots::{api, cleanup};

@@ -17,11 +17,11 @@ use self::plan::LiveClaim;
 pub use self::slots::Slots;
 use super::decision::Decision;
 use super::facts::Facts;
-use crate::api::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, EventRecord, Result, write_status};
+use crate::kinds::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
 use crate::snapshots::objects::{Owner, catalogued};
 use crate::store::CataloguedSnapshot;
 

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::decide::Observed;
 use super::plan::{LiveClaim, is_wanted};
-use crate::api::{SnapshotState, SnapshotStatus};
 use crate::backup::facts::Facts;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::split_claim;
@@ -16,6 +15,7 @@ use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Error, Result};
+use crate::kinds::{SnapshotState, SnapshotStatus};
 use crate::snapshots::api;
 use crate::snapshots::objects::Owner;
 

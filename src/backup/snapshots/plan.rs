@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::api::format::listed;
-use crate::api::{SiteSpec, SnapshotState, SnapshotStatus};
 use crate::cluster::objects::disks::snapshots::API_VERSION;
+use crate::kinds::format::listed;
+use crate::kinds::{SiteSpec, SnapshotState, SnapshotStatus};
 
 const DEFAULT_CLASS: &str = "snapshot.storage.kubernetes.io/is-default-class";
 /// Maximum number of PVCs that a message names.

@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 
 use self::observe::without_sources;
 use self::plan::{Candidate, Plan, Rules, is_add_on, plan};
-use crate::api::format::{counted, quoted};
-use crate::api::{Site, names};
 use crate::cli::files::yaml;
 use crate::cli::kubeconfig::Connection;
 use crate::cli::permissions::require;
 use crate::cli::terminal::{confirm, listen_for_interrupts};
 use crate::cluster::During;
 use crate::cluster::runtime::schedule::Schedule;
+use crate::kinds::format::{counted, quoted};
+use crate::kinds::{Site, names};
 
 /// The field manager. It must not start with `kubectl`, because GitOps tools remove the fields of
 /// such managers.

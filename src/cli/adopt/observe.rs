@@ -12,8 +12,8 @@ use kube::{Client, ResourceExt};
 use serde::de::DeserializeOwned;
 
 use super::plan::{Candidate, Known};
-use crate::api::{Site, TargetKind};
 use crate::cluster::{During, Error, Pages, list_entities, list_where};
+use crate::kinds::{Site, TargetKind};
 
 const PAGE: u32 = 500;
 

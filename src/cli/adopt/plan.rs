@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::json;
 
-use crate::api::format::{counted, listed, quoted};
-use crate::api::{Site, names};
+use crate::kinds::format::{counted, listed, quoted};
+use crate::kinds::{Site, names};
 
 /// The maximum number of namespaces in a Site.
 const MAX_NAMESPACES: usize = 16;

@@ -13,7 +13,7 @@ use comfy_table::presets::NOTHING;
 use self::rows::{Records, Row};
 use super::text::{cell, printable};
 use super::times;
-use crate::api::Time;
+use crate::kinds::Time;
 use crate::store::{Documents, StoreArgs, StoreError};
 
 /// Arguments of `reprieve history`.

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde::Serialize;
 
-use crate::api::{RequestAction, Time};
+use crate::kinds::{RequestAction, Time};
 use crate::store::Purge;
 use crate::store::erasure::Erasure;
 use crate::store::history::{ALL_IDS, RequestRecord, RestoreRecord, TargetRecord};

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::cli::files::{Generated, generated, yaml};
 use crate::cli::rules;
-use crate::{api, guard};
+use crate::{guard, kinds};
 
 /// The directory of the default admission policies. Its subdirectories are not applied.
 pub(super) const ADMISSION: &str = "deploy/admission";
@@ -48,7 +48,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
 
 /// Returns all objects except settings and drills, in the order in which to apply them.
 fn base(image: &str) -> Vec<Value> {
-    let mut objects = values(api::crds());
+    let mut objects = values(kinds::crds());
     objects.extend(rbac());
     objects.extend(guard::operator_flow());
     objects.extend(admission());
@@ -90,7 +90,7 @@ fn without_ids() -> Value {
 pub fn files() -> Vec<Generated> {
     let mut files = vec![
         generated("deploy/operator/operator.yaml", &workload::workload(workload::IMAGE)),
-        kustomization("crds", json!({ "resources": api::CRD_FILES })),
+        kustomization("crds", json!({ "resources": kinds::CRD_FILES })),
         kustomization("deploy", json!({ "resources": resources() })),
         kustomization("deploy/before-1.36", json!({ "patches": without_mutating() })),
         kustomization("deploy/openshift", json!({ "patches": without_ids() })),
@@ -101,7 +101,7 @@ pub fn files() -> Vec<Generated> {
     let account = permissions.extract_if(.., |object| object["kind"] == "ServiceAccount").collect();
     let (mutation, validation) = admission().into_iter().partition(mutates);
     let chart_files = [
-        ("crds", values(api::crds())),
+        ("crds", values(kinds::crds())),
         ("account", account),
         ("rbac", permissions),
         ("flow", guard::operator_flow()),
@@ -151,10 +151,13 @@ fn without_mutating() -> Vec<Value> {
     admission().into_iter().filter(mutates).map(patch).collect()
 }
 
-pub fn monthly_drill() -> api::RestoreDrill {
-    let sample =
-        api::DrillSample { sites: 10, strategy: api::DrillStrategy::Oldest, ..Default::default() };
-    let spec = api::RestoreDrillSpec {
+pub fn monthly_drill() -> kinds::RestoreDrill {
+    let sample = kinds::DrillSample {
+        sites: 10,
+        strategy: kinds::DrillStrategy::Oldest,
+        ..Default::default()
+    };
+    let spec = kinds::RestoreDrillSpec {
         schedule: Some("0 4 1 * *".to_owned()),
         time_zone: Some("Etc/UTC".to_owned()),
         suspend: false,
@@ -163,7 +166,7 @@ pub fn monthly_drill() -> api::RestoreDrill {
         data: false,
         keep_seconds: None,
     };
-    let mut drill = api::RestoreDrill::new("monthly", spec);
+    let mut drill = kinds::RestoreDrill::new("monthly", spec);
     // Helm must never delete it. It may be a user's copy, and after an uninstall its finalizer would
     // wait for the removed operator.
     drill.metadata.annotations = Some([("helm.sh/resource-policy".into(), "keep".into())].into());

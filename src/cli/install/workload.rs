@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::api::names::{OPERATOR_ACCOUNT, OPERATOR_NAMESPACE};
+use crate::kinds::names::{OPERATOR_ACCOUNT, OPERATOR_NAMESPACE};
 
 /// The default image.
 pub const IMAGE: &str = concat!("reprieve:", env!("CARGO_PKG_VERSION"));

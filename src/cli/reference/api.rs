@@ -9,8 +9,8 @@ use regex::Regex;
 use schemars::schema_for;
 
 use super::markdown::cell;
-use crate::api::crds::{items, values};
-use crate::api::{self, CONDITIONS, ConditionType, MessageEvent, Reason};
+use crate::kinds::crds::{items, values};
+use crate::kinds::{self, CONDITIONS, ConditionType, MessageEvent, Reason};
 use crate::notify::text::builtin::example;
 
 /// Replaces the rows of the policy that a plan contains, which would repeat another page.
@@ -18,7 +18,7 @@ const PLAN_POLICY: &str = "See the `spec` of [DeletionPolicy](deletionpolicy.md)
 
 /// Returns each page's name and text.
 pub fn pages() -> Vec<(String, String)> {
-    let kinds = api::with_defaults();
+    let kinds = kinds::with_defaults();
     let kinds = kinds.iter().map(|crd| (crd.spec.names.kind.to_lowercase(), kind(crd)));
     kinds.chain([("reasons".into(), reasons()), ("messages".into(), messages())]).collect()
 }

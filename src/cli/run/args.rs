@@ -7,11 +7,11 @@ use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 use url::Url;
 
-use crate::api::RestoreDrill;
 use crate::cluster::runtime::leader_election::LeaseConfig;
 use crate::cluster::{DEFAULT_CONCURRENCY, chain};
 use crate::data::MoverSettings;
 use crate::drill;
+use crate::kinds::RestoreDrill;
 use crate::notify::PageSettings;
 use crate::store::{PageFiles, StoreArgs, StoreError};
 

@@ -11,10 +11,10 @@ use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt};
 
 use super::crd_check::differences;
-use crate::api::format::counted;
-use crate::api::{CRD_FILES, crds, names};
 use crate::cluster::{chain, is_not_found};
 use crate::guard::{RequiredPermission, operator_permissions};
+use crate::kinds::format::counted;
+use crate::kinds::{CRD_FILES, crds, names};
 
 /// The maximum number of names in a message.
 const MAX_NAMES: usize = 3;

@@ -9,7 +9,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use serde_json::Value;
 
-use crate::api::crds::{items, values};
+use crate::kinds::crds::{items, values};
 
 /// The differences between an installed CRD and the required one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -141,7 +141,7 @@ fn enum_of(schema: &JSONSchemaProps) -> Option<&[JSON]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::crds;
+    use crate::kinds::crds;
 
     fn site() -> CustomResourceDefinition {
         crds().remove(0)

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 
-use crate::api::names;
 use crate::cluster::{Context, Shutdown, describe, is_not_found};
+use crate::kinds::names;
 
 const RETRY: Duration = Duration::from_secs(30);
 

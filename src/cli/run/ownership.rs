@@ -13,11 +13,11 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::api::{Reason, names};
 use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
 use crate::cluster::{
     Context, During, Error, EventRecord, Result, Shutdown, chain, create_if_absent,
 };
+use crate::kinds::{Reason, names};
 use crate::store::{Ownership, Role, SeenOwner, Store};
 
 const RETRY: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@ use chrono::DateTime;
 use kube::Client;
 use kube::client::Body;
 
-use crate::api::Time;
 use crate::cluster::client::error::{During, Error, Result};
+use crate::kinds::Time;
 
 /// The largest accepted difference between the operator's and the API server's clock, in seconds.
 const MAX_SKEW_SECONDS: i64 = 60;

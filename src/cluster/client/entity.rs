@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::api::TargetKind;
+use crate::kinds::TargetKind;
 
 /// A Site or App that an ID resolves to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,10 +9,10 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use crate::api::{App, Site, TargetKind};
 use crate::cluster::client::entity::{EntityRef, EntityRow, by_id};
 use crate::cluster::client::error::{During, Error, Result};
 use crate::cluster::client::list::Pages;
+use crate::kinds::{App, Site, TargetKind};
 
 /// Up to this many IDs are looked up individually. The API server scans all entities for each
 /// lookup, but returns only the matches.

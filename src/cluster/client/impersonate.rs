@@ -5,7 +5,7 @@ use http::request::Builder;
 use http::{HeaderValue, Request};
 use kube::core::Status;
 
-use crate::api::names;
+use crate::kinds::names;
 
 /// Starts a request that impersonates this ServiceAccount. Returns `None` if the name is invalid.
 /// The API server adds the ServiceAccount's groups automatically.

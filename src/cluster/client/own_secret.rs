@@ -5,8 +5,8 @@ use kube::{Api, Client};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, ClientBuilder};
 
-use crate::api::names;
 use crate::cluster::client::error::chain;
+use crate::kinds::names;
 
 /// Reads a Secret and checks its type. The type check prevents a user who can reference a Secret
 /// from sending an unrelated one to a server that they control. `create_args` completes the

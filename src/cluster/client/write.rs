@@ -8,9 +8,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use crate::api::{Backup, Site, names};
 use crate::cluster::client::error::{During, Result, is_conflict, is_not_found};
 use crate::cluster::client::object_version::ObjectVersion;
+use crate::kinds::{Backup, Site, names};
 
 /// Returns the JSON merge patch (RFC 7396) from `old` to `new`, or `None` if they are equal.
 pub fn merge_diff(old: &Value, new: &Value) -> Option<Value> {

@@ -1,7 +1,7 @@
 //! The order in which a site's objects are archived and restored. Pure.
 
-use crate::api::names;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::names;
 
 /// The rank of custom resources and of other kinds without a specific rank.
 pub(crate) const CUSTOM: u8 = 10;

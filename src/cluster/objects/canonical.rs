@@ -6,10 +6,10 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::api::names;
 use crate::cluster::objects::disks::snapshots::{GROUP, SNAPSHOT, claim_of};
 use crate::cluster::objects::hold_record::without_hold;
 use crate::cluster::objects::key::group_of;
+use crate::kinds::names;
 
 /// The type of a ServiceAccount token Secret.
 pub const TOKEN: &str = "kubernetes.io/service-account-token";

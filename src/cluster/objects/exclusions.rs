@@ -4,9 +4,9 @@
 
 use serde_json::Value;
 
-use crate::api::names;
 use crate::cluster::objects::disks::snapshots::{GROUP, SNAPSHOT};
 use crate::cluster::objects::key::group_of;
+use crate::kinds::names;
 
 /// Kinds that the cluster generates to describe other objects.
 const NEVER_DATA: [(&str, &str); 7] = [

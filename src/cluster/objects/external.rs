@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 
-use crate::api::ExternalKind;
 use crate::cluster::objects::hold_record::{Mark, can_be_marked, value_at};
+use crate::kinds::ExternalKind;
 
 /// Groups that match a built-in pattern but only configure the cluster, with their subgroups.
 const NOT_EXTERNAL: [&str; 12] = [

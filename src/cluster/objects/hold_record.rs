@@ -8,8 +8,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::api::{Time, names};
 use crate::cluster::objects::key::group_of;
+use crate::kinds::{Time, names};
 
 /// The value of a reclaim, deletion or retention policy that preserves the data.
 pub const RETAIN: &str = "Retain";

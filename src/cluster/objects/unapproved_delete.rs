@@ -3,8 +3,8 @@
 
 use kube::ResourceExt;
 
-use crate::api::{DeletionRequest, TargetKind, names};
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::{DeletionRequest, TargetKind, names};
 
 /// The maximum length of the entity's name within the request's name.
 const MAX_NAME_LENGTH: usize = 63;

@@ -5,9 +5,9 @@ use kube::Client;
 use serde_json::{Value, json};
 
 use super::discovery::{Kind, object_path};
-use crate::api::names;
 use crate::cluster::client::error::{During, Result, is_conflict, is_not_found};
 use crate::cluster::client::request;
+use crate::kinds::names;
 
 const JSON: &str = "application/json";
 

@@ -9,7 +9,6 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
 use tokio::sync::{Mutex, Notify, OnceCell};
 
-use crate::api::Time;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
 use crate::cluster::objects::bindings::Bindings;
@@ -21,6 +20,7 @@ use crate::cluster::runtime::guard_state::Guard;
 use crate::cluster::runtime::history::History;
 use crate::cluster::runtime::metrics::{Metrics, WarningLabels};
 use crate::cluster::runtime::schedule::hash;
+use crate::kinds::Time;
 
 /// The default number of concurrent reconciles per controller.
 pub const DEFAULT_CONCURRENCY: u16 = 16;

@@ -18,12 +18,12 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-use crate::api::Reason;
 use crate::cluster::client::error::{Error, Result};
 use crate::cluster::runtime::context::Context;
 use crate::cluster::runtime::event_record::EventRecord;
 use crate::cluster::runtime::metrics::{ControllerLabel, Counts, Reconciled};
 use crate::cluster::runtime::shutdown::Shutdown;
+use crate::kinds::Reason;
 
 /// The back-off after an object's first error. It doubles with each further error.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);

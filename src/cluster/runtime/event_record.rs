@@ -1,6 +1,6 @@
 //! A Kubernetes event that a decision requests. Pure.
 
-use crate::api::Reason;
+use crate::kinds::Reason;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventRecord {

@@ -11,7 +11,6 @@ use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Client, Resource};
 use serde_json::Value;
 
-use crate::api::{DeletionRequest, Site};
 use crate::cluster::client::error::{During, Error, Result, is_not_found};
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::client::request;
@@ -20,6 +19,7 @@ use crate::cluster::runtime::context::Context;
 use crate::cluster::runtime::guard_state::GuardState;
 use crate::cluster::runtime::metrics::Policy;
 use crate::guard::{self, GuardKind, GuardObject, Probe, ProbeRequest, difference, is_denied_by};
+use crate::kinds::{DeletionRequest, Site};
 
 /// The generated guard objects.
 static GUARD: LazyLock<Vec<GuardObject>> = LazyLock::new(guard::objects);

@@ -11,7 +11,6 @@ use kube::core::{ApiResource, PartialObjectMeta};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Client, ResourceExt};
 
-use crate::api::{DeletionRequest, Site, names};
 use crate::cluster::client::error::{During, Result};
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::runtime::context::Context;
@@ -19,6 +18,7 @@ use crate::cluster::runtime::guard::{ProbeTargets, list_kind, observe_guard, res
 use crate::cluster::runtime::guard_state::GuardState;
 use crate::cluster::runtime::shutdown::Shutdown;
 use crate::guard::GuardKind;
+use crate::kinds::{DeletionRequest, Site, names};
 
 /// The polling interval. Polling is needed because a watch can fail silently for minutes.
 const PERIOD: Duration = Duration::from_secs(25);

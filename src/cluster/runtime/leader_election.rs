@@ -14,9 +14,9 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt};
 
-use crate::api::names;
 use crate::cluster::client::error::{During, Error, Result, is_conflict, is_not_found};
 use crate::cluster::client::fence::{Moment, Term};
+use crate::kinds::names;
 
 /// Lease timing. Each duration must be shorter than the one before it.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@ use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use sha2::{Digest as _, Sha256};
 
-use crate::api::Time;
+use crate::kinds::Time;
 
 /// The jitter is at most the schedule's period divided by this number.
 const JITTER_DIVISOR: i64 = 10;

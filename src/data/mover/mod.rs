@@ -25,7 +25,7 @@ use self::inventory::Inventory;
 use self::restic::{Restic, WRONG_VOLUME, beside_this_program, unreadable};
 use super::gateway::request::is_id;
 use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
-use crate::api::CopyContent;
+use crate::kinds::CopyContent;
 
 /// The directory of a volume, in a Pod and in a restic snapshot. A backup of `.` would lose the owner
 /// and the mode of the volume's root.

@@ -9,11 +9,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 
 use super::step::{Next, Step, finalizers_of, mark, without_ours};
-use crate::api::{DeletionPhase, names};
 use crate::cluster::ObjectVersion;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::finalizers::{WithFinalizers, resource_at};
 use crate::deletion::facts::{AppFacts, OwnObject};
+use crate::kinds::{DeletionPhase, names};
 
 pub(super) fn next(
     live: LiveEntity<'_>,

@@ -4,10 +4,6 @@
 use super::decision::{Decision, end, evaluate_gates, progress, requested_ending, seal};
 use super::hold::hold;
 use super::{erase, purge, release, unmanage};
-use crate::api::{
-    Approval, ConditionType, DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason,
-    RequestAction, RequestState, Time,
-};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::backup::record_backups;
@@ -16,6 +12,10 @@ use crate::deletion::gates::alerts::cancelling_alert;
 use crate::deletion::gates::approvals::{approval_events, approvals_required, count_approvals};
 use crate::deletion::gates::input::{GateInput, pending};
 use crate::deletion::plan::update_external;
+use crate::kinds::{
+    Approval, ConditionType, DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason,
+    RequestAction, RequestState, Time,
+};
 
 pub(super) fn decide(facts: &Facts, mut status: DeletionRequestStatus, now: Time) -> Decision {
     let Some((mut plan, mut head)) =

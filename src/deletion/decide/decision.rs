@@ -5,11 +5,6 @@ use std::time::Duration;
 use kube::{Resource, ResourceExt};
 
 use super::step::{Step, UnmanageStep, mark};
-use crate::api::format::quoted;
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, Deletion, DeletionPhase, DeletionRequestStatus,
-    EntityPhase, Plan, PlanEntity, PlanHead, Progress, Reason, RequestState, Time, names,
-};
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{Ending, cancellation, rejections, unmet_condition};
@@ -20,6 +15,11 @@ use crate::deletion::gates::token::{EraseToken, PurgeToken, ReleaseToken};
 use crate::deletion::gates::{GATES, gates_of};
 use crate::deletion::plan::digest::digest;
 use crate::hold::workload::Edit;
+use crate::kinds::format::quoted;
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, Deletion, DeletionPhase, DeletionRequestStatus,
+    EntityPhase, Plan, PlanEntity, PlanHead, Progress, Reason, RequestState, Time, names,
+};
 use crate::store::erasure::EraseOrder;
 
 /// The requeue interval of an open request. The guard and the alerts can change at any time.

@@ -1,11 +1,11 @@
 //! Tests that a draft is planned but has no effect until the requester confirms it.
 
-use crate::api::{ConditionType, Reason, RequestState, TargetKind};
 use crate::deletion::facts::{Facts, OpenRequest};
 use crate::deletion::plan::scope;
 use crate::deletion::tests::fixtures::{
     approve, at, facts, other, plan_digest, policy, reason, state, step,
 };
+use crate::kinds::{ConditionType, Reason, RequestState, TargetKind};
 
 fn planned_draft() -> Facts {
     let mut facts = facts(&["a"]);

@@ -10,10 +10,6 @@ use super::decision::{
     set_progress_conditions, without_command,
 };
 use super::hold::new_window;
-use crate::api::format::counted;
-use crate::api::{
-    DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason, RequestState, Time,
-};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::request::Ending;
@@ -21,6 +17,10 @@ use crate::deletion::gates::input::{GateInput, window_end};
 use crate::deletion::gates::scope::check_erasable;
 use crate::deletion::gates::token::permit_erasure;
 use crate::deletion::plan::summary;
+use crate::kinds::format::counted;
+use crate::kinds::{
+    DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason, RequestState, Time,
+};
 use crate::store::erasure::{EraseOrder, ORDER_FORMAT};
 
 /// The seconds after which files that remain are reported, and left to the periodic housekeeping.

@@ -8,12 +8,12 @@ use super::decision::{
 };
 use super::protection::{backups, retain_and_quarantine};
 use super::quarantine::report_running;
-use crate::api::{
-    ConditionType, Conditions, DeletionRequestStatus, Reason, RequestState, RetentionWindow,
-};
 use crate::cluster::EventRecord;
 use crate::deletion::gates::input::{GateInput, clocks_disagree, window_end};
 use crate::deletion::plan::summary;
+use crate::kinds::{
+    ConditionType, Conditions, DeletionRequestStatus, Reason, RequestState, RetentionWindow,
+};
 
 /// Marks the entities to pause their controllers, retains the volumes, creates backups, stops the
 /// workloads, and then waits for the retention window.

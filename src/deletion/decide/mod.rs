@@ -24,11 +24,6 @@ use self::decision::{
     Decision, Effect, REQUEUE_IDLE, end, evaluate_gates, has_approval_for, requested_ending, seal,
     without_command,
 };
-use crate::api::format::counted;
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Plan, PlanHead, Progress,
-    Reason, RequestAction, RequestState, Time, names,
-};
 use crate::cluster::{EventRecord, clock_skew};
 use crate::deletion::facts::request::{Ending, first_requester, just_confirmed, unmet_condition};
 use crate::deletion::facts::{Facts, count};
@@ -38,6 +33,11 @@ use crate::deletion::gates::approvals::{
 use crate::deletion::gates::input::{GateInput, clocks_disagree};
 use crate::deletion::plan::digest::digest;
 use crate::deletion::plan::{Refused, Scope, scope, summary, totals};
+use crate::kinds::format::counted;
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Plan, PlanHead, Progress,
+    Reason, RequestAction, RequestState, Time, names,
+};
 
 /// The maximum time that a draft waits for its confirmation.
 const DRAFT_SECONDS: i64 = 900;

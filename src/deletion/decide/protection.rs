@@ -6,9 +6,6 @@ use kube::ResourceExt;
 
 use super::decision::Effect;
 use super::quarantine::stops_workloads;
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, EntityPhase, Reason,
-};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::deletion::facts::SiteFacts;
@@ -18,6 +15,9 @@ use crate::deletion::facts::backup::{
 use crate::deletion::gates::backups::{expires_early, keep_until, next_backup_at};
 use crate::deletion::gates::input::{GateInput, pending_entities};
 use crate::hold::workload::Edit;
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, EntityPhase, Reason,
+};
 
 /// Extra time for which a backup is kept, so that its expiry need not be extended for each purge.
 const KEEP_MARGIN_SECONDS: i64 = 86_400;

@@ -12,11 +12,6 @@ use super::decision::{
 use super::protection::{backups, retain_and_quarantine};
 use super::site_steps::next;
 use super::step::{Next, Step};
-use crate::api::format::counted;
-use crate::api::{
-    ConditionType, DeletionPhase, DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason,
-    RequestState, Time, Wave,
-};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{Ending, next_entity, unmet_condition};
@@ -27,6 +22,11 @@ use crate::deletion::gates::input::{GateInput, clocks_disagree, effective_polici
 use crate::deletion::gates::rate_limit::Reservation;
 use crate::deletion::gates::token::{finish, permit, reserve};
 use crate::deletion::plan::{summary, update_external};
+use crate::kinds::format::counted;
+use crate::kinds::{
+    ConditionType, DeletionPhase, DeletionRequestStatus, EntityPhase, Plan, PlanEntity, Reason,
+    RequestState, Time, Wave,
+};
 
 /// The seconds after which an unfinished deletion is reported as stalled.
 const STALL_SECONDS: i64 = 300;

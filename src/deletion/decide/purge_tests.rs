@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::api::{ConditionType, Conditions, EntityPhase, Reason, RequestState, Waves};
 use crate::deletion::facts::finalizers::WithFinalizers;
 use crate::deletion::tests::fixtures::policy;
 use crate::deletion::tests::simulator::{Crash, Simulator};
+use crate::kinds::{ConditionType, Conditions, EntityPhase, Reason, RequestState, Waves};
 
 /// Runs a purge. Returns the time of each entity's first DELETE in seconds, with its wave.
 fn walk(sites: usize, first: i64, percent: i64, pause: i64) -> Vec<(i64, i64)> {

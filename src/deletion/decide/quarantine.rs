@@ -1,11 +1,11 @@
 //! Reports what still runs during a hold, and what a release starts again. Pure.
 
-use crate::api::format::listed;
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Quarantine, Reason,
-};
 use crate::deletion::gates::input::{GateInput, effective_policies, pending_entities};
 use crate::deletion::plan::{NAMES_SHOWN, set_running};
+use crate::kinds::format::listed;
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, DeletionRequestStatus, Quarantine, Reason,
+};
 
 /// The maximum number of workloads that the condition names.
 const MAX_LISTED: usize = 20;

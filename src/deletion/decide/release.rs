@@ -8,11 +8,6 @@ use super::decision::{
 };
 use super::purge::{resume, set_phase};
 use super::quarantine;
-use crate::api::format::counted;
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, DeletionPhase, DeletionRequestStatus, EntityPhase,
-    NamespaceRef, PlanEntity, Reason, RequestState, names,
-};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::external::object::ExternalObject;
@@ -20,6 +15,11 @@ use crate::deletion::facts::request::{Ending, recorded_ending};
 use crate::deletion::gates::approvals::record_objections;
 use crate::deletion::gates::input::GateInput;
 use crate::hold::workload::{Edit, HeldKind, HeldObject};
+use crate::kinds::format::counted;
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, DeletionPhase, DeletionRequestStatus, EntityPhase,
+    NamespaceRef, PlanEntity, Reason, RequestState, names,
+};
 
 pub(super) fn release(
     input: &GateInput<'_>,

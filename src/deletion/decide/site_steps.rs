@@ -4,12 +4,12 @@
 use kube::{Resource, ResourceExt};
 
 use super::step::{Next, Step, finalizers_of, mark, without_ours};
-use crate::api::format::counted;
-use crate::api::{Deletion, DeletionPhase, PlanEntity, names};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::readiness::termination_blockers;
 use crate::deletion::facts::entity::{LiveEntity, deletion_of, is_marked_for_purge};
 use crate::deletion::facts::{AppFacts, SiteFacts};
+use crate::kinds::format::counted;
+use crate::kinds::{Deletion, DeletionPhase, PlanEntity, names};
 
 /// Returns the next steps. For a Site, the operator first deletes each App itself, because the
 /// namespace controller may not delete Apps and would leave the namespace `Terminating` forever. It

@@ -2,13 +2,13 @@
 //! replaced Sites at each stage.
 
 use super::*;
-use crate::api::{EntityPhase, RequestState};
 use crate::deletion::decide::decision::{Decision, Effect};
 use crate::deletion::tests::fixtures::{
     app, at, claim, namespace, production, reclaim, site, terminate, workload,
 };
 use crate::deletion::tests::simulator::{Crash, Simulator};
 use crate::hold::workload::Disk;
+use crate::kinds::{EntityPhase, RequestState};
 
 fn deletes(decision: &Decision) -> usize {
     let destroys = |e: &&Effect| matches!(e, Effect::Purge(_, step) if step.is_delete());

@@ -4,10 +4,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
 use serde_json::json;
 
-use crate::api::{Deletion, DeletionPhase, NamespaceRef, ObjectRef, names};
 use crate::cluster::ObjectVersion;
 use crate::deletion::facts::OwnObject;
 use crate::deletion::facts::finalizers::WithFinalizers;
+use crate::kinds::{Deletion, DeletionPhase, NamespaceRef, ObjectRef, names};
 
 /// One step. Each carries the UID and resourceVersion of the object that it was decided on.
 #[derive(Clone, Debug, PartialEq)]

@@ -138,7 +138,7 @@ fn a_quorum_leads_to_the_hold() {
 #[test]
 fn does_not_hold_without_a_usable_alerts_configuration() {
     let mut facts = awaiting(&["a"]);
-    policy(&mut facts).environment = crate::api::Environment::Production;
+    policy(&mut facts).environment = crate::kinds::Environment::Production;
     policy(&mut facts).alerts = None;
     let approved = |facts: &mut Facts, now| {
         step(facts, now);

@@ -9,11 +9,6 @@ use super::decision::{
 };
 use super::purge::set_phase;
 use super::step::{Next, UnmanageStep, finalizers_of, mark, without_ours};
-use crate::api::format::counted;
-use crate::api::{
-    Deletion, DeletionPhase, DeletionRequestStatus, EntityPhase, PlanEntity, Reason, RequestState,
-    names,
-};
 use crate::cluster::ObjectVersion;
 use crate::deletion::facts::entity::deletion_of;
 use crate::deletion::facts::request::Ending;
@@ -22,6 +17,11 @@ use crate::deletion::gates::approvals::record_objections;
 use crate::deletion::gates::input::GateInput;
 use crate::deletion::gates::token::permit_release;
 use crate::deletion::plan::summary;
+use crate::kinds::format::counted;
+use crate::kinds::{
+    Deletion, DeletionPhase, DeletionRequestStatus, EntityPhase, PlanEntity, Reason, RequestState,
+    names,
+};
 
 pub(super) fn decide(
     input: &GateInput<'_>,

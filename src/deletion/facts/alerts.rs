@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::api::{Alertmanager, Alerts, Time};
+use crate::kinds::{Alertmanager, Alerts, Time};
 
 /// A firing alert, including silenced and inhibited ones.
 #[derive(Clone, Debug, PartialEq, Eq)]

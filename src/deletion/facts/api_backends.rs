@@ -4,9 +4,9 @@
 
 use serde_json::Value;
 
-use crate::api::format::listed;
-use crate::api::{AppliedObject, PlanServed, names};
 use crate::cluster::objects::references::{Target, service_at};
+use crate::kinds::format::listed;
+use crate::kinds::{AppliedObject, PlanServed, names};
 
 /// The maximum number of rules, and of resources per rule, that are listed for one webhook.
 const REQUESTS_SHOWN: usize = 3;

@@ -4,7 +4,7 @@ use kube::ResourceExt;
 
 use super::entity::LiveEntity;
 use super::{ArchiveState, Shutdown, SiteFacts};
-use crate::api::{Backup, ConditionType, Conditions, PlanBackup, PlanEntity, Reason};
+use crate::kinds::{Backup, ConditionType, Conditions, PlanBackup, PlanEntity, Reason};
 
 /// Returns the newest Backup of a Site that was created for this request.
 pub fn backup_of(site: &SiteFacts) -> Option<&Backup> {

@@ -10,9 +10,9 @@ use kube::ResourceExt;
 
 use super::SiteFacts;
 use super::entity::LiveEntity;
-use crate::api::AppliedObject;
 use crate::cluster::objects::disks::volumes::is_created_by;
 use crate::hold::workload::{Claim, HeldKind, HeldObject};
+use crate::kinds::AppliedObject;
 
 impl<'a> LiveEntity<'a> {
     /// Returns the PVCs whose volumes the hold retains. For an App, these are its own and, in case

@@ -3,7 +3,6 @@
 use serde_json::json;
 
 use super::*;
-use crate::api::{EntityPhase, Reason, RequestState, names};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Effect;
 use crate::deletion::facts::Facts;
@@ -11,6 +10,7 @@ use crate::deletion::tests::fixtures::{
     Gated, app_facts, at, claim, edited, keep, owner, workload,
 };
 use crate::hold::workload::Disk;
+use crate::kinds::{EntityPhase, Reason, RequestState, names};
 
 /// A VolumeSnapshotContent for a snapshot in namespace `a`.
 fn content(name: &str, owners: &[&str], claim: Option<&str>) -> HeldObject {

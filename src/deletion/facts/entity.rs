@@ -8,13 +8,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 
 use super::{AppFacts, Facts, SiteFacts};
-use crate::api::format::quoted;
-use crate::api::{
+use crate::cluster::ObjectVersion;
+use crate::hold::workload::{HeldKind, HeldObject};
+use crate::kinds::format::quoted;
+use crate::kinds::{
     App, AppliedObject, Deletion, DeletionPhase, DeletionPolicySpec, DeletionRequest, NamespaceRef,
     PlanApp, PlanEntity, Reason, TargetKind, Time, names,
 };
-use crate::cluster::ObjectVersion;
-use crate::hold::workload::{HeldKind, HeldObject};
 
 #[derive(Clone, Copy, Debug)]
 pub enum LiveEntity<'a> {

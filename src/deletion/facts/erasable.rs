@@ -2,7 +2,7 @@
 
 use super::planned::bare;
 use super::{Facts, count};
-use crate::api::{PlanEntity, Reason, names};
+use crate::kinds::{PlanEntity, Reason, names};
 use crate::store::erasure::PurgedSite;
 
 impl Facts {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::backup::backup_of;
 use super::{Shutdown, SiteFacts, stored_data};
-use crate::api::{Consistency, Time};
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::kinds::{Consistency, Time};
 
 /// How long to wait for a Pod that should be gone, for example on a failed node.
 const MAX_OVERDUE_SECONDS: i64 = 600;

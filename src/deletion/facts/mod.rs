@@ -28,14 +28,14 @@ use self::external::object::ExternalObject;
 use self::finalizers::WithFinalizers;
 use self::pods::PodGroup;
 use self::purge_ledger::RollingFacts;
-use crate::api::{
-    App, Backup, Deletion, DeletionPolicySpec, DeletionRequest, PlanEntity, Site, Target, Time,
-    names,
-};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::references;
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 use crate::hold::workload::{Claim, HeldObject};
+use crate::kinds::{
+    App, Backup, Deletion, DeletionPolicySpec, DeletionRequest, PlanEntity, Site, Target, Time,
+    names,
+};
 use crate::store::erasure::PurgedSite;
 
 #[derive(Clone, Debug)]

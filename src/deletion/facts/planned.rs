@@ -8,14 +8,14 @@ use super::api_backends::ApiBackend;
 use super::entity::LiveEntity;
 use super::finalizers::WithFinalizers;
 use super::{SiteFacts, count};
-use crate::api::{
-    App, AppliedObject, DeletionRequestSpec, EntityPhase, NamespaceRef, PlanApp, PlanApplied,
-    PlanEntity, PlanServed, PlanSite, Protection, TargetKind, VolumeProtection, names,
-};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::references::Target;
 use crate::hold::workload::{Claim, HeldObject};
+use crate::kinds::{
+    App, AppliedObject, DeletionRequestSpec, EntityPhase, NamespaceRef, PlanApp, PlanApplied,
+    PlanEntity, PlanServed, PlanSite, Protection, TargetKind, VolumeProtection, names,
+};
 
 /// Returns the entry of a Site with nothing in it.
 pub(super) fn bare(id: &str, name: &str, uid: &str, tenant: &str) -> PlanEntity {

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::api::{DeletionRequest, EntityPhase, TargetKind, Time};
 use crate::cluster::ObjectVersion;
+use crate::kinds::{DeletionRequest, EntityPhase, TargetKind, Time};
 
 /// How long entries are kept. This is the longest rolling window that a policy can set.
 pub(crate) const KEPT_SECONDS: i64 = 604_800;

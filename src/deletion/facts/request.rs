@@ -3,7 +3,7 @@
 use kube::{Resource, ResourceExt};
 
 use super::Facts;
-use crate::api::{
+use crate::kinds::{
     Cancellation, ConditionStatus, ConditionType, Conditions, DeletionRequest,
     DeletionRequestStatus, EntityPhase, PlanEntity, Reason, Rejection, RequestState, names,
 };

@@ -5,9 +5,9 @@ use kube::ResourceExt;
 use super::SiteFacts;
 use super::backup::backup_of;
 use super::entity::LiveEntity;
-use crate::api::{BackupData, Consistency, CopyState, DataCopy, PlanEntity, Time};
 use crate::deletion::facts::count;
 use crate::hold::workload::{Claim, Disk};
+use crate::kinds::{BackupData, Consistency, CopyState, DataCopy, PlanEntity, Time};
 
 /// The data that a purge relies on is read back at most this long before the retention window ends.
 const MAX_CHECK_AGE_SECONDS: i64 = 3600;

@@ -3,13 +3,13 @@
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities, policy_gone};
-use crate::api::{
-    Alerts, DeletionPolicySpec, Environment, PlanEntity, Reason, RequestState, TargetKind, Time,
-};
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::alerts::{Alert, AlertResponse};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::matchers::{self, Matcher};
+use crate::kinds::{
+    Alerts, DeletionPolicySpec, Environment, PlanEntity, Reason, RequestState, TargetKind, Time,
+};
 
 /// The maximum age of the watchdog alert. Prometheus resends it every minute.
 const MAX_WATCHDOG_AGE_SECONDS: i64 = 300;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::{ConditionType, DeletionPolicySpec, EntityPhase};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Effect;
 use crate::deletion::facts::alerts::sources;
 use crate::deletion::tests::fixtures::*;
+use crate::kinds::{ConditionType, DeletionPolicySpec, EntityPhase};
 
 /// A request for the Sites `a` and `b` at its last gate, with these extra alert settings.
 fn gated(extra: Value) -> Gated {

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies};
-use crate::api::{Approval, DeletionRequestStatus, PlanEntity, Reason, RequestAction, names};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::matchers::anchored_regex;
 use crate::deletion::facts::request::{cancellation, rejections, requester, requesters};
 use crate::deletion::facts::{Facts, count};
 use crate::deletion::plan::summary;
+use crate::kinds::{Approval, DeletionRequestStatus, PlanEntity, Reason, RequestAction, names};
 
 /// Prints the user name that the API server sees, which can differ from the shell's `$USER`.
 const WHO_AM_I: &str = "kubectl auth whoami -o jsonpath={.status.userInfo.username}";

@@ -4,16 +4,16 @@ use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
 use super::{drills, stored_data};
-use crate::api::format::counted;
-use crate::api::{
-    Backup, ConditionStatus, ConditionType, Conditions, PlanEntity, Reason, RequestState, Time,
-};
 use crate::deletion::facts::backup::{
     backup_damage, backup_is_outdated, backup_of, initial_backup_of, is_verified, needs_new_backup,
     pending_final_snapshot, sequence_number,
 };
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::{ArchiveState, PriorPurge, Shutdown};
+use crate::kinds::format::counted;
+use crate::kinds::{
+    Backup, ConditionStatus, ConditionType, Conditions, PlanEntity, Reason, RequestState, Time,
+};
 
 /// The number of Backups that are created without a delay when they keep becoming outdated.
 const IMMEDIATE_BACKUPS: u64 = 4;

@@ -5,12 +5,12 @@ use kube::ResourceExt;
 use super::input::{GateInput, Verdict, effective_policies, pending_entities, policy_gone};
 use super::rate_limit;
 use super::stored_data;
-use crate::api::format::{counted, duration};
-use crate::api::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestAction, RequestState};
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::count;
 use crate::deletion::facts::request::next_entity;
 use crate::hold::workload::Claim;
+use crate::kinds::format::{counted, duration};
+use crate::kinds::{DeletionRequest, PlanEntity, PlanServed, Reason, RequestAction, RequestState};
 
 /// Words a fix to the immutable spec. A request that holds entities must be cancelled first.
 fn advice(input: &GateInput<'_>, fix: &str) -> String {

@@ -3,11 +3,11 @@
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
-use crate::api::{
+use crate::deletion::facts::backup::{backup_of, is_verified};
+use crate::kinds::{
     Backup, ConditionStatus, ConditionType, Conditions, DeletionPolicySpec, Reason, RestoreDrill,
     names,
 };
-use crate::deletion::facts::backup::{backup_of, is_verified};
 
 pub fn required_before_purge<'a>(
     mut policies: impl Iterator<Item = &'a DeletionPolicySpec>,

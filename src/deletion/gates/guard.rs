@@ -1,8 +1,8 @@
 //! Gate 3: the guard is enforced and unchanged since planning. Pure.
 
 use super::input::{GateInput, Verdict};
-use crate::api::Reason;
-use crate::api::format::counted;
+use crate::kinds::Reason;
+use crate::kinds::format::counted;
 
 pub(super) fn guard_in_place(input: &GateInput<'_>) -> Verdict {
     let guard = &input.facts.guard;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt;
 
-use crate::api::{
-    Approval, ConditionStatus, DeletionPolicySpec, DeletionRequest, EntityPhase, Plan, PlanEntity,
-    PlanHead, Reason, RequestAction, RequestState, RetentionWindow, Time,
-};
 use crate::cluster::clock_skew;
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::entity::LiveEntity;
+use crate::kinds::{
+    Approval, ConditionStatus, DeletionPolicySpec, DeletionRequest, EntityPhase, Plan, PlanEntity,
+    PlanHead, Reason, RequestAction, RequestState, RetentionWindow, Time,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {

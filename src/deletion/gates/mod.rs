@@ -22,7 +22,7 @@ use self::guard::guard_in_place;
 use self::input::{GateInput, Verdict};
 use self::retention::retention_elapsed;
 use self::scope::scope_valid;
-use crate::api::{ConditionType, RequestAction};
+use crate::kinds::{ConditionType, RequestAction};
 
 pub type Gate = (ConditionType, fn(&GateInput<'_>) -> Verdict);
 

@@ -7,12 +7,12 @@
 use std::fmt::Write as _;
 
 use super::input::{GateInput, effective_policies};
-use crate::api::format::{counted, listed};
-use crate::api::{PlanEntity, Reason, Rolling, Time};
 use crate::cluster::ObjectVersion;
 use crate::deletion::facts::count;
 use crate::deletion::facts::purge_ledger::{Entry, KEPT_SECONDS, Ledger, Trace, write};
 use crate::deletion::plan::NAMES_SHOWN;
+use crate::kinds::format::{counted, listed};
+use crate::kinds::{PlanEntity, Reason, Rolling, Time};
 
 /// The maximum age of an entry at the first DELETE, chosen to cover one reconcile. An older entry
 /// is rewritten. Each entry counts for this much longer than the policy's window, so that the limit

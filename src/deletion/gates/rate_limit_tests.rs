@@ -3,13 +3,13 @@
 use serde_json::json;
 
 use super::*;
-use crate::api::{ConditionType, DeletionRequest, TargetKind};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Effect;
 use crate::deletion::facts::purge_ledger::{RollingFacts, read, trace};
 use crate::deletion::gates::input::Verdict;
 use crate::deletion::gates::token::permit;
 use crate::deletion::tests::fixtures::*;
+use crate::kinds::{ConditionType, DeletionRequest, TargetKind};
 
 const DAY: i64 = 86_400;
 

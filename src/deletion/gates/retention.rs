@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, clocks_disagree, window_end};
-use crate::api::{DeletionRequest, Reason, RequestState};
+use crate::kinds::{DeletionRequest, Reason, RequestState};
 
 pub(super) fn retention_elapsed(input: &GateInput<'_>) -> Verdict {
     let Some(window) = &input.retention else {

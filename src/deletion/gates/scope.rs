@@ -1,10 +1,10 @@
 //! Gate 1 after planning: the live entities still match the plan. Pure.
 
 use super::input::{GateInput, Verdict, pending_entities};
-use crate::api::format::counted;
-use crate::api::{PlanEntity, Reason, RequestAction};
 use crate::deletion::facts::{Facts, PriorPurge, count};
 use crate::deletion::plan::digest::leaf_digest;
+use crate::kinds::format::counted;
+use crate::kinds::{PlanEntity, Reason, RequestAction};
 
 pub(super) fn scope_valid(input: &GateInput<'_>) -> Verdict {
     match &input.facts.prior_purge {

@@ -1,7 +1,7 @@
 //! The checks for a policy with `dataBeforePurge`. Pure.
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
-use crate::api::{DeletionPolicySpec, Reason};
+use crate::kinds::{DeletionPolicySpec, Reason};
 
 pub fn required_before_purge<'a>(
     mut policies: impl Iterator<Item = &'a DeletionPolicySpec>,

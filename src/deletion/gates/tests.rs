@@ -4,10 +4,6 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::*;
-use crate::api::{
-    ConditionStatus, Conditions, EntityPhase, Environment, Override, PlanEntity, Reason,
-    RequestState, RetentionWindow, names,
-};
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::purge_ledger::Ledger;
 use crate::deletion::facts::{PriorPurge, SiteFacts};
@@ -17,6 +13,10 @@ use crate::deletion::gates::input::window_end;
 use crate::deletion::gates::token::{PurgeToken, finish, permit};
 use crate::deletion::tests::fixtures::*;
 use crate::hold::workload::Disk;
+use crate::kinds::{
+    ConditionStatus, Conditions, EntityPhase, Environment, Override, PlanEntity, Reason,
+    RequestState, RetentionWindow, names,
+};
 
 const ALL: [ConditionType; 7] = [
     ConditionType::ScopeValid,

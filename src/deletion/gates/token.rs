@@ -3,9 +3,9 @@
 use super::input::GateInput;
 use super::rate_limit::Reservation;
 use super::{GATES, gates_of, rate_limit};
-use crate::api::{DeletionPhase, EntityPhase, PlanEntity, RequestAction, RequestState};
 use crate::deletion::facts::ArchiveState;
 use crate::deletion::facts::backup::backup_is_current;
+use crate::kinds::{DeletionPhase, EntityPhase, PlanEntity, RequestAction, RequestState};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PurgeToken {

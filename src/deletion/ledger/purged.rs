@@ -3,11 +3,11 @@
 
 use kube::ResourceExt;
 
-use crate::api::{EntityPhase, PlanEntity};
 use crate::cluster::{Context, Error, Result};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::first_requester;
 use crate::deletion::facts::{Facts, PriorPurge, count};
+use crate::kinds::{EntityPhase, PlanEntity};
 use crate::store::ledger::PurgeDetails;
 use crate::store::{Identity, Purge, Store, ledger};
 

@@ -8,11 +8,11 @@ use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-use crate::api::{App, DeletionRequest, Site, TargetKind, Time, names};
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, count, create_if_absent, patch_if_unchanged,
 };
 use crate::deletion::facts::purge_ledger::{self, Ledger, RollingFacts};
+use crate::kinds::{App, DeletionRequest, Site, TargetKind, Time, names};
 
 const ENTRIES: &str = "entries";
 

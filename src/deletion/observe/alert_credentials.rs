@@ -4,9 +4,9 @@ use k8s_openapi::api::core::v1::Secret;
 use reqwest::RequestBuilder;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
-use crate::api::{Alertmanager, names};
 use crate::cluster::Context;
 use crate::cluster::client::own_secret;
+use crate::kinds::{Alertmanager, names};
 
 /// The type that the Secret must have.
 const SECRET_TYPE: &str = "reprieve.dev/alertmanager";

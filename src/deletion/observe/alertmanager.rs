@@ -12,12 +12,12 @@ use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 
 use super::alert_credentials::Credentials;
-use crate::api::{Alertmanager, Plan, Time};
 use crate::cluster::client::own_secret;
 use crate::cluster::runtime::metrics::Source;
 use crate::cluster::{Context, chain};
 use crate::deletion::facts::PolicyFacts;
 use crate::deletion::facts::alerts::{Alert, AlertResponse, AlertResponses, sources};
+use crate::kinds::{Alertmanager, Plan, Time};
 
 /// The maximum age of a cached response while a request waits for approvals or its retention
 /// window.

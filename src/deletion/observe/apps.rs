@@ -11,7 +11,6 @@ use serde_json::Value;
 
 use super::backup_diff::archived;
 use super::workloads::CONCURRENCY;
-use crate::api::{App, DeletionRequest, TargetKind, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::{RootDigest, object_digest};
@@ -22,6 +21,7 @@ use crate::cluster::objects::unapproved_delete::is_request_for;
 use crate::cluster::{Context, During, Error, Pages, Result};
 use crate::deletion::facts::{AppFacts, OwnObject, SiteFacts};
 use crate::hold::read::version_of;
+use crate::kinds::{App, DeletionRequest, TargetKind, names};
 use crate::store::Store;
 
 /// The page size, which is small because one object can have 256 KiB of annotations.

@@ -6,11 +6,11 @@ use kube::ResourceExt;
 
 use super::backup_diff::with_cancellation;
 use super::memory::Memory;
-use crate::api::{EntityPhase, PlanBackup, PlanEntity, TargetKind};
 use crate::cluster::{Context, chain, request_verification};
 use crate::deletion::facts::backup::{backup_of, record_of};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::{ArchiveState, Facts};
+use crate::kinds::{EntityPhase, PlanBackup, PlanEntity, TargetKind};
 use crate::store::{Expected, Identity, Store, StoreError};
 
 /// Reads the archive of the entity that is purged next, and records the result in the facts of its

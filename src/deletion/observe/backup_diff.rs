@@ -8,7 +8,6 @@ use kube::{Resource, ResourceExt};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::alertmanager::Sources;
-use crate::api::DeletionRequest;
 use crate::cluster::objects::digest::RootDigest;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::site_objects::live_digests;
@@ -18,6 +17,7 @@ use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::end_requested;
 use crate::deletion::facts::{Facts, SiteFacts};
 use crate::deletion::gates::alerts::observed_cancelling_alert;
+use crate::kinds::DeletionRequest;
 use crate::store::{Expected, Identity, Store, StoreError};
 
 /// How often a slow read checks for a cancellation or an alert.

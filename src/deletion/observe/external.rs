@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::memory::Memory;
 use super::workloads::{CONCURRENCY, owners};
-use crate::api::{ExternalKind, RequestState, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, Kinds, object_path};
 use crate::cluster::objects::external::{Mechanism, mechanisms};
@@ -20,6 +19,7 @@ use crate::deletion::facts::Facts;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::external::object::ExternalObject;
 use crate::hold::workload::Edit;
+use crate::kinds::{ExternalKind, RequestState, names};
 
 /// How old the list of kinds may be when no DELETE depends on it.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);

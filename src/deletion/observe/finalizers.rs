@@ -10,10 +10,10 @@ use kube::api::{Api, DynamicObject, PartialObjectMeta};
 
 use super::cache::Cache;
 use super::workloads::{CONCURRENCY, KINDS_MAX_AGE, Sites};
-use crate::api::{Time, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::{Context, During, Pages, Result};
 use crate::deletion::facts::finalizers::WithFinalizers;
+use crate::kinds::{Time, names};
 
 /// The page size, which is small because one object can have 256 KiB of annotations.
 const PAGE: u32 = 50;

@@ -8,9 +8,9 @@ use super::alertmanager::Sources;
 use super::backup_diff::Changes;
 use super::cache::Cache;
 use super::referrers::References;
-use crate::api::Inventory;
 use crate::deletion::facts::api_backends::ApiBackend;
 use crate::deletion::facts::finalizers::WithFinalizers;
+use crate::kinds::Inventory;
 
 #[derive(Debug, Default)]
 pub(crate) struct Memory {

@@ -29,10 +29,6 @@ use self::apps::read_app;
 use self::backup_diff::{read_digest, with_cancellation};
 pub(crate) use self::memory::Memory;
 use self::scope::{ScopeFacts, observe_planned, observe_scope};
-use crate::api::{
-    DeletionPhase, DeletionPolicy, DeletionPolicySpec, DeletionRequest, EntityPhase, PlanEntity,
-    RequestAction, RequestState, RestoreDrill, TargetKind, Time, names,
-};
 use crate::cluster::{
     Context, During, Error, GuardState, ObjectVersion, ProbeTargets, Result, api_server_time,
     chain, lookup, observe_guard,
@@ -47,6 +43,10 @@ use crate::deletion::gates;
 use crate::deletion::gates::alerts::observed_cancelling_alert;
 use crate::deletion::ledger::{purged, rate_limit};
 use crate::deletion::plan::can_fit;
+use crate::kinds::{
+    DeletionPhase, DeletionPolicy, DeletionPolicySpec, DeletionRequest, EntityPhase, PlanEntity,
+    RequestAction, RequestState, RestoreDrill, TargetKind, Time, names,
+};
 use crate::store::Store;
 
 /// Reads the facts for a request. Returns `None` if the request does not exist. If this fails, no

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::cache::Cache;
 use super::workloads::{CONCURRENCY, KINDS_MAX_AGE, Sites, owners};
-use crate::api::names;
 use crate::cluster::Context;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
@@ -17,6 +16,7 @@ use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::deletion::facts::SiteFacts;
 use crate::deletion::facts::pods::PodGroup;
+use crate::kinds::names;
 
 /// The maximum length of a chain of owners. It also ends a cycle.
 const MAX_OWNERS: usize = 6;

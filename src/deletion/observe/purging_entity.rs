@@ -10,10 +10,10 @@ use kube::ResourceExt;
 use super::apps::read_app;
 use super::memory::Memory;
 use super::scope::{ScopeFacts, observe_planned};
-use crate::api::DeletionRequest;
 use crate::cluster::{Context, Result, chain};
 use crate::deletion::facts::request::purging_entity;
 use crate::deletion::facts::{Facts, app_key};
+use crate::kinds::DeletionRequest;
 use crate::store::Store;
 
 /// The interval between full reads, which detect changes to alerts, policies and held entities.

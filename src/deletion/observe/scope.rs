@@ -9,7 +9,6 @@ use kube::{Resource, ResourceExt};
 use super::apps::observe_apps;
 use super::memory::Memory;
 use super::{api_backends, finalizers, pods, referrers, sites, workloads};
-use crate::api::{DeletionRequest, PlanEntity, RequestState, Site, Target, TargetKind, Time};
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::{
@@ -20,6 +19,7 @@ use crate::deletion::facts::request::just_confirmed;
 use crate::deletion::facts::{AppFacts, OpenRequest, SiteFacts, app_key};
 use crate::deletion::plan::are_too_many;
 use crate::hold::workload::HeldObject;
+use crate::kinds::{DeletionRequest, PlanEntity, RequestState, Site, Target, TargetKind, Time};
 
 /// The maximum number of IDs for which a plan lists individual workloads.
 const MAX_DETAILED_IDS: usize = 100;

@@ -13,7 +13,6 @@ use serde_json::json;
 
 use super::cache::Cache;
 use super::workloads::{CONCURRENCY, Sites, owners, read_snapshots};
-use crate::api::{App, AppSpec, Backup, DeletionRequest, Inventory, Site, TargetKind, Time, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::exclusions::is_derived;
@@ -24,6 +23,9 @@ use crate::cluster::{Context, During, EntityRow, Error, ObjectVersion, Result, b
 use crate::deletion::facts::SiteFacts;
 use crate::hold::read::parse_workload;
 use crate::hold::workload::{Claim, Disk, HeldKind};
+use crate::kinds::{
+    App, AppSpec, Backup, DeletionRequest, Inventory, Site, TargetKind, Time, names,
+};
 
 /// The number of names per label selector. Selectors are part of the URL, which is only safe up to
 /// a few kB.

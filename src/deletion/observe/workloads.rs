@@ -9,13 +9,13 @@ use kube::ResourceExt;
 use kube::api::Api;
 use serde_json::Value;
 
-use crate::api::{EntityPhase, NamespaceRef, PlanEntity, TargetKind};
 use crate::cluster::objects::disks::{snapshot_lists, snapshots};
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
 use crate::cluster::{Context, Error, Result, by_name, is_not_found};
 use crate::deletion::facts::SiteFacts;
 use crate::hold::read::{list_workloads, owner_uids, parse_workload};
 use crate::hold::workload::{Claim, Disk, HeldKind, HeldObject};
+use crate::kinds::{EntityPhase, NamespaceRef, PlanEntity, TargetKind};
 
 pub(super) const CONCURRENCY: usize = 16;
 /// The maximum age of the cached list of kinds.

@@ -6,8 +6,8 @@
 
 use serde_json::{Value, json};
 
-use crate::api::{PlanEntity, PlanHead, TargetKind};
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::{PlanEntity, PlanHead, TargetKind};
 
 /// Returns the digest of the head and the entities as `sha256:<hexadecimal>`.
 pub fn digest(head: &PlanHead, entities: &[PlanEntity]) -> String {

@@ -57,16 +57,16 @@ fn ignores_volatile_fields() {
         entity.runs_on = vec!["DaemonSet/a/agent".into()];
         entity.scratch = vec!["Deployment/a/web".into()];
         entity.finalizers = vec!["KafkaTopic/a/orders: x/y".into()];
-        entity.serves = vec![crate::api::PlanServed {
+        entity.serves = vec![crate::kinds::PlanServed {
             name: "APIService/v1.m".into(),
             requests: "all requests to m/v1".into(),
             refused: true,
         }];
         entity.approved_digest = Some("sha256:before".into());
         entity.wave = Some(1);
-        entity.phase = crate::api::EntityPhase::Held;
+        entity.phase = crate::kinds::EntityPhase::Held;
         entity.purged_time = Some(at(5));
-        entity.backup = Some(crate::api::PlanBackup {
+        entity.backup = Some(crate::kinds::PlanBackup {
             name: "b".into(),
             location: "l".into(),
             digest: "d".into(),
@@ -75,7 +75,7 @@ fn ignores_volatile_fields() {
         });
         entity.initial_backup.clone_from(&entity.backup);
         entity.external_count = 1;
-        entity.external = vec![crate::api::ExternalResource {
+        entity.external = vec![crate::kinds::ExternalResource {
             object: "Bucket.a.b/a/x".into(),
             retainable: true,
         }];

@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::json;
 
-use crate::api::format::{counted, listed};
-use crate::api::{
-    PlanEntity, PlanTotals, Reason, Refusal, RefusalCount, RequestAction, Target, TargetKind, names,
-};
 use crate::cluster::EntityRef;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{just_confirmed, requester};
 use crate::deletion::facts::{Facts, OpenRequest, PolicyFacts, count, erasable};
+use crate::kinds::format::{counted, listed};
+use crate::kinds::{
+    PlanEntity, PlanTotals, Reason, Refusal, RefusalCount, RequestAction, Target, TargetKind, names,
+};
 
 /// How far ahead `notBeforeTime` can be. A later date is most likely a typing error.
 const MAX_DATE_SECONDS: i64 = 5 * 366 * 86_400;

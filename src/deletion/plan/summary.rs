@@ -1,10 +1,10 @@
 //! One-line summaries of a plan for approvers. They name the tenants, because a count does not
 //! reveal a wrong ID. Pure.
 
-use crate::api::format::{counted, duration, listed, quoted};
-use crate::api::{DeletionRequestSpec, Plan, PlanEntity, RequestAction, TargetKind};
 use crate::deletion::facts::count;
 use crate::deletion::plan::{NAMES_SHOWN, totals};
+use crate::kinds::format::{counted, duration, listed, quoted};
+use crate::kinds::{DeletionRequestSpec, Plan, PlanEntity, RequestAction, TargetKind};
 
 /// The maximum length of a tenant name in a message, in characters.
 const MAX_NAME_CHARS: usize = 40;

@@ -4,14 +4,14 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::*;
-use crate::api::{
-    ConditionType, Conditions, DeletionRequestStatus, Protection, RequestState, names,
-};
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::deletion::facts::api_backends::webhook_backends;
 use crate::deletion::facts::finalizers::WithFinalizers;
 use crate::deletion::tests::fixtures::*;
 use crate::hold::workload::{Claim, Disk};
+use crate::kinds::{
+    ConditionType, Conditions, DeletionRequestStatus, Protection, RequestState, names,
+};
 
 fn refused_for(facts: &Facts) -> Refused {
     scope(facts).expect_err("not refused")
@@ -266,7 +266,7 @@ fn lists_volumes_and_workloads_and_requires_an_override_for_unprotected_pvcs() {
     let within = decision.status.conditions.iter().find(|c| c.type_ == "WithinBlastRadius");
     let message = &within.unwrap().message;
     assert!(message.contains("a/late") && message.contains("snapshot never"));
-    facts.request.spec.r#override = Some(crate::api::Override { justification: "known".into() });
+    facts.request.spec.r#override = Some(crate::kinds::Override { justification: "known".into() });
     let decision = step(&mut facts, at(0));
     assert_eq!(state(&decision), RequestState::AwaitingApproval);
     assert_eq!(decision.status.approvals_required, Some(3));
@@ -305,7 +305,7 @@ fn requires_an_override_for_cluster_webhooks_and_lists_finalizers() {
     later.request.status = Some(open);
     assert_eq!(state(&step(&mut later, at(1))), RequestState::AwaitingApproval);
 
-    facts.request.spec.r#override = Some(crate::api::Override { justification: "moved".into() });
+    facts.request.spec.r#override = Some(crate::kinds::Override { justification: "moved".into() });
     let decision = step(&mut facts, at(0));
     assert_eq!(state(&decision), RequestState::AwaitingApproval);
     let plan = decision.status.plan.as_ref().unwrap();

@@ -5,9 +5,9 @@ use serde_json::json;
 use super::fixtures::{
     add, approve, at, facts, plan_digest, policy, request_for, site, state, step,
 };
-use crate::api::{LegalHold, RequestAction, RequestState, TargetKind};
 use crate::deletion::decide::decision::Effect;
 use crate::deletion::facts::Facts;
+use crate::kinds::{LegalHold, RequestAction, RequestState, TargetKind};
 use crate::store::erasure::PurgedSite;
 use crate::store::fixtures::purge;
 

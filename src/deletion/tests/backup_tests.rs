@@ -5,14 +5,14 @@ use serde_json::json;
 
 use super::fixtures::{Gated, at, backup, condition, reason, step, terminate};
 use super::simulator::{Crash, Simulator};
-use crate::api::{
-    Backup, ConditionStatus, ConditionType, Conditions, EntityPhase, PlanEntity, Reason,
-    RequestState,
-};
 use crate::deletion::decide::decision::Effect;
 use crate::deletion::facts::ArchiveState;
 use crate::deletion::facts::backup::record_backups;
 use crate::deletion::gates::token::permit;
+use crate::kinds::{
+    Backup, ConditionStatus, ConditionType, Conditions, EntityPhase, PlanEntity, Reason,
+    RequestState,
+};
 
 fn until(sim: &mut Simulator, reached: impl Fn(&Simulator) -> bool) {
     for _ in 0..1000 {

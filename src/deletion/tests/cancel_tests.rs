@@ -7,10 +7,10 @@ use serde_json::json;
 
 use super::fixtures::{Gated, app_facts, at, edited};
 use super::simulator::{Crash, Simulator};
-use crate::api::{EntityPhase, RequestState};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::{Decision, Effect};
 use crate::deletion::facts::Facts;
+use crate::kinds::{EntityPhase, RequestState};
 
 const SITES: [&str; 3] = ["a", "b", "c"];
 

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use super::fixtures::{at, backup, site};
-use crate::api::Time;
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::deletion::facts::Shutdown::{Stopped, Stopping};
 use crate::deletion::facts::backup::{needs_new_backup, pending_final_snapshot};
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::final_snapshot::shutdowns;
 use crate::hold::read::version_of;
+use crate::kinds::Time;
 
 fn pod(replica_set: &str, deleted: Option<Time>) -> ClaimUser {
     let controller = Some(("ReplicaSet".to_owned(), replica_set.to_owned()));

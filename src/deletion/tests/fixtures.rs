@@ -4,11 +4,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use crate::api::{
-    Alerts, App, Approval, Backup, ConditionType, DeletionPolicySpec, DeletionRequestStatus,
-    Environment, Plan, PlanHead, RequestState, RetentionWindow, Site, Target, TargetKind, Time,
-    names,
-};
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Decision;
@@ -19,6 +14,11 @@ use crate::deletion::gates::input::{GateInput, Verdict};
 use crate::deletion::plan::digest::digest;
 pub use crate::hold::fixtures::{claim, edited, workload};
 use crate::hold::workload::Disk;
+use crate::kinds::{
+    Alerts, App, Approval, Backup, ConditionType, DeletionPolicySpec, DeletionRequestStatus,
+    Environment, Plan, PlanHead, RequestState, RetentionWindow, Site, Target, TargetKind, Time,
+    names,
+};
 
 pub use crate::cluster::objects::hold_record::merge;
 

@@ -5,10 +5,10 @@ use kube::{Resource, ResourceExt};
 
 use super::fixtures::{Gated, annotate, at, facts, terminate};
 use super::simulator::{Crash, Simulator};
-use crate::api::{ConditionType, Conditions, EntityPhase, Reason, RequestState, names};
 use crate::deletion::decide::decide;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::plan::scope;
+use crate::kinds::{ConditionType, Conditions, EntityPhase, Reason, RequestState, names};
 
 /// A Site and its App that were deleted by bypassing the guard, with the operator's request.
 fn bypassed_site() -> Simulator {

@@ -7,9 +7,9 @@ use fastrand::Rng;
 use serde_json::json;
 
 use super::fixtures::*;
-use crate::api::{RequestState, TargetKind};
 use crate::cluster::{EntityRef, EntityRow, by_id};
 use crate::deletion::plan::{can_fit, scope};
+use crate::kinds::{RequestState, TargetKind};
 
 /// The size limit of a status, in bytes.
 const MAX_STATUS_BYTES: usize = 256 << 10;
@@ -178,7 +178,7 @@ fn refuses_oversized_plans_and_reserves_space_for_backups() {
                 assert!(grown < MAX_STATUS_BYTES - (32 << 10), "{count}: {grown}");
             }
             Err(refusal) => {
-                assert_eq!(refusal.reason, crate::api::Reason::PlanTooLarge, "{count}");
+                assert_eq!(refusal.reason, crate::kinds::Reason::PlanTooLarge, "{count}");
                 assert!(refusal.message.contains("split"), "{}", refusal.message);
                 assert!(count > 100, "the Production maximum must fit: {refusal:?}");
             }
@@ -192,7 +192,7 @@ fn refuses_oversized_plans_and_reserves_space_for_backups() {
     let mut many = facts(&names);
     let whole = std::mem::take(&mut many.sites);
     let refusal = scope(&many).expect_err("the plan is too large");
-    assert_eq!(refusal.reason, crate::api::Reason::PlanTooLarge);
+    assert_eq!(refusal.reason, crate::kinds::Reason::PlanTooLarge);
     assert!(refusal.message.contains("at most 100"), "{}", refusal.message);
     let least = whole.values().map(|live| json!(live.planned()).to_string().len()).min();
     assert!(least >= Some(200), "the minimum entity size is overestimated: {least:?}");
@@ -200,13 +200,13 @@ fn refuses_oversized_plans_and_reserves_space_for_backups() {
     many.holders.values_mut().next().expect("a holder")[0].kind = TargetKind::App;
     let refusal = scope(&many).expect_err("an ID of the wrong kind");
     assert_eq!(refusal.counts.iter().map(|count| count.reason.as_str()).max(), Some("UnknownId"));
-    assert_eq!(refusal.reason, crate::api::Reason::EntityTypeMismatch);
+    assert_eq!(refusal.reason, crate::kinds::Reason::EntityTypeMismatch);
     // A single Site cannot be split, so the advice is to delete Apps first.
     let mut facts = facts(&["a"]);
     let live = facts.sites.get_mut("a").expect("the Site exists");
     live.apps = (0..3000).map(|n| app("a", &format!("app-{n}"))).collect();
     let refusal = scope(&facts).expect_err("the plan is too large");
-    assert_eq!(refusal.reason, crate::api::Reason::PlanTooLarge);
+    assert_eq!(refusal.reason, crate::kinds::Reason::PlanTooLarge);
     assert!(refusal.message.contains("3000 Apps"), "{}", refusal.message);
     let live = facts.sites.get_mut("a").expect("the Site exists");
     live.apps.truncate(1000);

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::fixtures::*;
 use super::simulator::{Crash, Simulator};
-use crate::api::{ConditionType, DeletionPolicySpec, RequestState, Time};
 use crate::deletion::facts::alerts::{Alert, AlertResponse};
+use crate::kinds::{ConditionType, DeletionPolicySpec, RequestState, Time};
 
 const HOUR: i64 = 3600;
 

@@ -10,13 +10,13 @@ use proptest::sample::{select, subsequence};
 use proptest::test_runner::RngSeed;
 
 use super::fixtures::*;
-use crate::api::{
-    Approval, Conditions, DeletionPolicySpec, Override, Reason, RequestState, RetentionWindow,
-    names,
-};
 use crate::deletion::decide::decide;
 use crate::deletion::gates::GATES;
 use crate::deletion::gates::token::permit;
+use crate::kinds::{
+    Approval, Conditions, DeletionPolicySpec, Override, Reason, RequestState, RetentionWindow,
+    names,
+};
 
 /// Possible approvers: people, the requester, and identities that are not people.
 const USERS: [&str; 7] =
@@ -314,7 +314,7 @@ proptest! {
         };
         prop_assert!(next.contains(&after), "{:?} to {:?}", state, after);
         if after == S::Held && state != S::Held {
-            let approved = decision.status.conditions.is_true(crate::api::ConditionType::Approved);
+            let approved = decision.status.conditions.is_true(crate::kinds::ConditionType::Approved);
             prop_assert!(approved, "held without approvals");
         }
     }

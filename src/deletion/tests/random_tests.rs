@@ -7,7 +7,7 @@ use kube::ResourceExt;
 
 use super::fixtures::{app, claim, namespace, reclaim, site};
 use super::simulator::{Crash, Simulator};
-use crate::api::{EntityPhase, RequestState};
+use crate::kinds::{EntityPhase, RequestState};
 
 const USERS: [&str; 3] = ["ann", "bob", "eve"];
 

@@ -8,10 +8,6 @@ use kube::{Resource, ResourceExt};
 use serde_json::json;
 
 use super::fixtures::{annotate, approve, at, claim, edited, facts, ledger};
-use crate::api::{
-    Backup, BackupPurpose, BackupSpec, BackupStatus, ConditionStatus, ConditionType, Conditions,
-    DeletionPhase, DeletionPolicySpec, EntityPhase, RequestState, SiteRef, Time, names,
-};
 use crate::cluster::{GuardState, ObjectVersion};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::{Decision, Effect};
@@ -20,6 +16,10 @@ use crate::deletion::facts::purge_ledger::Ledger;
 use crate::deletion::facts::request::{next_entity, purging_entity};
 use crate::deletion::facts::{ArchiveState, Facts, PolicyFacts, SiteFacts, purge_ledger};
 use crate::hold::workload::{Claim, Disk, Edit, HeldObject};
+use crate::kinds::{
+    Backup, BackupPurpose, BackupSpec, BackupStatus, ConditionStatus, ConditionType, Conditions,
+    DeletionPhase, DeletionPolicySpec, EntityPhase, RequestState, SiteRef, Time, names,
+};
 
 type Meta = k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -383,7 +383,7 @@ impl Simulator {
         let time = serde_json::from_value(json!(at(self.time))).unwrap();
         let live = self.facts.sites.get_mut(site).ok_or("gone")?;
         let app = |live: &mut SiteFacts, ns: &str, wanted: &ObjectVersion| {
-            let is = |a: &crate::api::App| {
+            let is = |a: &crate::kinds::App| {
                 a.namespace().as_deref() == Some(ns) && a.name_any() == wanted.name
             };
             let i = live.apps.iter().position(is).ok_or("gone")?;
@@ -395,7 +395,7 @@ impl Simulator {
             check_precondition(&live.namespaces[i], wanted).map(|()| i)
         };
         let version = Some((self.version + 1).to_string());
-        let purging = |d: Option<&crate::api::Deletion>| {
+        let purging = |d: Option<&crate::kinds::Deletion>| {
             assert!(
                 d.is_some_and(|d| d.phase == DeletionPhase::Purging),
                 "the guard would deny this DELETE"
@@ -473,7 +473,7 @@ impl Simulator {
                     digest: self.content.get(name).cloned(),
                     ..Default::default()
                 };
-                let (holds, reason) = (ConditionStatus::True, crate::api::Reason::Verified);
+                let (holds, reason) = (ConditionStatus::True, crate::kinds::Reason::Verified);
                 for type_ in [ConditionType::Succeeded, ConditionType::Verified] {
                     status.conditions.set(type_, holds, reason, "", None, now);
                 }

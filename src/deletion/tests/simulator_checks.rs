@@ -4,12 +4,12 @@ use kube::ResourceExt;
 
 use super::fixtures::at;
 use super::simulator::Simulator;
-use crate::api::{ConditionType, Conditions, EntityPhase, names};
 use crate::deletion::decide::step::Step;
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::purge_ledger::Ledger;
 use crate::hold::workload::{Claim, HeldObject};
+use crate::kinds::{ConditionType, Conditions, EntityPhase, names};
 
 impl Simulator {
     pub fn check_delete(&self, facts: &Facts, site: &str, step: &Step) {

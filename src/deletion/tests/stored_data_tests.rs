@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::fixtures::{Gated, at, backup, site};
-use crate::api::{ConditionType, Reason};
 use crate::cluster::objects::hold_record::merge;
 use crate::deletion::facts::stored_data::is_due;
+use crate::kinds::{ConditionType, Reason};
 
 /// Returns the fields of a Backup from `at(0)` with one copy, which has these changes.
 fn with_copy(changes: Value) -> Value {

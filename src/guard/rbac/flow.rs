@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use crate::api::names;
+use crate::kinds::names;
 
 const NAME: &str = "reprieve";
 const LEASE: &str = "reprieve-lease";

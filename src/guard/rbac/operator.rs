@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use crate::api::names;
+use crate::kinds::names;
 
 const ROLE: &str = "reprieve-operator";
 /// The label that aggregates a ClusterRole into the role for Apps.

@@ -3,7 +3,7 @@
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::api::names;
+use crate::kinds::names;
 
 pub(in crate::guard) const APPROVER: &str = "reprieve-approver";
 

@@ -1,9 +1,9 @@
 //! Rules for the operator's ServiceAccount and for the ServiceAccounts that apply Apps.
 
 use super::definition::{Check, IS_OPERATOR, Match, Policy};
-use crate::api::names;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::names;
 
 /// Restricts TokenRequests, because a token for the operator's ServiceAccount grants its identity.
 pub(super) fn operator_tokens() -> GuardPolicy {

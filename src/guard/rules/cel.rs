@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::literal::literal;
 use super::weaker::weaker;
-use crate::api::{DeletionPolicySpec, names};
 use crate::guard::rbac::user_roles;
+use crate::kinds::{DeletionPolicySpec, names};
 
 /// Sorted longest name first, so that no name is replaced as the prefix of a longer one.
 static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {

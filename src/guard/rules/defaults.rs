@@ -9,9 +9,9 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSche
 
 use super::definition::{Match, Mutator};
 use super::literal::literal;
-use crate::api::{names, with_defaults};
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::{names, with_defaults};
 
 /// A cancellation is permanent, even if a manifest with an empty `cancel` is applied again.
 const CANCEL: &str = "cancel";

@@ -1,9 +1,9 @@
 //! Rules for drill Restores, which copy tenant objects into scratch namespaces.
 
 use super::definition::{Check, IS_OPERATOR, Match, Policy};
-use crate::api::names;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::names;
 
 /// Only the operator can create a drill Restore, and it cannot delete any other Restore.
 pub(super) fn restores() -> GuardPolicy {

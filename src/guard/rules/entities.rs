@@ -1,9 +1,9 @@
 //! Rules for Sites and Apps, their finalizer and annotations, and the status of all Reprieve kinds.
 
 use super::definition::{ANNOTATIONS_AFTER, ANNOTATIONS_BEFORE, Check, IS_OPERATOR, Match, Policy};
-use crate::api::names;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::names;
 
 const CREATE_UPDATE: &[&str] = &["CREATE", "UPDATE"];
 

@@ -1,9 +1,9 @@
 //! Rules for lifting a legal hold. The policies for deleting entities and namespaces enforce it.
 
 use super::definition::{Check, IS_OPERATOR, Match, Policy};
-use crate::api::names;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::names;
 
 /// RBAC cannot limit `patch` to one field. A user who has the verb `lift-hold` but not `update` is
 /// therefore limited here, so that the role for legal holds cannot edit Sites.

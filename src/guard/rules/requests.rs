@@ -1,9 +1,9 @@
 //! Rules for the approvals, rejections, requester, cancellation and record of a DeletionRequest.
 
 use super::definition::{ANNOTATIONS_AFTER, ANNOTATIONS_BEFORE, Check, Match, Mutator, Policy};
-use crate::api::names;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::names;
 
 /// Matches every write that can change the annotations of a DeletionRequest.
 const ANNOTATION_WRITES: [Match; 1] = [Match {
@@ -350,7 +350,7 @@ pub(super) fn set_requested_by() -> GuardPolicy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::RequestState;
+    use crate::kinds::RequestState;
 
     #[test]
     fn policy_lists_every_final_request_state() {

@@ -2,9 +2,9 @@
 //! ledger.
 
 use super::definition::{Check, IS_OPERATOR, Match, Policy};
-use crate::api::names;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::names;
 
 /// Only the operator can delete a Backup.
 pub(super) fn delete_backups() -> GuardPolicy {

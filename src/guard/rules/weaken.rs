@@ -1,9 +1,9 @@
 //! Rules that restrict who can weaken a DeletionPolicy.
 
 use super::definition::{Check, Match, Policy};
-use crate::api::names;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
+use crate::kinds::names;
 
 /// Restricts weakening or deleting a DeletionPolicy. Any change to a field that `weaker` does not
 /// list is treated as weakening, so new fields are protected by default.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::literal::literal;
-use crate::api::{Alerts, DeletionPolicySpec};
+use crate::kinds::{Alerts, DeletionPolicySpec};
 
 /// Spec fields in which a lower value weakens the policy.
 pub(super) const WHEN_LOWER: &[&str] = &[
@@ -146,7 +146,7 @@ fn changed(part: &str, named: &BTreeSet<&str>, defaults: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Environment;
+    use crate::kinds::Environment;
 
     /// A new DeletionPolicy field must declare its weaker direction, or rely on the rule that any
     /// change weakens the policy.

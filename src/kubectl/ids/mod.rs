@@ -10,9 +10,9 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use kube::api::Api;
 
 use super::session::{Session, with_advice};
-use crate::api::format::counted;
-use crate::api::{App, Site, TargetKind};
 use crate::cluster::{During as _, Pages, list_entities};
+use crate::kinds::format::counted;
+use crate::kinds::{App, Site, TargetKind};
 
 /// The maximum number of IDs in one DeletionRequest.
 const MAX_IDS: usize = 1000;

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 use serde_json::{Value, json};
 
-use crate::api::{DeletionRequest, RestoreDrill, RestoreSource, restore_site_command};
+use crate::kinds::{DeletionRequest, RestoreDrill, RestoreSource, restore_site_command};
 
 /// An object name, or a placeholder such as `<name>`.
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
@@ -131,7 +131,7 @@ fn restore_command(spec: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{ObjectSelector, Reason};
+    use crate::kinds::{ObjectSelector, Reason};
 
     fn piped(kind: &str, spec: Value) -> String {
         format!("echo '{}' | kubectl create -f -", json!({"kind": kind, "spec": spec}))

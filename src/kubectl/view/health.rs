@@ -7,12 +7,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::ResourceExt;
 
 use super::reader::Reader;
-use crate::api::format::{counted, listed};
-use crate::api::{
+use crate::guard::{GuardKind, objects};
+use crate::kinds::format::{counted, listed};
+use crate::kinds::{
     Backup, BackupStatus, ClaimContent, ClaimRule, Condition, ConditionStatus, ConditionType,
     Conditions as _, DeletionPolicy, Reason, RestoreDrill, Site, Time, names,
 };
-use crate::guard::{GuardKind, objects};
 
 /// The maximum number of names in one finding.
 const MAX_LISTED: usize = 5;

@@ -6,8 +6,8 @@ use kube::ResourceExt as _;
 
 use super::advice::with_flags;
 use super::reader::Reader;
-use crate::api::format::{counted, listed};
-use crate::api::{
+use crate::kinds::format::{counted, listed};
+use crate::kinds::{
     Condition, ConditionType, Conditions as _, DeletionRequest, RequestState, Restore,
     RestoreDrill, Site,
 };

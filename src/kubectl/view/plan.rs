@@ -1,8 +1,8 @@
 //! Renders the plan of a DeletionRequest for the requester and the approvers.
 
 use super::reader::Reader;
-use crate::api::format::{counted, listed, quoted};
-use crate::api::{
+use crate::kinds::format::{counted, listed, quoted};
+use crate::kinds::{
     DeletionRequest, DrillOutcome, PlanEntity, PlanTotals, RequestAction, TargetKind,
 };
 
@@ -18,7 +18,8 @@ pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
     let plan = request.status.as_ref().and_then(|status| status.plan.clone()).unwrap_or_default();
     let mut text = String::new();
     if !plan.refusals.is_empty() {
-        let row = |refusal: &crate::api::Refusal| vec![refusal.id.clone(), refusal.message.clone()];
+        let row =
+            |refusal: &crate::kinds::Refusal| vec![refusal.id.clone(), refusal.message.clone()];
         text += &reader.table(&["ID", "REFUSED BECAUSE"], plan.refusals.iter().map(row).collect());
         let all: i64 = plan.refusal_counts.iter().map(|entry| entry.count).sum();
         let more = all - plan.refusals.len() as i64;

@@ -7,8 +7,8 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ColumnConstraint, ContentArrangement, Table};
 use terminal_size::{Width, terminal_size};
 
-use crate::api::Time;
-use crate::api::format::duration;
+use crate::kinds::Time;
+use crate::kinds::format::duration;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Reader {

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::advice::with_flags;
 use super::reader::Reader;
-use crate::api::{Condition, ConditionStatus, Reason, RestoreFailure};
+use crate::kinds::{Condition, ConditionStatus, Reason, RestoreFailure};
 
 /// The conditions that report a problem or pending work when they are `True`.
 const ABNORMAL: [&str; 3] = ["Reconciling", "Stalled", "LossDetected"];

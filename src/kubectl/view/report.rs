@@ -2,9 +2,9 @@
 
 use super::advice::with_flags;
 use super::reader::Reader;
-use crate::api::format::{counted, size};
-use crate::api::{DryRunReport, ObjectOutcome, ReportedBackup, ReportedObject};
 use crate::cli::text::printable;
+use crate::kinds::format::{counted, size};
+use crate::kinds::{DryRunReport, ObjectOutcome, ReportedBackup, ReportedObject};
 
 pub fn diff(report: &DryRunReport, reader: &Reader) -> String {
     let side =
@@ -52,7 +52,7 @@ fn objects(report: &DryRunReport, reader: &Reader, head: [&str; 3]) -> String {
 }
 
 fn totals(report: &DryRunReport) -> String {
-    let total = |same: &[crate::api::OutcomeCount]| {
+    let total = |same: &[crate::kinds::OutcomeCount]| {
         format!("{:?}: {}", same[0].outcome, same.iter().map(|it| it.count).sum::<i64>())
     };
     let totals: Vec<String> =

@@ -4,7 +4,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
 
 use super::health::{Finding, Health};
-use crate::api::names;
+use crate::kinds::names;
 
 /// `lease` is `None` if the Lease does not exist or the user cannot read it.
 pub fn finding(lease: Option<&Lease>) -> Finding {

@@ -1,8 +1,8 @@
 //! The terms of a DeletionRequest: everything besides its targets that a requester confirms and an
 //! approver agrees to.
 
-use crate::api::format::{duration, quoted};
-use crate::api::{DeletionRequest, RequestAction};
+use crate::kinds::format::{duration, quoted};
+use crate::kinds::{DeletionRequest, RequestAction};
 
 /// Enough for the longest field with every character escaped, so nothing is cut off.
 const MAX_TEXT: usize = 16_384;
@@ -73,7 +73,7 @@ pub fn terms(request: &DeletionRequest) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::DeletionPolicySpec;
+    use crate::kinds::DeletionPolicySpec;
     use serde_json::{Value, json};
 
     fn request(mut spec: Value, retention: i64, limit: i64) -> DeletionRequest {

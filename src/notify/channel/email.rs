@@ -15,9 +15,9 @@ use tokio::sync::Semaphore;
 use url::Host;
 
 use super::message::{Failure, Message};
-use crate::api::{Contact, Email, Provider, mailbox};
 use crate::cluster::chain;
 use crate::cluster::client::own_secret;
+use crate::kinds::{Contact, Email, Provider, mailbox};
 use crate::notify::text::sanitize::short_line;
 
 /// The time limit for one e-mail, from the connection to the server's last reply.

@@ -13,9 +13,9 @@ use url::Url;
 use super::http::{client, post, tenant_client};
 use super::message::{Failure, Message};
 use super::networks::{Destinations, Networks};
-use crate::api::CloudEvents;
 use crate::cluster::chain;
 use crate::cluster::client::own_secret;
+use crate::kinds::CloudEvents;
 
 const KEY_PREFIX: &str = "whsec_";
 const MIN_KEY_BYTES: usize = 24;

@@ -7,9 +7,9 @@ use reqwest::header::RETRY_AFTER;
 use reqwest::{Certificate, ClientBuilder, RequestBuilder, StatusCode};
 
 use super::message::Failure;
-use crate::api::format::quoted;
 use crate::cluster::chain;
 use crate::cluster::client::own_secret;
+use crate::kinds::format::quoted;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of characters of a response body in an error message.

@@ -15,8 +15,8 @@ use self::email::Mail;
 use self::events::Events;
 pub use self::message::{Failure, Message};
 use self::slack::SlackHook;
-use crate::api::{Contact, Notifier, Reason};
 use crate::cluster::client::own_secret;
+use crate::kinds::{Contact, Notifier, Reason};
 
 const SECRET_TYPE: &str = "reprieve.dev/notifier";
 /// A configuration error that blocks all deliveries of a Notifier.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::state::{Page, PageState};
-use crate::api::Time;
+use crate::kinds::Time;
 use crate::notify::text::in_utc;
 use crate::notify::text::sanitize::short_line;
 

@@ -20,8 +20,8 @@ use self::html::html;
 use self::state::{Page, PageState, pages};
 use super::metrics::MessageMetrics;
 use super::observe::Watches;
-use crate::api::Time;
 use crate::cluster::{Context, Error, Result};
+use crate::kinds::Time;
 use crate::store::{PageFiles, Store};
 
 /// How often to check for changed pages.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::{
+use crate::kinds::{
     Audience, EntityPhase, Provider, RESTORE_STOPPED, RequestAction, TargetKind, Time,
 };
 use crate::notify::facts::{Facts, SiteRow, suspends_workloads};

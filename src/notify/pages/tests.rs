@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::html::html;
 use super::state::{Page, PageState, pages};
 use super::*;
-use crate::api::{DeletionPolicySpec, Provider};
+use crate::kinds::{DeletionPolicySpec, Provider};
 use crate::notify::facts::{Facts, SiteRow};
 use crate::notify::fixtures::parsed;
 

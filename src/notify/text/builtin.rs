@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::api::{Audience, MessageEvent};
+use crate::kinds::{Audience, MessageEvent};
 
 /// Jinja templates for plain text.
 pub struct Builtin {

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use self::builtin::{Builtin, builtin};
 use self::sanitize::{short_line, truncate};
-use crate::api::{Contact, MessageEvent, MessageTemplate, NotifierSpec, Provider, Time};
+use crate::kinds::{Contact, MessageEvent, MessageTemplate, NotifierSpec, Provider, Time};
 
 /// The step limit of a template. It allows thousands of entities but stops a runaway loop.
 const FUEL: u64 = 100_000;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::format::listed;
+use crate::kinds::format::listed;
 
 const MAX_SHORT: usize = 300;
 const MAX_LONG: usize = 4096;

@@ -1,7 +1,7 @@
 //! Tests the built-in messages and the rendering of custom templates.
 
 use super::*;
-use crate::api::Audience;
+use crate::kinds::Audience;
 
 fn contact(language: Option<&str>, zone: Option<&str>) -> Contact {
     let owned = |text: Option<&str>| text.map(str::to_owned);
@@ -203,7 +203,7 @@ fn the_contact_name_does_not_replace_the_name_of_a_drill_or_notifier() {
 fn the_example_manifest_has_valid_templates() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/notifier.yaml");
     let manifest = std::fs::read_to_string(path).unwrap();
-    let notifier: crate::api::Notifier = serde_saphyr::from_str(&manifest).unwrap();
+    let notifier: crate::kinds::Notifier = serde_saphyr::from_str(&manifest).unwrap();
     assert!(!notifier.spec.templates.is_empty());
     assert_eq!(template_error(&notifier.spec.templates), None);
 }

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use serde_json::{Value, json};
 
 use super::{History, Notification, Topic, TopicState};
-use crate::api::{Audience, MessageEvent, Time};
+use crate::kinds::{Audience, MessageEvent, Time};
 use crate::notify::facts::{BackupProblem, Facts};
 use crate::notify::text::sanitize::{long_line, short_line};
 

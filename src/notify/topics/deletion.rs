@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::{History, Notification, Topic, TopicState};
-use crate::api::{
+use crate::kinds::{
     Audience, DeletionRequest, EntityPhase, MessageEvent, PlanEntity, RetentionWindow, TargetKind,
     Time,
 };

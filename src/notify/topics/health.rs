@@ -5,12 +5,12 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::{History, Notification, Topic, TopicState};
-use crate::api::format::listed;
-use crate::api::{
+use crate::drill::timing::is_overdue;
+use crate::kinds::format::listed;
+use crate::kinds::{
     Audience, ConditionType, Conditions, DrillOutcome, MessageEvent, Notifier, Reason,
     RestoreDrill, Time,
 };
-use crate::drill::timing::is_overdue;
 use crate::notify::facts::Facts;
 use crate::notify::text::sanitize::name_list;
 

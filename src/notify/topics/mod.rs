@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::{Audience, Contact, Delivery, MessageEvent, Time};
+use crate::kinds::{Audience, Contact, Delivery, MessageEvent, Time};
 use crate::notify::facts::Facts;
 use crate::notify::text::sanitize::short_line;
 use crate::store::{DeliveredMessage, DeliveredSite, DeliveryRecord};

@@ -6,8 +6,8 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::{History, Notification, Topic, TopicState};
-use crate::api::format::duration;
-use crate::api::{
+use crate::kinds::format::duration;
+use crate::kinds::{
     Approval, Audience, ConditionType, Conditions, DeletionRequest, DeletionRequestStatus,
     EntityPhase, MessageEvent, Plan, PlanEntity, Reason, RequestState, Time,
 };

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{History, Notification, Topic, TopicState};
-use crate::api::{
+use crate::kinds::{
     Audience, Delivery, LastRestore, MessageEvent, RESTORE_STOPPED, SiteRestore, Time,
 };
 use crate::notify::facts::{Facts, SiteRow};

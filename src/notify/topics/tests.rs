@@ -24,7 +24,7 @@ fn request(state: &str, more: Value) -> Value {
 }
 
 fn plan(phase: &str) -> Value {
-    let policy = crate::api::DeletionPolicySpec::built_in();
+    let policy = crate::kinds::DeletionPolicySpec::built_in();
     json!({
         "digest": "sha256:1", "plannedTime": at(0),
         "head": {
@@ -264,7 +264,7 @@ fn reports_a_problem_and_its_resolution_once_each() {
 
 /// Returns the data and the built-in text of all notifications for a recipient without a history.
 fn first_messages(facts: &Facts, audience: Audience) -> Vec<(Value, String)> {
-    let spec: crate::api::NotifierSpec =
+    let spec: crate::kinds::NotifierSpec =
         serde_json::from_value(json!({ "audience": audience, "cloudEvents": {} })).unwrap();
     let all = topics(facts, [].iter(), at(1));
     let all = all.iter().filter(|topic| topic.audience == audience);

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::api::{ClaimContent, ClaimRule, RestoredVolume, Site, VolumeSource, names};
 use crate::cluster::objects::disks::snapshots::{SNAPSHOT, is_reserved_name};
 use crate::cluster::objects::disks::volumes;
+use crate::kinds::{ClaimContent, ClaimRule, RestoredVolume, Site, VolumeSource, names};
 
 /// The rules of a Site and a Restore for PVCs whose data is lost.
 #[derive(Clone, Debug, Default)]

@@ -21,11 +21,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::drill_pods::DrillPod;
-use crate::api::{AfterRestoreHook, Hook, NotProved, names};
 use crate::cluster::objects::canonical::{TOKEN, canonical_form};
 use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::key::{ObjectKey, group_of};
 use crate::cluster::objects::readiness::ObjectState;
+use crate::kinds::{AfterRestoreHook, Hook, NotProved, names};
 use crate::restore::job::{DrillHooks, Job, JobScope};
 use crate::store::RawEntry;
 

@@ -12,13 +12,13 @@ use super::item::{Item, digest_without_addresses};
 use super::notices::{notices_for, why_left_out};
 use super::revisions::Revisions;
 use super::transform::owner_keys;
-use crate::api::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
 use crate::cluster::objects::apply_order::{REVISIONS, rank};
 use crate::cluster::objects::disks::snapshots::{self, GROUP, SNAPSHOT};
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::kinds::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
 use crate::restore::job::{DrillHooks, Earlier, failure};
 use crate::store::RawEntry;
 

@@ -3,7 +3,7 @@
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use serde_json::json;
 
-use crate::api::names;
+use crate::kinds::names;
 
 /// Allows traffic among these scratch namespaces, to the cluster's DNS, and to the gateway for dumps.
 /// Policies add up, so the drill must leave out those of the site.

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use super::rules::{self, Live};
 use super::transform;
-use crate::api::{StatusRule, names};
 use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::kinds::{StatusRule, names};
 use crate::store::RawEntry;
 
 pub type Digest = [u8; 32];

@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::rules::{self, Live};
-use crate::api::Reason;
 use crate::cluster::objects::external::owns_external_data;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, readiness};
+use crate::kinds::Reason;
 use crate::store::RawEntry;
 
 /// Whether this kind starts running when it is created. Such an object is skipped if it was being

@@ -11,10 +11,10 @@ use super::index::{Index, notice};
 use super::item::{Item, digest_without_owners};
 use super::rules::{self, Live};
 use super::transform::{self, owner_keys};
-use crate::api::{NamespaceRef, ObjectSelector, Reason, RestoreFailure, names};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{NamespaceRef, ObjectSelector, Reason, RestoreFailure, names};
 use crate::restore::job::failure;
 use crate::store::{Entry, RawEntry};
 

@@ -19,10 +19,10 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::api::{StatusRule, names};
 use crate::cluster::objects::canonical::SNAPSHOT_SOURCE_FINALIZER;
 use crate::cluster::objects::disks::snapshots;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{StatusRule, names};
 use crate::store::RawEntry;
 
 /// The built-in API groups.

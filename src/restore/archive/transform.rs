@@ -24,8 +24,8 @@ use std::collections::HashMap;
 use serde_json::{Map, Value, json};
 
 use super::rules;
-use crate::api::names;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::names;
 use crate::store::RawEntry;
 
 /// Returns the possible keys of an owner, which is either in the dependent's namespace or

@@ -1,8 +1,8 @@
 //! Lists the backups of one Site from the store's catalogue.
 
 use super::tally::Tally;
-use crate::api::format::{counted, listed};
-use crate::api::{Reason, ReportedBackup, Time};
+use crate::kinds::format::{counted, listed};
+use crate::kinds::{Reason, ReportedBackup, Time};
 use crate::restore::source::selection::{SourceError, store_error};
 use crate::store::{CatalogueEntry, Store, layout};
 

@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 
 use super::catalogue::{entries, reported};
 use super::tally::Tally;
-use crate::api::format::listed;
-use crate::api::{ObjectOutcome, Reason, ReportOptions, Time};
 use crate::cluster::objects::canonical::differing_fields;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::Walk;
 use crate::cluster::{by_name, chain};
+use crate::kinds::format::listed;
+use crate::kinds::{ObjectOutcome, Reason, ReportOptions, Time};
 use crate::restore::archive::Selection;
 use crate::restore::archive::plan::matches;
 use crate::restore::site::context::RestoreContext;

@@ -17,11 +17,11 @@ use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
 use super::source::selection::SourceError;
 use super::source::{self, Facts};
-use crate::api::{
+use crate::cluster::{Result, write_status};
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, ReportType, Restore, RestoreFailure, RestoreStatus,
 };
-use crate::api::{ObjectOutcome, Reason};
-use crate::cluster::{Result, write_status};
+use crate::kinds::{ObjectOutcome, Reason};
 
 const MAX_ENTRIES: usize = 100;
 

@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use super::diff::changed_fields;
 use super::tally::Tally;
-use crate::api::ObjectOutcome::{Create, Refuse, Revert, Run, Skip, Unchanged};
-use crate::api::format::listed;
-use crate::api::{ObjectOutcome, OnConflict, Reason, Site, VolumeSource};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::volumes::volume_mismatch;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::ObjectOutcome::{Create, Refuse, Revert, Run, Skip, Unchanged};
+use crate::kinds::format::listed;
+use crate::kinds::{ObjectOutcome, OnConflict, Reason, Site, VolumeSource};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::diff::without_rejected_address;

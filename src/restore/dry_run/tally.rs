@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::format::counted;
-use crate::api::{DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::format::counted;
+use crate::kinds::{DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject};
 
 const MAX_OBJECTS: usize = 600;
 /// One large kind must not push the others out of the report.

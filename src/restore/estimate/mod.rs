@@ -20,7 +20,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use crate::api::{EstimateBasis, StageEstimate, Time};
+use crate::kinds::{EstimateBasis, StageEstimate, Time};
 use fastrand::Rng;
 use statistics::{Line, Waits, normal};
 use volumes::{FillModel, MoverPool};

@@ -13,10 +13,10 @@ use super::outcome::{WriteError, WriteResponse};
 use super::recorded::Recorded;
 use super::reserved_volumes::ReservedVolumes;
 use super::snapshot_contents::Contents;
-use crate::api::{Reason, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, Kinds, object_path};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{Reason, names};
 
 pub struct ObjectWriter<'a> {
     pub client: &'a Client,

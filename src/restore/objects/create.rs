@@ -7,11 +7,11 @@ use super::client::ObjectWriter;
 use super::diff::{is_unfinished, without_rejected_address};
 use super::outcome::{LiveObject, WriteError, WriteOutcome, WriteResponse, Written};
 use super::{owners, two_phase};
-use crate::api::{Reason, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::{GROUP, SNAPSHOT};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{describe, is_conflict};
+use crate::kinds::{Reason, names};
 use crate::restore::archive::{DesiredObject, Item, Snapshot, rules, transform};
 
 /// The special handling that a kind needs when it is created.

@@ -5,9 +5,9 @@ use std::fmt;
 use kube::core::Status;
 use serde_json::Value;
 
-use crate::api::{Reason, names};
 use crate::cluster::objects::canonical::{canonical_form, differing_fields};
 use crate::cluster::objects::key::group_of;
+use crate::kinds::{Reason, names};
 use crate::restore::archive::transform::{is_ours, without_addresses};
 use crate::snapshots::objects::quantity;
 

@@ -11,12 +11,12 @@ use super::diff::{
 };
 use super::outcome::{LiveObject, WriteError, WriteOutcome, WriteResponse, Written, is_transient};
 use super::volumes::awaited_volume;
-use crate::api::{Reason, names};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{describe, merge_diff};
+use crate::kinds::{Reason, names};
 use crate::restore::archive::{DesiredObject, transform};
 
 /// The object name used in dry-run creates.

@@ -4,11 +4,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::diff::{created_by_us, is_unfinished, lacks_managed_fields};
-use crate::api::{Reason, names};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
+use crate::kinds::{Reason, names};
 use crate::restore::archive::{Item, app_id};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

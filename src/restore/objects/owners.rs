@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use super::client::ObjectWriter;
 use super::outcome::{LiveObject, WriteError, WriteOutcome, Written};
-use crate::api::{Reason, names};
 use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, request_as};
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{describe, is_conflict};
+use crate::kinds::{Reason, names};
 use crate::restore::archive::{Plan, transform};
 
 /// The maximum number of patch attempts when controllers keep changing the object.

@@ -8,8 +8,8 @@ use super::client::ObjectWriter;
 use super::outcome::WriteError;
 use super::recorded::Tried;
 use super::snapshots::without_source;
-use crate::api::{DataSource, Reason, names};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{DataSource, Reason, names};
 use crate::restore::archive::{DesiredObject, Snapshot};
 
 impl ObjectWriter<'_> {

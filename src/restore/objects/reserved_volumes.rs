@@ -9,9 +9,9 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::{Api, Client, ResourceExt};
 use tokio::sync::Mutex;
 
-use crate::api::names;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, Pages, Result};
+use crate::kinds::names;
 
 const MAX_AGE: Duration = Duration::from_secs(10);
 const PAGE: u32 = 500;

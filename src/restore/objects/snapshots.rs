@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 use super::client::ObjectWriter;
 use super::outcome::WriteError;
-use crate::api::{Reason, names};
 use crate::cluster::is_conflict;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::snapshot_lists::snapshot_kind;
@@ -23,6 +22,7 @@ use crate::cluster::objects::disks::snapshots::{
 };
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{Reason, names};
 use crate::restore::archive::Snapshot;
 
 /// The maximum age of a cached list in which a content is found. The list grows with the number of

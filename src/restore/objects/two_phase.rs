@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use super::client::ObjectWriter;
 use super::outcome::{LiveObject, WriteError, WriteOutcome, WriteResponse, Written};
 use super::owners::OwnerPatch;
-use crate::api::{Reason, names};
 use crate::cluster::merge_diff;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{Reason, names};
 use crate::restore::archive::rules::{self, pause};
 use crate::restore::archive::{DesiredObject, Item, transform};
 

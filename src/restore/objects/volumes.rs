@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use super::client::ObjectWriter;
 use super::outcome::{WriteError, WriteOutcome, WriteResponse, Written};
 use super::recorded::Recorded;
-use crate::api::{DataSource, Reason, names};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::{SNAPSHOT, is_reserved_name};
 use crate::cluster::objects::disks::volumes::volume_mismatch;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::{ObjectVersion, patch_if_unchanged};
+use crate::kinds::{DataSource, Reason, names};
 use crate::restore::archive::{DesiredObject, Item, Snapshot};
 
 /// Returns a notice for an existing PVC that an earlier attempt or Restore created without its

@@ -6,7 +6,6 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts};
-use crate::api::{Restore, Site, names};
 use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permission, request_as};
 use crate::cluster::client::request;
 use crate::cluster::{
@@ -14,6 +13,7 @@ use crate::cluster::{
     patch_if_unchanged, patch_site_status, set_finalizer,
 };
 use crate::hold::write::apply_edit;
+use crate::kinds::{Restore, Site, names};
 use crate::restore::site::status::unmark;
 use crate::snapshots::cleanup;
 

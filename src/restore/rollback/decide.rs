@@ -9,15 +9,15 @@ use kube::ResourceExt;
 use super::facts::{Effect, Facts, HOLDER_PREFIX, Unavailable};
 use super::plan::{check_site, check_volume, plan};
 use super::replace::{self, Step};
-use crate::api::format::{duration, listed};
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
-    RollbackStatus, RollbackVolume, SiteCounts, Time, names,
-};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::hold::read::version_of;
 use crate::hold::workload::HeldObject;
+use crate::kinds::format::{duration, listed};
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
+    RollbackStatus, RollbackVolume, SiteCounts, Time, names,
+};
 use crate::restore::decide::set_final_conditions;
 use crate::snapshots::staging::Availability;
 

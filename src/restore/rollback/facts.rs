@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use kube::ResourceExt;
 use serde_json::Value;
 
-use crate::api::{Restore, RollbackStatus, Site};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
 use crate::hold::workload::{Edit, HeldObject};
+use crate::kinds::{Restore, RollbackStatus, Site};
 use crate::snapshots::objects::Owner;
 use crate::snapshots::staging::Availability;
 use crate::store::CatalogueEntry;

@@ -19,8 +19,8 @@ use kube::Api;
 use kube::runtime::controller::Action;
 
 use super::source;
-use crate::api::Restore;
 use crate::cluster::{Context, Result, set_finalizer, write_status};
+use crate::kinds::Restore;
 use crate::store::Store;
 
 const ERROR_RETRY: Duration = Duration::from_secs(2);

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::facts::{Facts, Source, Unavailable, Workload};
 use super::plan::requested;
-use crate::api::{RollbackStage, RollbackStatus, Site};
 use crate::cluster::client::request;
 use crate::cluster::objects::disks::users::{ClaimUsers, claims_in};
 use crate::cluster::objects::disks::volumes::split_claim;
@@ -18,6 +17,7 @@ use crate::cluster::objects::readiness::readiness;
 use crate::cluster::{Context, During, Error, Result};
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
+use crate::kinds::{RollbackStage, RollbackStatus, Site};
 use crate::restore::job::SitePhase;
 use crate::restore::source::{self, selection::SourceError};
 use crate::snapshots::api;

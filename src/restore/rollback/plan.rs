@@ -6,15 +6,15 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::facts::{Facts, Source};
-use crate::api::{
-    DataSource, Restore, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume, Site, Time,
-    names,
-};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::hold::workload::HeldKind;
+use crate::kinds::{
+    DataSource, Restore, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume, Site, Time,
+    names,
+};
 use crate::restore::archive::storage_classes;
 use crate::snapshots::objects::class_problem;
 

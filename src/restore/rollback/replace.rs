@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts};
 use super::plan::with_mapped_class;
-use crate::api::{RollbackStatus, RollbackVolume, names};
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
 use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::{HeldKind, HeldObject};
+use crate::kinds::{RollbackStatus, RollbackVolume, names};
 use crate::snapshots::objects::provision_from;
 
 /// How many earlier volumes the annotation of a PVC lists.

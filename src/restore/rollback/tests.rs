@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 
 use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
 use super::facts::{Effect, Facts, Source, Workload};
-use crate::api::{ConditionType, Conditions, Restore, RollbackStage, Time};
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::hold_record::merge;
 use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::HeldKind;
+use crate::kinds::{ConditionType, Conditions, Restore, RollbackStage, Time};
 use crate::snapshots::staging::Availability;
 use crate::store::fixtures::catalogued;
 use crate::store::{CataloguedSnapshot, Identity, Storage, Volumes};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::progress::{SiteProgress, SitesProgress, WAIT_TIMEOUT};
-use crate::api::{Reason, Restore, StageEstimate, Time};
 use crate::cluster::Metrics;
+use crate::kinds::{Reason, Restore, StageEstimate, Time};
 use crate::restore::estimate::{
     Estimate, Eta, FillSample, Measurements, Milestone, Pending, PendingFill, Remaining, Sample,
     SiteEstimate, Stage, estimate,

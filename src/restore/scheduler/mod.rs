@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::stream::{self, FuturesUnordered, StreamExt};
 
-use crate::api::{Reason, RestoreFailure};
 use crate::cluster::Result;
+use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::job::Job;
 use crate::restore::site::attempt::{Attempt, AttemptProgress, Interrupted};
 use crate::restore::site::stage::SiteStage;

@@ -1,6 +1,6 @@
 //! Orders the sites of a Restore by priority, without starving any. Pure.
 
-use crate::api::Time;
+use crate::kinds::Time;
 
 /// One in this many positions goes to the site that has waited longest.
 const FAIRNESS_INTERVAL: usize = 4;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::api::{Reason, RestoreFailure, VerifiedSite};
+use crate::kinds::{Reason, RestoreFailure, VerifiedSite};
 use crate::restore::estimate::Sample;
 use crate::restore::job::{Job, SitePhase, SiteReport};
 use crate::restore::site::attempt::{Attempt, AttemptProgress, Interrupted, Prepared};

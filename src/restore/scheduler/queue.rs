@@ -67,7 +67,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::api::Reason;
+    use crate::kinds::Reason;
     use crate::restore::scheduler::progress::SiteProgress;
     use crate::restore::site::attempt::{Created, Interrupted, Prepared};
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::api::{Reason, RestoreFailure, Time, VerifiedSite};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
+use crate::kinds::{Reason, RestoreFailure, Time, VerifiedSite};
 use crate::restore::archive::{Index, Plan};
 use crate::restore::estimate::Sample;
 use crate::restore::job::{Job, failure};

@@ -10,14 +10,14 @@ use serde_json::json;
 use super::attempt::{AttemptProgress, Interrupted};
 use super::context::RestoreContext;
 use super::stage::SiteStage;
-use crate::api::{
-    Hook, NotProved, ObjectRef, Reason, Restore, RestoreHooks, Site, SiteDrill, Time, VerifiedSite,
-    names,
-};
 use crate::cluster::{ObjectVersion, patch_status_if_unchanged};
 use crate::data::dumps;
 use crate::hooks::dump::{Dump, Task};
 use crate::hooks::{self, Run, describe_hook, step, upsert_record};
+use crate::kinds::{
+    Hook, NotProved, ObjectRef, Reason, Restore, RestoreHooks, Site, SiteDrill, Time, VerifiedSite,
+    names,
+};
 use crate::restore::archive::Plan;
 use crate::restore::job::{DrillHooks, Job, failure};
 use crate::store::Repository;
@@ -91,7 +91,7 @@ impl RestoreContext {
                 "{}; the restore continued because onError is Continue",
                 describe_hook(record)
             );
-            plan.notices.push(failure(&job.name, None, record.state.reason(), message));
+            plan.notices.push(failure(&job.name, None, record.state.reason().into(), message));
         }
         if recorded.hooks.iter().any(|record| record.state.is_error()) {
             let mut failures = vec![];

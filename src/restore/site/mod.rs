@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 use kube::Resource;
 use serde_json::json;
 
-use crate::api::{Reason, RestoreFailure, VerifiedSite};
 use crate::cluster::Result;
+use crate::kinds::{Reason, RestoreFailure, VerifiedSite};
 use crate::restore::archive::Plan;
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::owners;

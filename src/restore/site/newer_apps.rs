@@ -4,7 +4,7 @@
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
 use super::namespaces;
-use crate::api::{NamespaceRef, Reason, Site};
+use crate::kinds::{NamespaceRef, Reason, Site};
 use crate::restore::archive::Plan;
 use crate::restore::job::Job;
 use crate::store::{Damage, Entry, Expected, Header, Identity, StoreError, archive, layout};

@@ -9,10 +9,10 @@ use super::attempt::{Interrupted, Preparation, Prepared, Seen};
 use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
 use super::verify;
-use crate::api::format::listed;
-use crate::api::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, EntityRef, Pages, Result, lookup};
+use crate::kinds::format::listed;
+use crate::kinds::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::estimate::work_of;
 use crate::restore::job::{Job, JobScope};
@@ -430,7 +430,7 @@ pub(super) fn holder_of_id(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::TargetKind;
+    use crate::kinds::TargetKind;
 
     #[test]
     fn a_site_created_between_two_reads_is_not_a_duplicate() {

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::attempt::Interrupted;
-use crate::api::{DataSource, NotProved, PlanBackup, RestoreData, Time};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{DataSource, NotProved, PlanBackup, RestoreData, Time};
 use crate::restore::archive::drill_pods::DrillPod;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::storage_classes;

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::attempt::{Created, Interrupted};
 use super::read_back::{Read, read_back};
-use crate::api::format::listed;
-use crate::api::{Reason, RestoreFailure};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::format::listed;
+use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::archive::derived::{
     Expectation, Rooted, Shortfall, owner_of, root_of, shortfalls,
 };

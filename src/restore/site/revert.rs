@@ -9,14 +9,14 @@ use serde_json::Value;
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
 use super::verify::find_existing;
-use crate::api::{
-    Backup, BackupPurpose, BackupSpec, ConditionType, Conditions, Reason, RestoreFailure, Site,
-    SiteRef,
-};
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{
+    Backup, BackupPurpose, BackupSpec, ConditionType, Conditions, Reason, RestoreFailure, Site,
+    SiteRef,
+};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;

@@ -13,14 +13,14 @@ use super::attempt::{Attempt, Interrupted, Prepared};
 use super::context::RestoreContext;
 use super::namespaces;
 use super::stage::SiteStage;
-use crate::api::{
-    ConditionStatus, ConditionType, Conditions, PlanBackup, RESTORE_STOPPED, Reason,
-    RestoreFailure, Site, SiteRestore, SiteState, Time, VerifiedSite, names,
-};
 use crate::cluster::client::request::send;
 use crate::cluster::{
     EventRecord, ObjectVersion, Result, api_server_time, clock_skew, describe, patch_if_unchanged,
     patch_status_if_unchanged, request_verification,
+};
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions, PlanBackup, RESTORE_STOPPED, Reason,
+    RestoreFailure, Site, SiteRestore, SiteState, Time, VerifiedSite, names,
 };
 use crate::restore::archive::index::Index;
 use crate::restore::estimate::SiteEstimate;
@@ -405,7 +405,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::SiteStatus;
+    use crate::kinds::SiteStatus;
 
     #[test]
     fn a_new_site_gets_its_ready_condition_immediately() {

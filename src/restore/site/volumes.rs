@@ -7,10 +7,12 @@ use serde_json::{Value, json};
 
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
-use crate::api::{ClaimContent, Reason, RestoreFailure, RestoredVolume, Site, VolumeSource, names};
 use crate::cluster::client::request;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{is_not_found, patch_site_status};
+use crate::kinds::{
+    ClaimContent, Reason, RestoreFailure, RestoredVolume, Site, VolumeSource, names,
+};
 use crate::restore::archive::claims::{ClaimPolicy, advice, describe, source_of};
 use crate::restore::archive::index::notice;
 use crate::restore::archive::plan::Plan;

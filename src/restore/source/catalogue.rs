@@ -8,10 +8,10 @@ use kube::ResourceExt;
 
 use super::fuller;
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
-use crate::api::{
+use crate::cluster::{Context, lookup};
+use crate::kinds::{
     DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, TargetKind, Time,
 };
-use crate::cluster::{Context, lookup};
 use crate::restore::job::Earlier;
 use crate::store::{CatalogueEntry, CataloguedApp, Listing, Restored, Store};
 

@@ -4,10 +4,10 @@
 use kube::Api;
 
 use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
-use crate::api::{
+use crate::cluster::{Context, describe};
+use crate::kinds::{
     ObjectSelector, Reason, Restore, RestoreFailure, Site, Time, restore_site_command,
 };
-use crate::cluster::{Context, describe};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::Earlier;
 use crate::store::{CatalogueEntry, Expected, Hold, Listing, Store, StoreError, layout};

@@ -6,11 +6,11 @@ mod fuller;
 pub mod selection;
 
 use super::job::Earlier;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::{
     Backup, ConditionType, Conditions, DeletionRequest, DrillSource, DrilledArchive, EntityPhase,
     PlanBackup, Reason, Restore, RestoreFailure, TargetKind, names,
 };
-use crate::cluster::EventRecord;
 use crate::restore::job::{Job, JobScope, SitePhase, SiteReport, failure};
 use crate::store::Identity;
 use selection::{Choice, SourceError};

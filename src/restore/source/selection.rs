@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
+use crate::kinds::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
 use crate::restore::job::{Earlier, failure};
 use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Purge, StoreError, layout};
 

@@ -1,7 +1,7 @@
 //! Table tests for the selection of backups.
 
 use super::*;
-use crate::api::TargetKind;
+use crate::kinds::TargetKind;
 use crate::store::{CataloguedKind, Contents, Damage};
 use serde_json::json;
 
@@ -25,7 +25,7 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         backup: format!("{name}-{hour}"),
         site: Identity { name: name.into(), uid: format!("{name}-uid"), id: id.into() },
         tenant: None,
-        purpose: crate::api::BackupPurpose::Manual,
+        purpose: crate::kinds::BackupPurpose::Manual,
         time: at(hour),
         location: format!("sites/{id}/{name}-{hour}.jsonl.zst"),
         digest: "d".into(),

@@ -12,11 +12,11 @@ use super::fleet::{self, Uids};
 use super::rollout;
 use super::show::{number, seconds, short_digest};
 use super::stage::{Scenario, denied_by, describe, phases};
-use crate::api::{
+use crate::guard::policy;
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions as _, DeletionPolicy, EntityPhase, Environment,
     Reason, RequestState, Site, SiteState, names,
 };
-use crate::guard::policy;
 
 /// The retention window of the request that is cancelled. It must outlast the checks during the
 /// hold.
@@ -75,7 +75,7 @@ pub(super) async fn wrong_ids(stage: &mut Scenario<'_>) -> Result<()> {
     });
     stage.create_request(name, spec).await?;
     let limit = Duration::from_secs(60);
-    let is_done = |s: &crate::api::DeletionRequestStatus| s.state == Some(RequestState::Refused);
+    let is_done = |s: &crate::kinds::DeletionRequestStatus| s.state == Some(RequestState::Refused);
     let status = stage.until(name, "the request is refused", limit, is_done, |_| (0, 1)).await?;
     let took = started.elapsed();
     let scope = status.conditions.get(ConditionType::ScopeValid);
@@ -196,7 +196,7 @@ pub(super) async fn valid_request(stage: &mut Scenario<'_>, name: &str) -> Resul
 
     stage.run_plugin("alice", &["approve", name, &format!("--digest={digest}")]).await?;
     let limit = Duration::from_secs(30);
-    let counted = |n: usize| move |s: &crate::api::DeletionRequestStatus| s.approvals.len() >= n;
+    let counted = |n: usize| move |s: &crate::kinds::DeletionRequestStatus| s.approvals.len() >= n;
     let what = "the approval is counted";
     let status = stage.until(name, what, limit, counted(1), |s| (s.approvals.len(), 2)).await?;
     stage.show.check(
@@ -231,7 +231,7 @@ pub(super) async fn valid_request(stage: &mut Scenario<'_>, name: &str) -> Resul
 /// Checks the retention window, and that a Production policy cannot set one this short.
 async fn check_window(
     stage: &mut Scenario<'_>,
-    status: &crate::api::DeletionRequestStatus,
+    status: &crate::kinds::DeletionRequestStatus,
 ) -> Result<()> {
     let policies: Api<DeletionPolicy> = Api::all(stage.admin.clone());
     let live = policies.get(names::DEFAULT_POLICY).await?;
@@ -271,8 +271,10 @@ pub(super) async fn cancel(stage: &mut Scenario<'_>, name: &str) -> Result<()> {
     stage.run_plugin("rita", &["cancel", name]).await?;
     let five = stage.five.len();
     let limit = Duration::from_secs(60);
-    let is_done = |s: &crate::api::DeletionRequestStatus| s.state == Some(RequestState::Cancelled);
-    let released = |s: &crate::api::DeletionRequestStatus| (phases(s, EntityPhase::Released), five);
+    let is_done =
+        |s: &crate::kinds::DeletionRequestStatus| s.state == Some(RequestState::Cancelled);
+    let released =
+        |s: &crate::kinds::DeletionRequestStatus| (phases(s, EntityPhase::Released), five);
     let status = stage.until(name, "sites released", limit, is_done, released).await?;
     stage.wait_for_sites(SiteState::Active).await?;
     let released = status.progress.clone().unwrap_or_default().released;

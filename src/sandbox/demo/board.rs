@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::api::{RestoreStatus, SiteRestore, Time};
+use crate::kinds::{RestoreStatus, SiteRestore, Time};
 
 /// The number of sites per row of the progress bar.
 const ROW: usize = 80;

@@ -10,7 +10,7 @@ use super::fleet::{self, Uids};
 use super::rollout;
 use super::show::{Polled, number, seconds, short_digest};
 use super::stage::{Scenario, describe, phases};
-use crate::api::{
+use crate::kinds::{
     Backup, ConditionType, Conditions as _, DeletionRequestStatus, EntityPhase, RequestState,
     Restore, RestoreStatus, SiteState,
 };
@@ -120,7 +120,7 @@ pub(super) async fn restore(stage: &mut Scenario<'_>, request: &str) -> Result<D
             let succeeded = live.conditions.get(ConditionType::Succeeded);
             let counts = live.objects.clone().unwrap_or_default();
             Ok(match succeeded.map(|c| (c.status, c.reason.as_str())) {
-                Some((crate::api::ConditionStatus::True, _)) => Polled::Done(live),
+                Some((crate::kinds::ConditionStatus::True, _)) => Polled::Done(live),
                 _ if live.completion_time.is_some() => {
                     Polled::Failed(describe_restore(name, &live))
                 }

@@ -9,13 +9,13 @@ use kube::Client;
 use kube::api::{Api, ListParams, PostParams};
 use serde_json::{Value, json};
 
-use crate::api::{App, ConditionType, Conditions as _, Site, names};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::{object_digest, root_digest};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{Freshness, list};
+use crate::kinds::{App, ConditionType, Conditions as _, Site, names};
 
 const SITE: &str = include_str!("../../../deploy/samples/site.yaml");
 const APP: &str = include_str!("../../../deploy/samples/app.yaml");

@@ -13,11 +13,11 @@ use serde_json::json;
 use super::fleet::{self, Snapshot, Tenant};
 use super::rollout;
 use super::show::{Narrator, Polled};
-use crate::api::{
+use crate::cluster::objects::discovery::Kinds;
+use crate::kinds::{
     ConditionType, Conditions as _, DeletionRequest, DeletionRequestStatus, EntityPhase,
     RequestState, Site, SiteState, names,
 };
-use crate::cluster::objects::discovery::Kinds;
 use crate::sandbox::Sandbox;
 
 /// The width at which a displayed command is wrapped.

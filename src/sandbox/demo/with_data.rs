@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::keep_logs;
 use super::show::{FailedCheck, Narrator, Polled, number, seconds};
-use crate::api::names;
+use crate::kinds::names;
 use crate::sandbox::process::output;
 use crate::sandbox::{Options, Progress, RealNode, Sandbox};
 

@@ -20,7 +20,7 @@ use super::ending;
 use super::fleet::{self, Uids};
 use super::show::{Polled, number, seconds};
 use super::stage::Scenario;
-use crate::api::{App, Backup, ConditionType, Conditions as _, Restore, Site, names};
+use crate::kinds::{App, Backup, ConditionType, Conditions as _, Restore, Site, names};
 use crate::sandbox::Operator;
 
 /// The number of concurrent deletions.

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, anyhow};
 use serde_json::{Value, json};
 
 use super::options::{ADDRESS, Directories};
-use crate::api::names::OPERATOR_NAMESPACE;
+use crate::kinds::names::OPERATOR_NAMESPACE;
 use crate::sandbox::apply::Applier;
 use crate::sandbox::certs::write_private;
 use crate::sandbox::cluster::Sandbox;

@@ -15,11 +15,11 @@ use super::facts::Facts;
 use super::manifest::ToApply;
 use super::object::{Ownership, as_applied, differing, last_writer, ownership};
 use super::status::Applied;
-use crate::api::{AppliedObject, Reason, names};
 use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permission, request_as};
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, object_path};
 use crate::cluster::{During, Error, Result, is_conflict};
+use crate::kinds::{AppliedObject, Reason, names};
 use crate::site::watch::rows::Account;
 
 const IN_FLIGHT: usize = 8;

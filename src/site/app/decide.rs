@@ -5,7 +5,7 @@ use kube::ResourceExt;
 
 use super::facts::Facts;
 use super::manifest::{ToApply, objects};
-use crate::api::{
+use crate::kinds::{
     AppState, AppliedObject, DeletionPhase, ManifestFailure, Reason, SiteState, TargetKind, Time,
     names,
 };

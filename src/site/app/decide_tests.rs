@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use super::super::object::CachedObject;
 use super::*;
-use crate::api::{App, Site, TargetKind};
 use crate::cluster::EntityRef;
 use crate::cluster::objects::discovery::Kind;
+use crate::kinds::{App, Site, TargetKind};
 use crate::site::watch::rows::NamespaceRow;
 
 fn kind(version: &str, kind: &str, namespaced: bool) -> (String, Kind) {
@@ -191,7 +191,7 @@ fn applied() -> Facts {
         fields: Some("f1".into()),
         ..Default::default()
     };
-    let status = crate::api::AppStatus { objects: vec![record], ..Default::default() };
+    let status = crate::kinds::AppStatus { objects: vec![record], ..Default::default() };
     facts.app.status = Some(status);
     let seen = CachedObject {
         app: "wiki".into(),

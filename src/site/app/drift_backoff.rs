@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::api::Time;
+use crate::kinds::Time;
 
 /// Number of corrections of one object within [`WINDOW`] that triggers the pause.
 pub const LIMIT: usize = 5;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::object::CachedObject;
-use crate::api::{App, Site, Time};
 use crate::cluster::EntityRef;
 use crate::cluster::objects::discovery::Kind;
+use crate::kinds::{App, Site, Time};
 use crate::site::watch::rows::{Account, NamespaceRow};
 
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::object::short_digest;
-use crate::api::{App, AppliedObject, ManifestFailure, Reason, names};
 use crate::cluster::objects::discovery::Kind;
+use crate::kinds::{App, AppliedObject, ManifestFailure, Reason, names};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ToApply {

@@ -26,8 +26,8 @@ use self::decide::Plan;
 use self::drift_backoff::DriftBackoff;
 use self::watch::Objects;
 use super::watch::{Fleet, OWN_WRITE_DELAY};
-use crate::api::{App, Reason};
 use crate::cluster::{Context, EventRecord, LastWritten, Result, Shutdown, drive, write_status};
+use crate::kinds::{App, Reason};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -4,9 +4,9 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
 use serde_json::{Value, json};
 
-use crate::api::{AppliedObject, Time, names};
 use crate::cluster::objects::canonical::{canonical_form, differing_fields};
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::{AppliedObject, Time, names};
 use crate::site::decision::first_few;
 
 const MAX_NAMED: usize = 5;

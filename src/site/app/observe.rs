@@ -10,9 +10,9 @@ use kube::api::Api;
 
 use super::context::AppContext;
 use super::facts::Facts;
-use crate::api::{App, Site, names};
 use crate::cluster::objects::discovery::{Kind, Kinds};
 use crate::cluster::{Context, During, Result, set_finalizer};
+use crate::kinds::{App, Site, names};
 
 /// Maximum age of the discovery cache when it has all of the App's kinds.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(300);

@@ -7,10 +7,10 @@ use kube::ResourceExt;
 use kube::api::Api;
 use serde_json::json;
 
-use crate::api::{App, DeletionRequest, Reason};
 use crate::cluster::{
     Context, During, EventRecord, ObjectVersion, Result, patch_status_if_unchanged,
 };
+use crate::kinds::{App, DeletionRequest, Reason};
 
 /// Returns whether the App's `status.deletion` is stale, given the live request of that name. Pure
 /// function.

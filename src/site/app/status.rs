@@ -5,11 +5,11 @@ use std::time::Duration;
 use super::decide::Plan;
 use super::drift_backoff;
 use super::facts::Facts;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::kinds::{
     AppState, AppStatus, AppliedObject, ConditionStatus, ConditionType, Conditions,
     ManifestFailure, Reason, Time,
 };
-use crate::cluster::EventRecord;
 
 const MAX_FAILURES: usize = 50;
 /// Maximum number of failed or unready objects that a condition names.

@@ -15,10 +15,10 @@ use kube::{Resource, ResourceExt};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::object::{CachedObject, version};
-use crate::api::names;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::readiness::readiness;
 use crate::cluster::{Context, Shutdown};
+use crate::kinds::names;
 use crate::site::watch::table::{Change, Table, WatchEvent};
 use crate::site::watch::{Fleet, follow};
 

@@ -2,7 +2,7 @@
 
 use kube::ResourceExt;
 
-use crate::api::{Site, names};
+use crate::kinds::{Site, names};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<'a> {

@@ -16,12 +16,12 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use self::decide::{Step, decide};
-use crate::api::format::quoted;
-use crate::api::{LegalHoldStatus, Reason, Site, names};
 use crate::cluster::{
     Context, During, Error, EventRecord, ObjectVersion, Result, Shutdown, patch_if_unchanged,
     patch_site_status,
 };
+use crate::kinds::format::quoted;
+use crate::kinds::{LegalHoldStatus, Reason, Site, names};
 use crate::store::Store;
 use crate::store::legal_holds::HoldRecord;
 

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 
-use crate::api::format::listed;
-use crate::api::{
+use crate::cluster::EventRecord;
+use crate::cluster::runtime::schedule::Schedule;
+use crate::kinds::format::listed;
+use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Reason, RestoredVolume, Site, SiteStatus, Time,
     restore_site_command,
 };
-use crate::cluster::EventRecord;
-use crate::cluster::runtime::schedule::Schedule;
 
 /// How long a scheduled backup may take before it counts as missed, in seconds.
 const GRACE_SECONDS: i64 = 600;
@@ -92,7 +92,8 @@ pub fn losses(site: &Site, status: &mut SiteStatus, now: Time) {
         }
         None => status.conditions.unset(ConditionType::DataRestored),
     }
-    let held = status.held_backups.last().map(|held| (held.reason(), held.describe(&site.spec.id)));
+    let held =
+        status.held_backups.last().map(|held| (held.reason().into(), held.describe(&site.spec.id)));
     let held = held.as_ref().map(|(reason, message)| (*reason, message.as_str()));
     status.conditions.set_abnormal(ConditionType::LossDetected, held, generation, now);
 }

@@ -9,8 +9,8 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
-use crate::api::{ConditionType, Conditions, Reason, Site};
 use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
+use crate::kinds::{ConditionType, Conditions, Reason, Site};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ByReason {

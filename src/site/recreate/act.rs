@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 use super::decide::{Closing, Step, reason, unexpected_delete_message};
 use super::facts::{Facts, Key, Live};
 use super::observe::entities;
-use crate::api::{
-    App, DeletionRequest, DeletionRequestSpec, Reason, Site, Target, TargetKind, UnexpectedDelete,
-    names,
-};
 use crate::cluster::runtime::metrics::Kind;
 use crate::cluster::{
     Context, During, Error, EventRecord, ObjectVersion, Result, create_if_absent, is_conflict,
     patch_if_unchanged,
+};
+use crate::kinds::{
+    App, DeletionRequest, DeletionRequestSpec, Reason, Site, Target, TargetKind, UnexpectedDelete,
+    names,
 };
 use crate::store::{Record, Store};
 

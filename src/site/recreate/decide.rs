@@ -12,9 +12,9 @@ use kube::ResourceExt;
 use serde_json::Value;
 
 use super::facts::{CrdState, Facts, Live, NamespaceFacts, OwningSite, RequestFacts};
-use crate::api::{NamespaceRef, ObjectRef, Reason, TargetKind, Time, UnexpectedDelete, names};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::unapproved_delete::request_name;
+use crate::kinds::{NamespaceRef, ObjectRef, Reason, TargetKind, Time, UnexpectedDelete, names};
 use crate::store::Record;
 use crate::store::records::FORMAT;
 

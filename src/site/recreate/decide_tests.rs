@@ -11,7 +11,7 @@ use kube::core::PartialObjectMetaExt;
 use serde_json::json;
 
 use super::*;
-use crate::api::Site;
+use crate::kinds::Site;
 use crate::site::recreate::facts::Key;
 
 #[derive(Clone, Debug)]

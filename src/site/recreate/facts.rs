@@ -3,8 +3,8 @@
 
 use serde_json::Value;
 
-use crate::api::{TargetKind, Time, UnexpectedDelete};
 use crate::cluster::ObjectVersion;
+use crate::kinds::{TargetKind, Time, UnexpectedDelete};
 use crate::store::Record;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -23,8 +23,8 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use self::facts::Key;
 use self::queue::{Queue, Signal};
-use crate::api::{App, DeletionRequest, Site, TargetKind, names};
 use crate::cluster::{Context, Shutdown};
+use crate::kinds::{App, DeletionRequest, Site, TargetKind, names};
 use crate::store::Store;
 
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {

@@ -8,12 +8,12 @@ use kube::{Resource, ResourceExt};
 use serde_json::{Map, Value, json};
 
 use super::facts::{CrdState, Crds, Facts, Key, Live, NamespaceFacts, OwningSite, RequestFacts};
-use crate::api::{
-    App, DeletionPhase, DeletionRequest, RequestState, Site, TargetKind, Time, names,
-};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::unapproved_delete::{is_request_for, request_name};
 use crate::cluster::{Context, During, ObjectVersion, Result};
+use crate::kinds::{
+    App, DeletionPhase, DeletionRequest, RequestState, Site, TargetKind, Time, names,
+};
 use crate::store::Record;
 
 pub async fn observe_crds(ctx: &Context) -> Result<Crds> {

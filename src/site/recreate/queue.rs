@@ -17,10 +17,10 @@ use super::act;
 use super::decide::{Step, decide};
 use super::facts::{Crds, Key};
 use super::observe::{observe, observe_crds};
-use crate::api::{Reason, TargetKind, names};
 use crate::cluster::objects::unapproved_delete::request_name;
 use crate::cluster::runtime::metrics::{Kind, Reconciled};
 use crate::cluster::{Context, During, Error, EventRecord, Result};
+use crate::kinds::{Reason, TargetKind, names};
 use crate::store::{Record, Records, Store};
 
 const CONCURRENCY: usize = 8;

@@ -28,8 +28,8 @@ use tokio::sync::watch;
 use self::index::{Requeue, Rows};
 use self::rows::{AppRow, BindingRow, NamespaceRow, SiteRow};
 use self::table::{Change, Table, WatchEvent};
-use crate::api::{App, DeletionPolicy, Site, names};
 use crate::cluster::{Context, Shutdown, events};
+use crate::kinds::{App, DeletionPolicy, Site, names};
 
 /// Debounce delay: a Site waits for more App changes, and an App for more rollout steps.
 const DEBOUNCE: Duration = Duration::from_secs(1);

@@ -6,11 +6,11 @@ use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::ResourceExt;
 
-use crate::api::{
+use crate::cluster::EntityRef;
+use crate::kinds::{
     App, ConditionType, Conditions, Deletion, NamespaceRef, Site, SiteState, TargetKind, Time,
     names,
 };
-use crate::cluster::EntityRef;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct SiteRow {

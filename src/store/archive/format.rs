@@ -32,11 +32,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::api::Time;
 use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::kinds::Time;
 
 /// The format of an archive that contains its objects.
 pub const FORMAT: &str = "reprieve.dev/archive/v2";

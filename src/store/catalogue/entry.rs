@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
-use crate::api::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
+use crate::kinds::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{HeldBackup, Time};
+use crate::kinds::{HeldBackup, Time};
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
 use crate::store::layout::{self, ARCHIVE_SUFFIX};

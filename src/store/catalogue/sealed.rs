@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::entry::{CatalogueEntry, CataloguedTenant};
 use super::storage::Volumes;
-use crate::api::Tenant;
+use crate::kinds::Tenant;
 use crate::store::backend::Store;
 use crate::store::crypto::encryption::Fault;
 use crate::store::error::{Damage, StoreError};

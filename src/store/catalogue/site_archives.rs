@@ -4,7 +4,7 @@ use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutMode};
 
 use super::Listing;
-use crate::api::Time;
+use crate::kinds::Time;
 use crate::store::backend::{Store, upload};
 use crate::store::error::StoreError;
 use crate::store::layout::{self, ARCHIVE_SUFFIX};

@@ -7,7 +7,7 @@ use age::x25519::Identity as Key;
 use serde_json::json;
 
 use super::encryption::Encryption;
-use crate::api::Tenant;
+use crate::kinds::Tenant;
 use crate::store::error::Damage;
 use crate::store::fixtures::*;
 use crate::store::{CatalogueEntry, CataloguedTenant, Identity, Store};

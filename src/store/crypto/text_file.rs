@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use crate::api::format::text_of;
+use crate::kinds::format::text_of;
 
 /// Reads a text file and trims each line. Keys are ASCII, so other encodings in the surrounding
 /// text are harmless.

@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
-use crate::api::Time;
+use crate::kinds::Time;
 use crate::store::backend::Store;
 use crate::store::catalogue::data::RepositorySize;
 use crate::store::error::StoreError;

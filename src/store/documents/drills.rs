@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::api::{DrillRun, DrillStrategy, NotProved, RestoreFailure, Time};
+use crate::kinds::{DrillRun, DrillStrategy, NotProved, RestoreFailure, Time};
 use crate::store::archive::format::Identity;
 use crate::store::backend::Store;
 use crate::store::error::StoreError;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Documents;
 use super::ledger::Purge;
-use crate::api::{TargetKind, Time};
+use crate::kinds::{TargetKind, Time};
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
 use crate::store::layout::{self, ERASE_ORDERS, ERASURES, of_purge};

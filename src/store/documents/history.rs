@@ -4,7 +4,7 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::api::{
+use crate::kinds::{
     Approval, ConditionType, Conditions, DeletionRequest, EntityPhase, PlanEntity, RequestAction,
     RequestState, Restore, TargetKind, Time, names,
 };

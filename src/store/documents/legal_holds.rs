@@ -6,8 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::api::Time;
-use crate::api::format::quoted;
+use crate::kinds::Time;
+use crate::kinds::format::quoted;
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
 use crate::store::layout;

@@ -5,7 +5,7 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::api::{Contact, MessageEvent, Time};
+use crate::kinds::{Contact, MessageEvent, Time};
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
 use crate::store::layout;

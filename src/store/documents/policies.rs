@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::api::{DeletionPolicySpec, Time};
+use crate::kinds::{DeletionPolicySpec, Time};
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
 use crate::store::layout;

@@ -7,8 +7,8 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::api::{NamespaceRef, TargetKind, Time};
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::{NamespaceRef, TargetKind, Time};
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::crypto::encryption::Fault;

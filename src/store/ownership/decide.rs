@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::api::names;
+use crate::kinds::names;
 
 /// This cluster's role for the store. Clusters are identified by the UID of `kube-system`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use reprieve::api::names;
 use reprieve::cluster::objects::apply_order::rank;
 use reprieve::cluster::objects::discovery::discover;
 use reprieve::cluster::objects::pages::{CollectError, Freshness};
 use reprieve::cluster::objects::site_objects::Walk;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use reprieve::store::{Archive, Expected, Identity, Options, Store};
 use serde_json::{Value, json};

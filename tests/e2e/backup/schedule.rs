@@ -7,11 +7,11 @@ use std::time::{Duration, SystemTime};
 use chrono::{Timelike as _, Utc};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
-use reprieve::api::{
-    Backup, BackupPurpose, ConditionType, Conditions, DeletionRequest, Restore, Site, Time,
-};
 use reprieve::backup::expiry::{Swept, sweep};
 use reprieve::cluster::{Context, shutdown};
+use reprieve::kinds::{
+    Backup, BackupPurpose, ConditionType, Conditions, DeletionRequest, Restore, Site, Time,
+};
 use reprieve::sandbox::Sandbox;
 use reprieve::sandbox::audit::AuditLog;
 use reprieve::store::Store;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 

@@ -12,11 +12,11 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::core::{DynamicObject, GroupVersionKind};
 use kube::discovery::ApiResource;
 use kube::{Api, Client};
-use reprieve::api::{Backup, ConditionType, Conditions, DeletionRequest, Restore, Site, crds};
 use reprieve::cluster::objects::discovery::discover;
 use reprieve::cluster::objects::pages::Freshness;
 use reprieve::cluster::objects::site_objects::{Collection, collect};
 use reprieve::cluster::{Context, shutdown};
+use reprieve::kinds::{Backup, ConditionType, Conditions, DeletionRequest, Restore, Site, crds};
 use reprieve::sandbox::{Options, Sandbox, binaries};
 use reprieve::store::Store;
 use serde_json::{Value, json};
@@ -332,7 +332,10 @@ async fn wait_until_ready(client: &Client, name: &str) -> Collection {
     .await
 }
 
-pub async fn condition(conditions: &Vec<reprieve::api::Condition>, type_: ConditionType) -> String {
+pub async fn condition(
+    conditions: &Vec<reprieve::kinds::Condition>,
+    type_: ConditionType,
+) -> String {
     conditions
         .get(type_)
         .map(|c| format!("{:?} {} {}", c.status, c.reason, c.message))
@@ -364,7 +367,7 @@ async fn delete_site(client: &Client, name: &str) {
     let patch = json!({"metadata": {"finalizers": null}});
     sites.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
     sites.delete(name, &DeleteParams::default()).await.unwrap();
-    let apps: Api<reprieve::api::App> = Api::namespaced(client.clone(), name);
+    let apps: Api<reprieve::kinds::App> = Api::namespaced(client.clone(), name);
     for app in apps.list(&ListParams::default()).await.unwrap() {
         let app = app.metadata.name.unwrap();
         apps.patch(&app, &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();

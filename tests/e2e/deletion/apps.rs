@@ -10,7 +10,7 @@ use crate::support::user::{
 };
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use reprieve::api::{App, names};
+use reprieve::kinds::{App, names};
 use reprieve::sandbox::{AuditRecord, audit};
 use serde_json::{Value, json};
 

@@ -17,7 +17,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Client, ResourceExt};
-use reprieve::api::{App, DeletionRequest, EntityPhase, RequestState, names};
+use reprieve::kinds::{App, DeletionRequest, EntityPhase, RequestState, names};
 use reprieve::sandbox::{Sandbox, audit};
 use serde_json::json;
 use tokio::sync::watch;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::Operator;
 use serde_json::{Value, json};
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::support::user::{
     APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, grant, http, sample,
 };
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::cluster::TestCluster;
 use crate::support::user::{SITE, condition, expect, expect_condition, sample};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::proxy::{Call, Fault, Rule};
 use serde_json::{Value, json};
 

@@ -19,7 +19,7 @@ use crate::support::user::{
 use chrono::{DateTime, Utc};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt as _};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::{AuditRecord, Sandbox, audit};
 use serde_json::{Value, json};
 

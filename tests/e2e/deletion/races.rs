@@ -11,7 +11,7 @@ use chrono::{DateTime, Utc};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::wait::await_condition;
-use reprieve::api::{DeletionRequest, EntityPhase, RequestState};
+use reprieve::kinds::{DeletionRequest, EntityPhase, RequestState};
 use reprieve::sandbox::{AuditRecord, Sandbox, audit};
 use serde_json::{Value, json};
 
@@ -232,7 +232,7 @@ fn cancel_time(records: &[AuditRecord], name: &str) -> DateTime<Utc> {
 fn first_delete(records: &[AuditRecord], site: &str) -> Option<DateTime<Utc>> {
     let is_match = |r: &&AuditRecord| {
         let named = ["sites", "namespaces"].contains(&r.resource.as_str()) && r.name == site;
-        r.user.name == reprieve::api::names::OPERATOR_USER && (named || r.namespace == site)
+        r.user.name == reprieve::kinds::names::OPERATOR_USER && (named || r.namespace == site)
     };
     audit::deletes(records).filter(is_match).map(|r| r.time).min()
 }

@@ -7,7 +7,7 @@
 //! The results are checked against the live objects and the API server's audit log.
 
 use chrono::{DateTime, TimeDelta, Utc};
-use reprieve::api::names::OPERATOR_USER;
+use reprieve::kinds::names::OPERATOR_USER;
 use reprieve::sandbox::{Sandbox, audit};
 use serde_json::{Value, json};
 

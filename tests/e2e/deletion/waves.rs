@@ -12,7 +12,7 @@ use crate::support::user::{
     Snapshot, WAIT_TIMEOUT, all_steps, condition, expect, expect_condition,
 };
 use chrono::{DateTime, Utc};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::audit;
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use kube::api::{Api, DeleteParams};
-use reprieve::api::{DeletionRequest, names};
+use reprieve::kinds::{DeletionRequest, names};
 use reprieve::sandbox::proxy::{Call, Fault, Rule, Verb};
 use serde_json::{Value, json};
 

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
-use reprieve::api::{App, Backup, DeletionPolicy, DeletionRequest, Restore, Site, names};
 use reprieve::cluster::objects::discovery::{Kinds, discover};
 use reprieve::cluster::objects::pages::Freshness;
 use reprieve::cluster::objects::site_objects::collect;
+use reprieve::kinds::{App, Backup, DeletionPolicy, DeletionRequest, Restore, Site, names};
 use reprieve::sandbox::{AuditRecord, Operator, Proxy, Sandbox, audit};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -13,7 +13,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::api::{Api, ListParams};
-use reprieve::api::{Backup, DeletionRequest, Restore, Site};
+use reprieve::kinds::{Backup, DeletionRequest, Restore, Site};
 use reprieve::sandbox::proxy::{Call, Fault, Rule, Verb};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use reprieve::api::{DeletionRequest, names};
+use reprieve::kinds::{DeletionRequest, names};
 use reprieve::sandbox::Proxy;
 use reprieve::sandbox::proxy::{Fault, Rule, Verb};
 use serde_json::json;

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _};
-use reprieve::api::{Site, names};
+use reprieve::kinds::{Site, names};
 use reprieve::sandbox::proxy::{Call, Fault, Rule, Verb};
 
 use super::cluster::FaultCluster;

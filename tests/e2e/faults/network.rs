@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use k8s_openapi::api::core::v1::Namespace;
-use reprieve::api::{Backup, DeletionRequest, Restore, Site, names};
+use reprieve::kinds::{Backup, DeletionRequest, Restore, Site, names};
 use reprieve::sandbox::Program;
 use reprieve::sandbox::proxy::{Fault, Rule, Verb};
 use serde_json::json;

@@ -6,7 +6,7 @@
 use std::fs;
 use std::time::Instant;
 
-use reprieve::api::{DeletionRequest, Site};
+use reprieve::kinds::{DeletionRequest, Site};
 use reprieve::sandbox::Program;
 
 use super::cluster::{FaultCluster, WAIT_TIMEOUT};

@@ -1,6 +1,6 @@
 //! Collects objects in every relevant state and checks the health that Argo CD and Flux report.
 
-use reprieve::api::{Condition, ConditionStatus, ConditionType, Conditions as _, Reason};
+use reprieve::kinds::{Condition, ConditionStatus, ConditionType, Conditions as _, Reason};
 use serde_json::{Value, json};
 
 use super::argocd::ArgoCd;

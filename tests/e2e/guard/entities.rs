@@ -3,8 +3,8 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, PropagationPolicy};
-use reprieve::api::{App, Backup, DeletionPolicy, DeletionRequest, Restore, Site, names};
 use reprieve::guard::policy;
+use reprieve::kinds::{App, Backup, DeletionPolicy, DeletionRequest, Restore, Site, names};
 use serde_json::{Value, json};
 
 use super::{Cluster, denied, json_patch, merge, merge_status, object};
@@ -238,7 +238,7 @@ pub async fn crds(c: &Cluster) {
     let p = policy::DELETE_CRDS;
     for client in [&c.admin, &c.root, &c.operator] {
         let api: Api<CustomResourceDefinition> = Api::all(client.clone());
-        for crd in reprieve::api::crds() {
+        for crd in reprieve::kinds::crds() {
             let name = crd.metadata.name.expect("a name");
             let message = denied(p, api.delete(&name, &DeleteParams::default()).await);
             assert!(message.contains("docs/uninstall.md"), "{message}");

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, PersistentVolume};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
-use reprieve::api::{App, DeletionRequest, Site, names};
+use reprieve::kinds::{App, DeletionRequest, Site, names};
 use serde_json::{Value, json};
 
 use super::{Cluster, merge, merge_status, object};
@@ -217,7 +217,7 @@ pub async fn create_fixtures(c: &Cluster) {
         .await
         .expect("the operator is allowed");
     // Delete the default policy, so that rows can create it.
-    let policies: Api<reprieve::api::DeletionPolicy> = Api::all(c.admin.clone());
+    let policies: Api<reprieve::kinds::DeletionPolicy> = Api::all(c.admin.clone());
     policies.delete("default", &Default::default()).await.expect("an administrator is allowed");
     let kept: Api<PersistentVolume> = Api::all(c.admin.clone());
     super::eventually("the retained volume is Available", async || {

@@ -27,8 +27,8 @@ use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use kube::discovery::ApiResource;
 use kube::{Client, Resource};
-use reprieve::api::names;
 use reprieve::guard::{self, ProbeRequest};
+use reprieve::kinds::names;
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
@@ -93,7 +93,7 @@ impl Cluster {
             Api::all(admin.clone()).create(&PostParams::default(), &binding).await?;
         }
         // Wait until the authorizer has seen the last binding.
-        let sites: Api<reprieve::api::DeletionRequest> = Api::all(dave.clone());
+        let sites: Api<reprieve::kinds::DeletionRequest> = Api::all(dave.clone());
         eventually(
             "RBAC",
             async || matches!(sites.get("none").await, Err(kube::Error::Api(s)) if s.code == 404),
@@ -189,8 +189,8 @@ async fn probe_is_allowed_without_a_binding(c: &Cluster) {
 }
 
 async fn send(c: &Cluster, request: &ProbeRequest) -> kube::Result<()> {
-    let sites: Api<reprieve::api::Site> = Api::all(c.operator.clone());
-    let requests: Api<reprieve::api::DeletionRequest> = Api::all(c.operator.clone());
+    let sites: Api<reprieve::kinds::Site> = Api::all(c.operator.clone());
+    let requests: Api<reprieve::kinds::DeletionRequest> = Api::all(c.operator.clone());
     let namespaces: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(c.operator.clone());
     let delete = kube::api::DeleteParams::default().dry_run();
     let dry = PatchParams { dry_run: true, ..PatchParams::default() };

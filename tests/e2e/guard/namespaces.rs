@@ -6,8 +6,8 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::Client;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use reprieve::api::names::{ANNOTATION_PURGE, LABEL_SITE};
 use reprieve::guard::policy;
+use reprieve::kinds::names::{ANNOTATION_PURGE, LABEL_SITE};
 use serde_json::{Value, json};
 
 use super::table::impersonate;

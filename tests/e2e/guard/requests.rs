@@ -2,8 +2,8 @@
 
 use kube::api::{Api, DeleteParams, PostParams};
 use kube::{Client, ResourceExt as _};
-use reprieve::api::{DeletionPolicySpec, DeletionRequest, names};
 use reprieve::guard::policy;
+use reprieve::kinds::{DeletionPolicySpec, DeletionRequest, names};
 use serde_json::{Value, json};
 
 use super::{Cluster, denied, merge, merge_status, object};

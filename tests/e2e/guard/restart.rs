@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, DeleteParams};
-use reprieve::api::Site;
 use reprieve::guard::{self, policy};
+use reprieve::kinds::Site;
 use reprieve::sandbox::Program;
 
 use super::Cluster;

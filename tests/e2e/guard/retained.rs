@@ -1,7 +1,7 @@
 //! Rows of the denial table for Backups, retained volumes and retained snapshots.
 
-use reprieve::api::names;
 use reprieve::guard::policy;
+use reprieve::kinds::names;
 use serde_json::{Value, json};
 
 use super::fixtures::{BACKUPS, CONTENTS, SNAPSHOTS, VOLUMES, snapshot};

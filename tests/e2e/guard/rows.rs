@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
-use reprieve::api::{Site, names};
 use reprieve::guard::policy;
+use reprieve::kinds::{Site, names};
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -252,7 +252,7 @@ fn drills(rows: &mut Vec<Row>) {
 
 /// Deletion of and changes to Reprieve's CRDs.
 async fn crd_changes(c: &Cluster, rows: &mut Vec<Row>) {
-    for crd in reprieve::api::crds() {
+    for crd in reprieve::kinds::crds() {
         let name = crd.metadata.name.clone().expect("a name");
         let path = format!("{CRDS}/{name}");
         rows.push(

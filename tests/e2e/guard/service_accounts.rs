@@ -6,8 +6,8 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Client;
 use kube::api::{Api, PostParams};
-use reprieve::api::{DeletionPolicy, DeletionPolicySpec, Site, names};
 use reprieve::guard::{self, policy};
+use reprieve::kinds::{DeletionPolicy, DeletionPolicySpec, Site, names};
 use serde_json::json;
 
 use super::table::{impersonate, impersonate_with_forged_id};

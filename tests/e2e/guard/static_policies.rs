@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use kube::api::{Api, DeleteParams};
-use reprieve::api::Site;
 use reprieve::guard::{self, policy};
+use reprieve::kinds::Site;
 use reprieve::sandbox::{Options, Sandbox};
 
 use super::{Cluster, REPRIEVE, denied, guard_api};

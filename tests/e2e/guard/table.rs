@@ -125,7 +125,7 @@ impl Senders {
         let erin = c.sandbox.client_for(&c.sandbox.user("erin", &[]).expect("a user")).await;
         let erin = erin.expect("a client");
         super::eventually("RBAC", async || {
-            let sites: Api<reprieve::api::Site> = Api::all(erin.clone());
+            let sites: Api<reprieve::kinds::Site> = Api::all(erin.clone());
             sites.list(&Default::default()).await.is_ok()
         })
         .await;

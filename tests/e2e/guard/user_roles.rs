@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
 use kube::api::{Api, PostParams};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use serde_json::json;
 
 use super::{Cluster, eventually, object};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::proxy::Rule;
 use reprieve::store::{CatalogueEntry, Expected, Store};
 use serde_json::{Value, json};

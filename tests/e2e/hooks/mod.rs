@@ -11,7 +11,7 @@ mod restores;
 use std::time::Instant;
 
 use crate::support::user::{SITE, USERS, User, WAIT_TIMEOUT, all_steps, condition, http, sample};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::audit::AuditRecord;
 use reprieve::sandbox::proxy::{Fault, Rule, Verb};
 use reprieve::sandbox::{Operator, Proxy, Sandbox};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use reprieve::api::{crds, names};
+use reprieve::kinds::{crds, names};
 use reprieve::sandbox::Sandbox;
 use serde_json::Value;
 

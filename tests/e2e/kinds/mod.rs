@@ -16,7 +16,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use kube::discovery::{ApiResource, Scope, pinned_kind};
-use reprieve::api::{
+use reprieve::kinds::{
     App, Backup, DeletionPolicy, DeletionRequest, Notifier, Restore, RestoreDrill, Site, crds,
 };
 use reprieve::sandbox::{Options, Sandbox};

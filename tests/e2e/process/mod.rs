@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::support::user::{APP, REPRIEVE, SITE, User, grant, http, sample};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::Value;
 

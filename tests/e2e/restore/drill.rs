@@ -13,7 +13,7 @@ use crate::restore::new_cluster::{back_up, ready, start};
 use crate::support::user::{
     APP, SITE, Snapshot, User, all_steps, condition, expect_condition, http, request, sample,
 };
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::audit::AuditRecord;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};

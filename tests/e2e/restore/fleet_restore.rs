@@ -15,8 +15,8 @@ use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBindin
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt as _};
-use reprieve::api::names::{self, OPERATOR_USER};
-use reprieve::api::{Restore, Site};
+use reprieve::kinds::names::{self, OPERATOR_USER};
+use reprieve::kinds::{Restore, Site};
 use reprieve::sandbox::audit::{AuditLog, AuditRecord};
 use reprieve::sandbox::binaries::Program;
 use reprieve::sandbox::{Operator, Sandbox};

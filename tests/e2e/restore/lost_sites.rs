@@ -14,7 +14,7 @@ use crate::support::cluster::TestCluster;
 use crate::support::user::{
     APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, sample,
 };
-use reprieve::api::names;
+use reprieve::kinds::names;
 use serde_json::{Value, json};
 
 /// The namespace that the tests delete. `KEPT` is the Site's other namespace.

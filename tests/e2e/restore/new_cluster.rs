@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::support::user::{
     APP, SITE, Snapshot, User, condition, copy_dir, expect, expect_condition, request, sample,
 };
-use reprieve::api::names;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 

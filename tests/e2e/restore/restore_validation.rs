@@ -10,8 +10,8 @@ use crate::restore::new_cluster::{back_up, ended, ready, restore, start};
 use crate::support::user::{
     APP, SITE, Snapshot, User, condition, expect, expect_condition, sample,
 };
-use reprieve::api::names;
 use reprieve::guard::policy;
+use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 

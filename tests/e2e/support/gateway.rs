@@ -141,7 +141,7 @@ impl Mover {
 
     /// Runs a mover that must copy a volume.
     #[track_caller]
-    pub fn copied(self) -> reprieve::api::CopyContent {
+    pub fn copied(self) -> reprieve::kinds::CopyContent {
         match self.run() {
             (0, Report::Copied(content), _) => content,
             other => panic!("the mover has failed: {other:?}"),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use kube::Client;
 use serde_json::Value;
 
-use crate::api::names;
 use crate::cluster::client::error::is_not_found;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots::{
@@ -13,6 +12,7 @@ use crate::cluster::objects::disks::snapshots::{
 };
 use crate::cluster::objects::pages::{CollectError, ListScope, list_scope};
 use crate::cluster::objects::untyped::api_kind;
+use crate::kinds::names;
 
 /// Returns the snapshot state of each PVC (namespace, name), in the same order. It lists the
 /// contents once, and the snapshots once per namespace.

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::api::names;
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
+use crate::kinds::names;
 
 pub(crate) const GROUP: &str = "snapshot.storage.k8s.io";
 pub(crate) const API_VERSION: &str = "snapshot.storage.k8s.io/v1";

@@ -7,11 +7,11 @@ use kube::Client;
 use kube::discovery::ApiResource;
 use serde_json::Value;
 
-use crate::api::Time;
 use crate::cluster::client::error::{Error, Result};
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::pages::in_namespaces;
+use crate::kinds::Time;
 
 /// A Pod that refers to a PVC.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::PersistentVolume;
 use serde_json::Value;
 
-use crate::api::names;
+use crate::kinds::names;
 
 /// Explains why a PVC cannot use the volume that it names, or returns `None` if it can. The
 /// `claimRef` is compared by name, because a restored PVC has a new UID.

@@ -14,7 +14,7 @@ use kube::Client;
 use parking_lot::Mutex;
 
 use super::page::{ListScope, Page, PageMetadata};
-use crate::api::names;
+use crate::kinds::names;
 
 /// How long a kind is assumed to be in use before it is checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -10,12 +10,12 @@ use super::collected::Collected;
 use super::shared_metadata::{Checksum, SharedMetadata};
 use super::versions::{MetadataScan, ObjectStamp, record_version, scan_metadata, version_of};
 use super::walk::{get_namespace, list_key, lists_in_restore_order};
-use crate::api::ReadVersions;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::exclusions::{has_volatile_status, is_derived, is_ephemeral};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{CollectError, Lists};
+use crate::kinds::ReadVersions;
 
 /// The versions of an archive's objects, for comparison with the live site.
 #[derive(Default)]

@@ -5,7 +5,6 @@ use std::time::Instant;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use kube::Client;
 
-use crate::api::{ChangedObjects, NamespaceRef, ReadVersions};
 use crate::cluster::client::error::is_not_found;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::exclusions::is_derived;
@@ -17,6 +16,7 @@ use crate::cluster::objects::site_objects::versions::{
     MetadataScan, ObjectStamp, record_version, scan_metadata,
 };
 use crate::cluster::objects::site_objects::walk::{Seen, Walk, get_namespace, get_site};
+use crate::kinds::{ChangedObjects, NamespaceRef, ReadVersions};
 
 pub(super) const MAX_IN_FLIGHT: usize = 16;
 /// The maximum number of objects with a new resourceVersion that are read again, to distinguish

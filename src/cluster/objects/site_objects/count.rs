@@ -7,11 +7,11 @@ use kube::Client;
 use serde_json::Value;
 
 use super::walk::Walk;
-use crate::api::names;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::pages::{CollectError, Freshness, for_each};
+use crate::kinds::names;
 
 /// Up to this many sites are counted individually.
 const FEW: usize = 2;

@@ -15,9 +15,9 @@ use kube::Client;
 use serde_json::Value;
 
 use super::versions::{MetadataScan, ObjectStamp, fold, record_version};
-use crate::api::{ReadVersions, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::{CollectError, ListScope};
+use crate::kinds::{ReadVersions, names};
 
 /// Concurrent lists. The number is low to leave API server capacity for other clients.
 const MAX_IN_FLIGHT: usize = 2;

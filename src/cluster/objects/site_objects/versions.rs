@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use crate::api::ReadVersions;
 use crate::cluster::objects::exclusions::{is_derived, is_ephemeral};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{CollectError, Freshness, ListScope, Lists, Reader};
+use crate::kinds::ReadVersions;
 
 /// The maximum number of objects per page. The reader requests fewer if their annotations are
 /// large.

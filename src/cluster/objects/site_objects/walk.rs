@@ -7,7 +7,6 @@ use kube::Client;
 use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::api::{NamespaceRef, ReadVersions, names};
 use crate::cluster::objects::apply_order::rank;
 use crate::cluster::objects::discovery::{Kind, Kinds};
 use crate::cluster::objects::exclusions::is_derived;
@@ -17,6 +16,7 @@ use crate::cluster::objects::pages::{
 };
 use crate::cluster::objects::site_objects::collected::{Collected, FullObject};
 use crate::cluster::objects::site_objects::versions::{record_version, version_of};
+use crate::kinds::{NamespaceRef, ReadVersions, names};
 
 /// Objects per page. The number is low, because an object can be 1.5 MB and pages of several kinds
 /// are in memory.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::object::ExternalObject;
-use crate::api::{AppliedObject, ExternalResource, PlanEntity};
 use crate::deletion::facts::count;
 use crate::deletion::facts::disks::is_custom;
 use crate::deletion::facts::entity::LiveEntity;
+use crate::kinds::{AppliedObject, ExternalResource, PlanEntity};
 
 impl<'a> LiveEntity<'a> {
     /// The external resources that its hold marks. For an App, these are its own and those that may

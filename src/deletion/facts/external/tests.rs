@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 
 use super::object::ExternalObject;
-use crate::api::{ConditionType, Conditions, EntityPhase, Override, Reason, RequestState};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::external::{Mechanism, mechanisms};
 use crate::cluster::objects::hold_record::{apply_patch, merge};
@@ -13,6 +12,7 @@ use crate::deletion::gates::token::permit;
 use crate::deletion::tests::fixtures::{
     Gated, app, app_facts, at, facts, hold, reason, state, step, terminate,
 };
+use crate::kinds::{ConditionType, Conditions, EntityPhase, Override, Reason, RequestState};
 
 const ACK: &str = "rds.services.k8s.aws";
 const POLICY: &str = "services.k8s.aws/deletion-policy";

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::table::{MAX_CELL_WIDTH, Row, is_id_heading, normalized};
-use crate::api::format::{listed, quoted};
+use crate::kinds::format::{listed, quoted};
 
 /// Headings that are unambiguous only above a single column.
 const LIST_HEADINGS: [&str; 4] = ["site", "sites", "app", "apps"];

@@ -11,8 +11,8 @@ use std::collections::{HashMap, HashSet};
 use self::column::Column;
 pub use self::table::MAX_BYTES;
 use self::table::{MAX_CELL_WIDTH, MAX_LISTED, Row, Table, is_error_value, normalized, too_large};
-use crate::api::TargetKind;
-use crate::api::format::{counted, listed, quoted};
+use crate::kinds::TargetKind;
+use crate::kinds::format::{counted, listed, quoted};
 
 /// The number of digits that a spreadsheet keeps of a number.
 const DIGITS: usize = 15;

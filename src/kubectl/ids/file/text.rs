@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::table::{
     MAX_CELLS, MAX_LINES, MAX_LISTED, Row, Table, is_error_value, is_id_heading, too_large, trimmed,
 };
-use crate::api::format::{counted, listed, text_of};
+use crate::kinds::format::{counted, listed, text_of};
 
 /// Column separators, in order of preference.
 const DELIMITERS: [u8; 4] = [b'\t', b';', b',', b'|'];

@@ -11,7 +11,7 @@ use zip::ZipArchive;
 use super::table::{
     MAX_BYTES, MAX_CELL_WIDTH, MAX_CELLS, MAX_LINES, Row, Table, too_large, trimmed,
 };
-use crate::api::format::{counted, listed, quoted};
+use crate::kinds::format::{counted, listed, quoted};
 
 const MAX_PARTS: usize = 1000;
 const MAX_SHEETS: usize = 50;

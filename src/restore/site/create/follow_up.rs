@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::inputs::Inputs;
-use crate::api::format::listed;
-use crate::api::{Reason, RestoreFailure};
 use crate::cluster::objects::apply_order::{CUSTOM, rank};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::format::listed;
+use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::archive::rules;
 use crate::restore::job::JobScope;
 use crate::restore::site::attempt::{Created, Interrupted};

@@ -1,7 +1,7 @@
 //! Decides what the outcome of one write means for the site, including the conflict policy. Pure.
 
-use crate::api::{OnConflict, Reason};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{OnConflict, Reason};
 use crate::restore::objects::{LiveObject, WriteError, WriteOutcome, Written};
 
 /// The facts that a verdict depends on, apart from the object.
@@ -120,7 +120,7 @@ pub fn is_namespace(key: &ObjectKey) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Reason::{
+    use crate::kinds::Reason::{
         ChangedSince, Conflict, CreateFailed, DiskMissing, KindMissing, NotRunAgain, Progressing,
         Reassigned, StillTerminating,
     };

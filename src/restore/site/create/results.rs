@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::inputs::Inputs;
 use super::policy::{Policy, Verdict, is_namespace};
-use crate::api::{Reason, RestoreFailure, names};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{Reason, RestoreFailure, names};
 use crate::restore::archive::transform::{self, owner_keys};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::objects::{LiveObject, Written};

@@ -8,11 +8,11 @@ use kube::api::Api;
 use serde_json::json;
 
 use super::{NamespaceState, NamespaceStates};
-use crate::api::{Reason, names};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{Collected, Walk};
 use crate::cluster::{ObjectVersion, patch_if_unchanged};
+use crate::kinds::{Reason, names};
 use crate::restore::archive::{Plan, app_id};
 use crate::restore::job::Job;
 use crate::restore::objects::{ObjectWriter, is_default_object};

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 
-use crate::api::{DeletionPhase, DeletionRequest, NamespaceRef, Reason, Site, names};
+use crate::kinds::{DeletionPhase, DeletionRequest, NamespaceRef, Reason, Site, names};
 use crate::restore::job::Job;
 
 #[derive(Clone, Debug, PartialEq)]

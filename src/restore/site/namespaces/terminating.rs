@@ -6,12 +6,12 @@
 use kube::ResourceExt;
 
 use super::{NamespaceState, NamespaceStates, belongs_to};
-use crate::api::{NamespaceRef, Reason, names};
 use crate::cluster::objects::canonical::{canonical_form, field_owners};
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{Freshness, list};
 use crate::cluster::objects::readiness::{ObjectState, termination_blockers};
+use crate::kinds::{NamespaceRef, Reason, names};
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;

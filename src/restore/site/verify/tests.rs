@@ -8,9 +8,9 @@ use object_store::memory::InMemory;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::OnConflict;
 use crate::cluster::Context;
 use crate::cluster::objects::discovery::{Kinds, discover};
+use crate::kinds::OnConflict;
 use crate::restore::archive::Selection;
 use crate::restore::fixtures::{Server, indexing, job, verified};
 use crate::restore::objects::Contents;

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use reprieve::api::names;
+use reprieve::kinds::names;
 use serde_json::{Value, json};
 
 use super::{Fixture, expect_entry, reprieve_object};

@@ -7,7 +7,7 @@ mod volumes;
 
 use std::time::Instant;
 
-use reprieve::api::names;
+use reprieve::kinds::names;
 use serde_json::{Value, json};
 
 use crate::plugin::PluginUser;

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 use self::azure::Azure;
 use self::gcs::Gcs;
 use crate::support::s3::S3;
-use reprieve::api::BackupPurpose;
 use reprieve::cluster::objects::digest::object_digest;
 use reprieve::cluster::objects::key::ObjectKey;
 use reprieve::cluster::objects::readiness::ObjectState;
+use reprieve::kinds::BackupPurpose;
 use reprieve::store::{
     CatalogueEntry, Damage, Entry, Expected, Header, Identity, Options, Store, StoreError, Written,
     archive, catalogue, layout,

@@ -9,7 +9,7 @@ pub mod standin;
 use std::time::Instant;
 
 use chrono::TimeDelta;
-use reprieve::api::names;
+use reprieve::kinds::names;
 use serde_json::{Value, json};
 
 use crate::support::cluster::TestCluster;

@@ -5,7 +5,7 @@
 use super::{claim, items, volume};
 use crate::support::cluster::TestCluster;
 use crate::support::user::{User, expect_condition, request};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use serde_json::{Value, json};
 
 const CLAIMS: [(&str, &str); 3] = [("gone", "manual"), ("elsewhere", "manual"), ("fast", "fast")];

@@ -7,7 +7,7 @@ use crate::support::cluster::TestCluster;
 use crate::support::expiry::Housekeeper;
 use crate::support::user::expect;
 use chrono::{TimeDelta, Utc};
-use reprieve::api::{Time, names};
+use reprieve::kinds::{Time, names};
 use reprieve::sandbox::proxy::{Fault, Rule, Verb};
 use serde_json::{Value, json};
 

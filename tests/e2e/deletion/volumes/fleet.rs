@@ -7,7 +7,7 @@ use super::{claim, claim_spec, items, volume};
 use crate::support::cluster::TestCluster;
 use crate::support::user::expect;
 use chrono::{TimeDelta, Utc};
-use reprieve::api::{Time, names};
+use reprieve::kinds::{Time, names};
 use serde_json::{Value, json};
 
 /// Returns the reclaim policy of the nth Site's volume, and whenScaled and whenDeleted of its

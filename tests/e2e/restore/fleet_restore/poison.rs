@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
-use reprieve::api::names::{self, OPERATOR_USER};
+use reprieve::kinds::names::{self, OPERATOR_USER};
 use reprieve::sandbox::audit::AuditRecord;
 use serde_json::{Value, json};
 

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::cluster::TestCluster;
 use crate::support::user::{CommandResult, all_steps, expect_condition};
-use reprieve::api::names;
+use reprieve::kinds::names;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use reprieve::api::{condition_reasons, crds};
+use reprieve::kinds::{condition_reasons, crds};
 use reprieve::sandbox::audit::AuditLog;
 use reprieve::sandbox::{AuditRecord, Sandbox};
 use serde_json::Value;
@@ -210,7 +210,7 @@ fn unknown_reasons(log: &Log) -> BTreeSet<String> {
         let (type_, reason) = (text(&condition["type"]), text(&condition["reason"]));
         let known = condition_reasons(kind, type_).iter().any(|known| known.as_str() == reason);
         (!known).then(|| {
-            format!("{kind} {type_}={reason} is missing from src/api/condition_reasons.rs")
+            format!("{kind} {type_}={reason} is missing from src/kinds/condition_reasons.rs")
         })
     });
     unknown.collect()

@@ -7,11 +7,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::report::{NotProved, RestoreFailure};
-use crate::api::condition::Condition;
-use crate::api::names;
-use crate::api::nullable;
-use crate::api::references::{NamespaceRef, ObjectRef};
-use crate::api::time::Time;
+use crate::kinds::condition::Condition;
+use crate::kinds::names;
+use crate::kinds::nullable;
+use crate::kinds::references::{NamespaceRef, ObjectRef};
+use crate::kinds::time::Time;
 
 /// Which backups to test, and when.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]

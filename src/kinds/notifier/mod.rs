@@ -8,10 +8,10 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::condition::Condition;
-use crate::api::nullable;
-use crate::api::references::ObjectRef;
-use crate::api::time::Time;
+use crate::kinds::condition::Condition;
+use crate::kinds::nullable;
+use crate::kinds::references::ObjectRef;
+use crate::kinds::time::Time;
 
 /// The audience, channel and delivery settings. Set exactly one of `email`, `slack` and
 /// `cloudEvents`.

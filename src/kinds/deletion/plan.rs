@@ -6,11 +6,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::policy::DeletionPolicySpec;
-use crate::api::backup::VolumeProtection;
-use crate::api::format::{counted, listed, size};
-use crate::api::references::{NamespaceRef, PlanBackup};
-use crate::api::site::{LastBackup, LastDrill};
-use crate::api::time::Time;
+use crate::kinds::backup::VolumeProtection;
+use crate::kinds::format::{counted, listed, size};
+use crate::kinds::references::{NamespaceRef, PlanBackup};
+use crate::kinds::site::{LastBackup, LastDrill};
+use crate::kinds::time::Time;
 
 /// The kinds that a DeletionRequest can delete.
 #[derive(

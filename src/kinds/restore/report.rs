@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::references::NamespaceRef;
-use crate::api::time::Time;
+use crate::kinds::references::NamespaceRef;
+use crate::kinds::time::Time;
 
 /// The data that an estimate is based on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::api::nullable;
+use crate::kinds::nullable;
 
 const FIELDS: [&str; 5] = ["email", "webhook", "name", "language", "timeZone"];
 const MAX_URL_LENGTH: usize = 2048;
@@ -169,7 +169,7 @@ pub fn schema(list: &mut Schema) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Tenant;
+    use crate::kinds::Tenant;
 
     #[test]
     fn parses_addresses_urls_and_objects() {

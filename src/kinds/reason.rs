@@ -1,9 +1,7 @@
 //! The CamelCase reasons used in conditions, events and metric labels. Each has a meaning and an
 //! optional fix, from which `docs/reference/reasons.md` is generated.
 
-use std::fmt;
-
-macro_rules! reasons {
+macro_rules! reason_enum {
     ($($(#[doc = $doc:literal])+ $name:ident: $remedy:expr,)+) => {
         /// A machine-readable reason for a condition, event or failure.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,6 +25,29 @@ macro_rules! reasons {
             /// path in the repository.
             pub fn remedy(self) -> Option<&'static str> {
                 match self { $(Reason::$name => $remedy,)+ }
+            }
+        }
+
+        impl std::fmt::Display for Reason {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(self.as_str())
+            }
+        }
+    };
+}
+
+/// Defines the reasons twice: all of them, and only the released ones, which programs match exhaustively.
+macro_rules! reasons {
+    ($($(#[doc = $doc:literal])+ $name:ident: $remedy:expr,)+ @added $($added:tt)*) => {
+        reason_enum! { $($(#[doc = $doc])+ $name: $remedy,)+ $($added)* }
+
+        pub mod released {
+            reason_enum! { $($(#[doc = $doc])+ $name: $remedy,)+ }
+
+            impl From<Reason> for super::Reason {
+                fn from(reason: Reason) -> Self {
+                    match reason { $(Reason::$name => Self::$name,)+ }
+                }
             }
         }
     };
@@ -871,10 +892,7 @@ reasons! {
         "Start a drill with the command in the message. If no run starts, see \
          docs/runbooks/drills.md."
     ),
-}
 
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
+    // Every new reason belongs below this line.
+    @added
 }

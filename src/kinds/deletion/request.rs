@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::plan::{Plan, RequestAction, TargetKind};
-use crate::api::condition::Condition;
-use crate::api::nullable;
-use crate::api::time::Time;
+use crate::kinds::condition::Condition;
+use crate::kinds::nullable;
+use crate::kinds::time::Time;
 
 /// The targets, reason and limits of a deletion. Creating a DeletionRequest starts a dry run.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -17,11 +17,11 @@ use self::dry_run::{DryRunReport, ReportOptions};
 use self::report::{
     EstimateBasis, ObjectCounts, RestoreFailure, SiteCounts, StageEstimate, VerifiedSite,
 };
-use crate::api::condition::Condition;
-use crate::api::hook::RestoreHooks;
-use crate::api::nullable;
-use crate::api::references::ObjectRef;
-use crate::api::time::Time;
+use crate::kinds::condition::Condition;
+use crate::kinds::hook::RestoreHooks;
+use crate::kinds::nullable;
+use crate::kinds::references::ObjectRef;
+use crate::kinds::time::Time;
 
 /// The source and options of a restore.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -271,11 +271,11 @@ pub enum OnConflict {
     Skip,
 }
 
-fn default_parallelism() -> i32 {
+pub(crate) fn default_parallelism() -> i32 {
     16
 }
 
-fn parallelism<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
+pub(crate) fn parallelism<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
     Ok(nullable::given(deserializer)?.unwrap_or_else(default_parallelism))
 }
 

@@ -8,7 +8,7 @@ use super::condition::{Condition, ConditionType, Conditions};
 use super::data::BackupData;
 use super::hook::HookStatus;
 use super::nullable;
-use super::reason::Reason;
+use super::reason::released::Reason;
 use super::restore::restore_site_command;
 use super::snapshots::SnapshotStatus;
 use super::time::Time;

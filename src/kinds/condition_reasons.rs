@@ -4,14 +4,36 @@
 use super::condition::ConditionType;
 use super::reason::Reason;
 
-/// The conditions of a kind, each with its reasons.
-pub type KindConditions = (&'static str, &'static [(ConditionType, &'static [Reason])]);
-
-macro_rules! conditions {
+macro_rules! table {
     ($($kind:literal { $($type_:ident: $($reason:ident)+;)+ })+) => {
+        /// The conditions of a kind, each with its reasons.
+        pub type KindConditions = (&'static str, &'static [(ConditionType, &'static [Reason])]);
+
         /// The conditions of every kind.
         pub const CONDITIONS: &[KindConditions] =
             &[$(($kind, &[$((ConditionType::$type_, &[$(Reason::$reason),+])),+])),+];
+
+        /// Returns the possible reasons of a kind's condition. The result is empty if the kind does not
+        /// have the condition.
+        pub fn condition_reasons(kind: &str, condition: &str) -> &'static [Reason] {
+            let conditions = CONDITIONS.iter().filter(|(of, _)| *of == kind).flat_map(|(_, all)| *all);
+            let mut named = conditions.filter(|(type_, _)| type_.as_str() == condition);
+            named.next().map_or(&[], |(_, reasons)| *reasons)
+        }
+    };
+}
+
+/// The reasons in brackets were added after 0.2.0, so the released table lacks them.
+macro_rules! conditions {
+    ($($kind:literal { $($type_:ident: $($reason:ident)+ $([$($added:ident)+])?;)+ })+) => {
+        table! { $($kind { $($type_: $($reason)+ $($($added)+)?;)+ })+ }
+
+        pub mod released {
+            use crate::kinds::condition::ConditionType;
+            use crate::kinds::reason::released::Reason;
+
+            table! { $($kind { $($type_: $($reason)+;)+ })+ }
+        }
     };
 }
 
@@ -111,12 +133,4 @@ conditions! {
     "Notifier" {
         Ready: Ready Suspended InvalidNotifier InvalidTemplate InvalidSecret DeliveryFailed;
     }
-}
-
-/// Returns the possible reasons of a kind's condition. The result is empty if the kind does not
-/// have the condition.
-pub fn condition_reasons(kind: &str, condition: &str) -> &'static [Reason] {
-    let conditions = CONDITIONS.iter().filter(|(of, _)| *of == kind).flat_map(|(_, all)| *all);
-    let mut named = conditions.filter(|(type_, _)| type_.as_str() == condition);
-    named.next().map_or(&[], |(_, reasons)| *reasons)
 }

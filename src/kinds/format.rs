@@ -97,7 +97,7 @@ mod tests {
         ] {
             assert_eq!(counted(count, noun), expected);
         }
-        assert_eq!(counted(2_usize, crate::api::TargetKind::Site), "2 Sites");
+        assert_eq!(counted(2_usize, crate::kinds::TargetKind::Site), "2 Sites");
     }
 
     #[test]

@@ -5,9 +5,9 @@ use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::api::condition::Condition;
-use crate::api::nullable;
-use crate::api::references::ObjectRef;
+use crate::kinds::condition::Condition;
+use crate::kinds::nullable;
+use crate::kinds::references::ObjectRef;
 
 /// The rules for deleting Sites and Apps.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]

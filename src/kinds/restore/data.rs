@@ -6,9 +6,9 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::nullable;
-use crate::api::snapshots::Consistency;
-use crate::api::time::Time;
+use crate::kinds::nullable;
+use crate::kinds::snapshots::Consistency;
+use crate::kinds::time::Time;
 
 /// Where a Restore takes the data of PVCs from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

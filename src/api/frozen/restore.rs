@@ -1,0 +1,193 @@
+//! The Restore kind of release 0.2.0.
+
+#![allow(missing_docs, reason = "the CRD describes the fields")]
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::kinds::restore::{default_parallelism, parallelism};
+use crate::kinds::{
+    Condition, Consistency, DataSource, DryRunReport, EstimateBasis, ObjectCounts, ObjectSelector,
+    OnConflict, ReportOptions, RestoreFailure, RestoreHooks, RestoreSource, Rollback,
+    RollbackStage, SiteCounts, StageEstimate, Time, VerifiedSite, nullable,
+};
+
+frozen_kind! {
+    /// Restores deleted Sites and Apps, lost namespaces or individual objects, or rolls volumes back.
+    Restore, RestoreSpec, RestoreStatus
+}
+
+current_schema!(RestoreSpec, RestoreStatus, RestoreData, RollbackStatus, RollbackVolume);
+
+impl Restore {
+    /// Returns whether the Restore has finished, successfully or not.
+    pub fn has_ended(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.completion_time.is_some())
+    }
+}
+
+/// See `kubectl explain restore.spec`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreSpec {
+    pub source: RestoreSource,
+    #[serde(default = "default_parallelism", deserialize_with = "parallelism")]
+    pub parallelism: i32,
+    #[serde(default, deserialize_with = "nullable::or_default")]
+    pub on_conflict: OnConflict,
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub include: Option<Vec<ObjectSelector>>,
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub exclude: Option<Vec<ObjectSelector>>,
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub revert: bool,
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub dry_run: bool,
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub report: Option<ReportOptions>,
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub include_purged: bool,
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub accept_data_loss: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_hooks: Option<bool>,
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub data: Option<RestoreData>,
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub rollback: Option<Rollback>,
+    #[serde(default, deserialize_with = "nullable::or_default")]
+    pub cancel: bool,
+}
+
+/// See `kubectl explain restore.status`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreStatus {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<SiteCounts>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objects: Option<ObjectCounts>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<RestoreFailure>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<RestoreFailure>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verified_sites: Vec<VerifiedSite>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub drill_hooks: BTreeMap<String, RestoreHooks>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub report: Option<DryRunReport>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackStatus>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_time: Option<Time>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub estimated_completion_time: Option<Time>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_later_than_time: Option<Time>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub estimate_basis: Option<EstimateBasis>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<StageEstimate>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completion_time: Option<Time>,
+}
+
+/// See `kubectl explain restore.spec.data`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreData {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<DataSource>,
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub storage_classes: BTreeMap<String, String>,
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub load_dumps: bool,
+}
+
+/// See `kubectl explain restore.status.rollback`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackStatus {
+    pub stage: RollbackStage,
+    pub stage_time: Time,
+    pub digest: String,
+    pub site: String,
+    pub site_id: String,
+    pub backup: String,
+    pub location: String,
+    pub volumes: Vec<RollbackVolume>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workloads: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revert_cause: Option<String>,
+}
+
+/// See `kubectl explain restore.status.rollback.volumes`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackVolume {
+    pub claim: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_volume: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_volume: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_time: Option<Time>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<i64>,
+    pub manifest: String,
+}

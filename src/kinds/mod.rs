@@ -1,0 +1,101 @@
+//! The API of Reprieve: its kinds, CEL rules, printer columns and reasons.
+//!
+//! Every name that users read or write is defined here. This module does no I/O and makes no
+//! decisions, so it must not use a client, a runtime or a clock.
+//!
+//! Other programs use these types through [`crate::api`], which keeps their released form. Released
+//! programs must also read every stored object, so an enum in a CRD never gains a value. Add an optional
+//! field instead.
+
+#![deny(missing_docs)]
+
+mod app;
+mod backup;
+mod condition;
+mod condition_reasons;
+pub(crate) mod crds;
+mod data;
+mod deletion;
+pub mod format;
+mod hook;
+mod legal_hold;
+pub mod names;
+pub(crate) mod notifier;
+pub(crate) mod nullable;
+mod reason;
+mod references;
+pub(crate) mod restore;
+mod site;
+mod snapshots;
+mod time;
+mod volumes;
+
+pub use app::{App, AppSpec, AppState, AppStatus, AppliedObject, ManifestFailure};
+pub use backup::{
+    Backup, BackupPurpose, BackupSpec, BackupStatus, ChangedObjects, HeldBackup, Protection,
+    ReadVersions, SiteRef, VolumeProtection,
+};
+pub use condition::{Condition, ConditionStatus, ConditionType, Conditions};
+pub use condition_reasons::{CONDITIONS, KindConditions, condition_reasons};
+pub(crate) use crds::with_defaults;
+pub use crds::{CRD_FILES, crds};
+pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
+pub use deletion::plan::{
+    EntityPhase, ExternalResource, Plan, PlanApp, PlanApplied, PlanEntity, PlanHead, PlanServed,
+    PlanSite, PlanTotals, Refusal, RefusalCount, RequestAction, TargetKind,
+};
+pub use deletion::policy::{
+    Alertmanager, Alerts, BackupRequirement, BlastRadius, DeletionPolicy, DeletionPolicySpec,
+    DeletionPolicyStatus, Environment, ExternalKind, Quarantine, Quorum, Retention, Rolling, Waves,
+};
+pub use deletion::request::{
+    Approval, Cancellation, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Erased,
+    Override, Progress, Rejection, RequestState, RetentionWindow, Target, Wave,
+};
+pub use hook::{
+    AfterRestoreHook, Hook, HookMetadata, HookState, HookStatus, HookTemplate, Hooks, OnHookError,
+    RestoreHooks,
+};
+pub use legal_hold::{LegalHold, LegalHoldStatus};
+pub use notifier::contact::Contact;
+pub(crate) use notifier::contact::mailbox;
+pub use notifier::{
+    Audience, CloudEvents, Delivery, Email, MessageEvent, MessageTemplate, Notifier, NotifierSpec,
+    NotifierStatus, Provider, QuietTime, Slack, Unreachable,
+};
+pub use reason::Reason;
+pub use references::{NamespaceRef, ObjectRef, PlanBackup};
+pub use restore::data::{
+    DataSource, RestoreData, Rollback, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume,
+};
+pub use restore::drill::{
+    DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,
+    RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
+};
+pub use restore::dry_run::{
+    DryRunReport, ObjectOutcome, OutcomeCount, ReportOptions, ReportType, ReportedBackup,
+    ReportedObject,
+};
+pub use restore::report::{
+    EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
+    VerifiedSite,
+};
+pub(crate) use restore::restore_site_command;
+pub use restore::{
+    DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
+    RestoreSpec, RestoreStatus, RestoreStore,
+};
+pub use site::{
+    BackupSchedule, Deletion, DeletionPhase, Inventory, LastBackup, LastDrill, LastRestore,
+    RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule, Tenant,
+    UnexpectedDelete,
+};
+pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus, WithoutSnapshot};
+pub use time::Time;
+pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};
+
+/// The reasons and conditions of release 0.2.0, which [`crate::api`] exports.
+pub mod released {
+    pub use super::condition_reasons::released::{CONDITIONS, KindConditions, condition_reasons};
+    pub use super::reason::released::Reason;
+}
