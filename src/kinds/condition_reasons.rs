@@ -23,7 +23,7 @@ macro_rules! table {
     };
 }
 
-/// The reasons in brackets were added after 0.2.0, so the released table lacks them.
+/// The reasons in brackets were added after 66691e3, so the released table lacks them.
 macro_rules! conditions {
     ($($kind:literal { $($type_:ident: $($reason:ident)+ $([$($added:ident)+])?;)+ })+) => {
         table! { $($kind { $($type_: $($reason)+ $($($added)+)?;)+ })+ }

@@ -94,7 +94,7 @@ pub use snapshots::{Consistency, SiteData, SnapshotState, SnapshotStatus, Withou
 pub use time::Time;
 pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};
 
-/// The reasons and conditions of release 0.2.0, which [`crate::api`] exports.
+/// The reasons and conditions of release 66691e3, which [`crate::api`] exports.
 pub mod released {
     pub use super::condition_reasons::released::{CONDITIONS, KindConditions, condition_reasons};
     pub use super::reason::released::Reason;

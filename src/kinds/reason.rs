@@ -44,7 +44,7 @@ macro_rules! reasons {
         pub mod released {
             reason_enum! { $($(#[doc = $doc])+ $name: $remedy,)+ }
 
-            impl From<Reason> for super::Reason {
+            impl From<Reason> for crate::kinds::reason::Reason {
                 fn from(reason: Reason) -> Self {
                     match reason { $(Reason::$name => Self::$name,)+ }
                 }

@@ -1,4 +1,4 @@
-//! The Restore kind of release 0.2.0.
+//! The Restore kind of release 66691e3.
 
 #![allow(missing_docs, reason = "the CRD describes the fields")]
 
