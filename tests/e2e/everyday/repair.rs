@@ -111,7 +111,8 @@ async fn previews_and_reverts_without_surprises() {
         let mut terminal = Terminal::start(&office.kubeconfig("oncall"), "restore site site-4711");
         terminal.shows("Restore now?");
         terminal.send_keys("n\n");
-        assert!(terminal.exits(3).contains("mallory"));
+        let screen = terminal.exits(3);
+        assert!(screen.contains("mallory"), "{screen}");
     }
     objects.expect_untouched(&office.snapshot("acme").await, "after the dry runs");
     assert_eq!(office.stored(""), files, "a dry run must not write to the store");

@@ -165,6 +165,10 @@ async fn notifies_all_audiences_from_request_to_restore() {
     });
     let expected = ["False InvalidContact", "spec.tenant.contacts[3]", "nowhere"];
     expect_condition(&live, "ContactsValid", &expected);
+    // This is reported after a delay, and not at all if the hold begins first.
+    until("the BackupsUnscheduled event", || {
+        hooks.at("/machines").into_iter().find(|it| event(it) == "BackupsUnscheduled")
+    });
     step("set up");
 
     stage.request_deletion("first", "Site", &["id-acme"], 600);
