@@ -317,7 +317,9 @@ spec:
                           nullable: true
                           type: string
                         volume:
-                          description: The PersistentVolume of the PVC. Unset for a dump.
+                          description: |-
+                            The PersistentVolume of the PVC, or the data source that a pending PVC waits for. Unset for a
+                            dump.
                           nullable: true
                           type: string
                       required:

@@ -149,7 +149,8 @@ spec:
                   copyTimeoutSeconds:
                     description: |-
                       How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
-                      21600 (6 hours).
+                      21600 (6 hours), or to one second for each 5 MiB of the volume's capacity if that is longer. The
+                      next backup continues a copy that has timed out.
                     format: int64
                     maximum: 172800.0
                     minimum: 10.0

@@ -5,6 +5,7 @@
 //! - `v2-encrypted` is the first archive of version 2.
 //! - In `v3-reference`, the newer archive refers to the older one.
 //! - `v2-snapshots` has the first catalogue entry of version 3.
+//! - `v2-partial` has the first catalogue entry of version 5, and the first record of a replaced volume.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use reprieve::kinds::CopyContent;
 use reprieve::kinds::{ChangedObjects, Consistency, ReadVersions};
 use reprieve::store::{
     CatalogueEntry, CataloguedData, CataloguedSnapshot, DataKey, Encryption, Entry, Expected,
-    Header, Identity, Keys, Options, Placement, Repository, RepositorySize, Storage, Store,
+    Header, Identity, Keys, Options, Placement, Repository, RepositorySize, Safety, Storage, Store,
     Volumes, archive, catalogue, layout,
 };
 use serde_json::{Value, json};
@@ -226,7 +227,7 @@ fn data() -> Vec<CataloguedData> {
         time: header("").time,
         consistency: Some(Consistency::Stopped),
         sequence: 3,
-        repository: RepositorySize { files: 12, bytes: 3456 },
+        repository: RepositorySize { files: 12, bytes: 3456, list: None },
         placement,
     };
     let dump = CataloguedData {
@@ -251,6 +252,18 @@ async fn reads_catalogue_v4_with_data_and_its_key() {
     assert_eq!(generation.repository, Repository::new(&site().id, GENERATION));
     let key = store.data_key(&generation.repository).await.unwrap().unwrap();
     assert_eq!((&*key.password, key.reserved_for.as_deref()), ("golden-password", Some("u-9")));
+}
+
+#[tokio::test]
+async fn reads_catalogue_v5_and_a_replaced_volume() {
+    assert_readable("v2-partial", true, true, true).await;
+    let directory = tempfile::tempdir().unwrap();
+    copy(&golden("v2-partial"), directory.path());
+    let store = opened(directory.path(), true, true).await;
+    let entry = store.backups_of(&site().id).await.unwrap().remove(0);
+    assert_eq!((&*entry.format, entry.safety), ("reprieve.dev/catalogue/v5", Some(Safety::Site)));
+    assert_eq!(entry.failed, ["acme/data"]);
+    assert_eq!(store.replaced_at(&site().id, "pv-1").await.unwrap(), Some(entry.time));
 }
 
 #[tokio::test]
@@ -285,6 +298,7 @@ async fn write_new_ones() {
         ("new-reference", true, true),
         ("new-snapshots", true, true),
         ("new-data", true, true),
+        ("new-partial", true, true),
     ] {
         let directory = golden(name);
         fs::create_dir_all(&directory).unwrap();
@@ -338,6 +352,8 @@ async fn write_new_ones() {
             keep_until_time: None,
             contents: None,
             data: vec![],
+            failed: vec![],
+            safety: None,
         };
         if name == "new-data" {
             (entry.format, entry.data) = (catalogue::DATA_FORMAT.into(), data());
@@ -347,6 +363,12 @@ async fn write_new_ones() {
                 .create_generation(&Repository::new(&site().id, GENERATION), &key, vec![])
                 .await
                 .unwrap();
+        }
+        if name == "new-partial" {
+            (entry.format, entry.failed) =
+                (catalogue::PARTIAL_FORMAT.into(), vec!["acme/data".into()]);
+            entry.safety = Some(Safety::Site);
+            store.record_replaced(&entry.location, &["pv-1".into()], header.time).await.unwrap();
         }
         store.add_to_catalogue(&entry).await.unwrap();
         if name == "new-reference" {

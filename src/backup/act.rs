@@ -5,7 +5,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::batch::View;
-use super::claims::{self, Claim, Located};
+use super::claim::Claim;
+use super::claims::{self, Located};
 use super::contents::{Inventory, record_bindings};
 use super::decide::replaced_namespace;
 use super::decision::{Job, SiteUpdate};
@@ -19,7 +20,7 @@ use crate::cluster::{Context, Error, Result, patch_site_status};
 use crate::kinds::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
 use crate::store::{
     ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Contents, Entry, Expected,
-    Header, Storage, Store, StoreError, Volumes, Written, archive, catalogue,
+    Header, Safety, Storage, Store, StoreError, Volumes, Written, archive, catalogue,
 };
 
 /// An archive that is written, but not yet verified or in the catalogue.
@@ -74,19 +75,22 @@ pub async fn check_store(store: &Store) -> Result<(), Outcome> {
 }
 
 /// Verifies the archive and adds it to the catalogue, with the backup's snapshots and data.
+/// `failed` names the PVCs and dumps that make it a partial backup.
 pub async fn publish(
     ctx: &Context,
     store: &Store,
     draft: Draft,
     mut snapshots: Vec<CataloguedSnapshot>,
     data: Vec<CataloguedData>,
+    failed: Vec<String>,
 ) -> Result<BackupResult, Outcome> {
     let Draft { job, entry, written, read, same_as } = draft;
-    let inherited = claims::inherited(ctx, store, &entry.site.id, &read.tally.claims).await;
+    let entry = CatalogueEntry { data, failed, ..entry };
+    let inherited = claims::inherited(ctx, store, &entry, &read.tally.claims, &snapshots).await;
     snapshots.extend(inherited.map_err(discovery_failed)?);
-    let Located { mut protection, lost, volumes, snapshots } =
+    let Located { mut protection, lost, volumes, uids, snapshots } =
         claims::locate(ctx, &read.tally.claims, snapshots).await.map_err(discovery_failed)?;
-    let stored = data.iter().filter(|it| it.volume.is_some());
+    let stored = entry.data.iter().filter(|it| it.volume.is_some());
     let stored_volumes: Vec<StoredVolume> = stored
         .map(|it| StoredVolume { claim: it.name.clone(), bytes: it.content.bytes, time: it.time })
         .collect();
@@ -140,11 +144,14 @@ pub async fn publish(
     if entry.own_snapshots().next().is_some() {
         entry.format = catalogue::SNAPSHOT_FORMAT.to_owned();
     }
-    if !data.is_empty() {
-        (entry.format, entry.data) = (catalogue::DATA_FORMAT.to_owned(), data);
+    if !entry.data.is_empty() {
+        entry.format = catalogue::DATA_FORMAT.to_owned();
+    }
+    if !entry.failed.is_empty() || entry.safety == Some(Safety::Volumes) {
+        entry.format = catalogue::PARTIAL_FORMAT.to_owned();
     }
     let (summary, loss) =
-        loss::compare(store, &job, &entry, &read.tally).await.map_err(unavailable)?;
+        loss::compare(store, &job, &entry, &read.tally, uids).await.map_err(unavailable)?;
     entry.summary = Some(summary);
     result.loss = loss;
     result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
@@ -274,14 +281,17 @@ pub async fn record_last_backup(ctx: &Context, facts: &Facts, update: &SiteUpdat
     let (Some(name), Some(uid)) = (&site.metadata.name, &site.metadata.uid) else {
         return Ok(());
     };
-    let mut status = json!({ "lastBackup": update.last_backup });
+    let mut status = json!({});
     if site.status.as_ref().is_none_or(|status| status.held_backups != update.held) {
         status["heldBackups"] = json!(update.held);
     }
-    if site.status.as_ref().map_or(&[][..], |status| &status.stored_volumes)
-        != update.stored_volumes
-    {
-        status["storedVolumes"] = json!(update.stored_volumes);
+    if let Some(last) = &update.last_backup {
+        status["lastBackup"] = json!(last);
+        if site.status.as_ref().map_or(&[][..], |status| &status.stored_volumes)
+            != update.stored_volumes
+        {
+            status["storedVolumes"] = json!(update.stored_volumes);
+        }
     }
     if let Some((slot, next)) = update.slot {
         status["lastScheduleTime"] = json!(slot);

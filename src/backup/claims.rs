@@ -6,60 +6,16 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
 use serde_json::{Value, json};
 
+use super::claim::Claim;
+use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::snapshot_lists;
-use crate::cluster::objects::disks::snapshots::{ClaimSnapshot, Content, is_reserved_name};
-use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim, volume_mismatch};
+use crate::cluster::objects::disks::snapshots::{ClaimSnapshot, Content};
+use crate::cluster::objects::disks::volumes::{split_claim, volume_mismatch};
 use crate::cluster::objects::hold_record::RETAIN;
-use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::{Context, During, Error, Result};
 use crate::kinds::{Protection, VolumeProtection, names};
 use crate::snapshots::{api, objects::catalogued};
-use crate::store::{CataloguedSnapshot, Store};
-
-#[derive(Clone)]
-pub struct Claim {
-    /// The PVC, as `namespace/name`.
-    pub name: String,
-    volume: Option<String>,
-    bound: bool,
-    /// The volumes that its current volume replaces.
-    replaces: Vec<String>,
-    /// The operator's VolumeSnapshot that it is still waiting to be provisioned from.
-    awaited: Option<String>,
-}
-
-impl Claim {
-    pub fn of(key: &ObjectKey, object: &Value, state: ObjectState) -> Self {
-        let volume = object["spec"]["volumeName"].as_str().map(str::to_owned);
-        let source = &object["spec"]["dataSource"]["name"];
-        Self {
-            name: format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name),
-            bound: state == ObjectState::Ready,
-            replaces: replaced_volumes(object).map(str::to_owned).collect(),
-            awaited: source
-                .as_str()
-                .filter(|_| volume.is_none() && is_reserved_name(source))
-                .map(str::to_owned),
-            volume,
-        }
-    }
-
-    /// The PVC and its volume, if it is bound.
-    pub fn bound_volume(&self) -> Option<(String, String)> {
-        Some((self.name.clone(), self.volume.clone().filter(|_| self.bound)?))
-    }
-
-    /// The PVC with each volume that it replaces.
-    pub fn replaced_volumes(&self) -> impl Iterator<Item = (String, String)> {
-        self.replaces.iter().map(|volume| (self.name.clone(), volume.clone()))
-    }
-
-    /// Whether the PVC has no data yet.
-    pub fn is_unprovisioned(&self) -> bool {
-        self.bound_volume().is_none() && self.awaited.is_none()
-    }
-}
+use crate::store::{CatalogueEntry, CataloguedSnapshot, Store};
 
 /// The data of the PVCs in a backup.
 #[derive(Default)]
@@ -70,6 +26,8 @@ pub struct Located {
     pub lost: Vec<String>,
     /// The PersistentVolumes, by PVC.
     pub volumes: BTreeMap<String, Value>,
+    /// Their UIDs, by PVC.
+    pub uids: BTreeMap<String, String>,
     pub snapshots: Vec<CataloguedSnapshot>,
 }
 
@@ -82,7 +40,7 @@ pub async fn locate(
 ) -> Result<Located> {
     let api: Api<PersistentVolume> = Api::all(ctx.client.clone());
     let mut found = Located { snapshots: own, ..Located::default() };
-    for &Claim { name: ref claim, ref volume, bound, .. } in claims {
+    for &Claim { name: ref claim, ref volume, is_bound: bound, .. } in claims {
         // A PVC that was never bound has no volume.
         let Some(volume) = volume else { continue };
         let has_snapshot = found.snapshots.iter().any(|snapshot| snapshot.claim == *claim);
@@ -101,6 +59,9 @@ pub async fn locate(
                     protection = Protection::RetainedDisk;
                 }
                 found.volumes.insert(claim.clone(), manifest_of(&live));
+                found.uids.extend(
+                    live["metadata"]["uid"].as_str().map(|it| (claim.clone(), it.to_owned())),
+                );
             }
         }
         found.protection.push(VolumeProtection {
@@ -158,7 +119,7 @@ async fn add_user_snapshots(ctx: &Context, located: &mut Located) -> Result<()> 
 }
 
 /// Reads the content of a VolumeSnapshot in the namespace of a PVC.
-async fn content_of(ctx: &Context, claim: &str, snapshot: &str) -> Result<Option<Value>> {
+pub async fn content_of(ctx: &Context, claim: &str, snapshot: &str) -> Result<Option<Value>> {
     let live =
         api::snapshot(&ctx.client, split_claim(claim).0, snapshot).await?.unwrap_or_default();
     match live["status"]["boundVolumeSnapshotContentName"].as_str() {
@@ -167,32 +128,29 @@ async fn content_of(ctx: &Context, claim: &str, snapshot: &str) -> Result<Option
     }
 }
 
-/// Returns the snapshots of earlier backups that restored PVCs are still waiting for. They hold the
-/// only copy of the data, so they must last as long as the new backup.
+/// Returns the snapshots of earlier backups that must last as long as this one.
 pub async fn inherited(
     ctx: &Context,
     store: &Store,
-    id: &str,
+    entry: &CatalogueEntry,
     claims: &[Claim],
+    own: &[CataloguedSnapshot],
 ) -> Result<Vec<CataloguedSnapshot>> {
-    let mut awaited = vec![];
+    let mut awaited = BTreeMap::new();
     for claim in claims {
-        let Some(snapshot) = &claim.awaited else { continue };
+        let Some(ClaimData::Snapshot(snapshot)) = &claim.data else { continue };
         let content = content_of(ctx, &claim.name, snapshot).await?;
         awaited.extend(
-            content.and_then(|it| Content::of(&it).handle).map(|handle| (&claim.name, handle)),
+            content.and_then(|it| Content::of(&it).handle).map(|it| (claim.name.clone(), it)),
         );
     }
-    if awaited.is_empty() {
+    if awaited.is_empty() && entry.failed.is_empty() {
         return Ok(vec![]);
     }
-    let earlier = store
-        .backups_of(id)
-        .await
-        .map_err(|error| Error::other("list the Site's backups", error))?;
-    let recorded = |(claim, handle): (&String, String)| {
-        let mut all = earlier.iter().filter_map(|entry| entry.storage.as_ref()?.snapshot_of(claim));
-        all.find(|snapshot| snapshot.handle == handle).cloned()
-    };
-    Ok(awaited.into_iter().filter_map(recorded).collect())
+    let earlier = store.backups_of(&entry.site.id).await;
+    let earlier = earlier.map_err(|error| Error::other("list the Site's backups", error))?;
+    let lacking = claims.iter().filter(|claim| own.iter().all(|it| it.claim != claim.name));
+    Ok(lacking
+        .filter_map(|claim| claim.inherited_snapshot(entry, &earlier, awaited.get(&claim.name)))
+        .collect())
 }

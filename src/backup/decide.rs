@@ -8,6 +8,8 @@ use super::decision::{Decision, Job, LastArchive, Next, SiteUpdate, Step};
 use super::facts::{BackupResult, Facts, Outcome};
 use super::schedule::decide::unrecorded_slot;
 use crate::cluster::{EventRecord, clock_skew};
+use crate::kinds::Condition;
+use crate::kinds::SnapshotState;
 use crate::kinds::format::counted;
 use crate::kinds::{
     BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, Deletion,
@@ -15,8 +17,9 @@ use crate::kinds::{
     names,
 };
 use crate::store::{
-    CatalogueEntry, CataloguedTenant, Header, Identity, archive, catalogue, layout,
+    CatalogueEntry, CataloguedTenant, Header, Identity, Safety, archive, catalogue, layout,
 };
+use std::collections::BTreeSet;
 
 /// How long backups of an unchanged Site may refer to the same archive: one week.
 const MAX_REUSE_SECONDS: i64 = 7 * 86_400;
@@ -68,7 +71,11 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
             format!("Site {} is being purged, so a backup would be incomplete", identity.name);
         return refuse(Reason::EntityNotActive, message);
     }
-    if site.status.as_ref().and_then(|s| s.state) == Some(SiteState::AwaitingRestore) {
+    // A restore takes a safety backup of volumes before it has finished.
+    let is_for_restore = facts.backup.safety_of().is_some();
+    if site.status.as_ref().and_then(|s| s.state) == Some(SiteState::AwaitingRestore)
+        && !is_for_restore
+    {
         let message = format!(
             "Site {} is awaiting a restore; an empty backup would become its newest backup, so \
              restore the Site first",
@@ -76,7 +83,9 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
         );
         return refuse(Reason::EntityNotActive, message);
     }
-    if let Some(restore) = site.annotations().get(names::ANNOTATION_RESTORE) {
+    if let Some(restore) =
+        site.annotations().get(names::ANNOTATION_RESTORE).filter(|_| !is_for_restore)
+    {
         let message = format!("waiting for Restore {restore} to finish restoring the Site");
         let next = Next::Wait(RESTORE_POLL_INTERVAL);
         return Step::Report(not_succeeded(facts, Reason::Restoring, message, next, now));
@@ -98,7 +107,7 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
         ready.observed_generation == site.metadata.generation
             && ready.reason != Reason::Progressing.as_str()
     });
-    if job.namespaces != site.namespace_names() && !is_settled {
+    if job.namespaces != site.namespace_names() && !is_settled && !is_for_restore {
         let status =
             pending_status(facts, Reason::Progressing, "waiting for the Site's namespaces", now);
         return Step::Report(Decision {
@@ -122,7 +131,12 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
     let backup = &facts.backup;
     let (name, uid) = (backup.name_any(), backup.uid().unwrap_or_default());
     let location = layout::archive(&site.id, &name, &uid, &facts.attempt);
-    let status = live.status.as_ref();
+    let safety = match backup.safety_of() {
+        Some(_) => Some(Safety::Volumes),
+        None => backup.is_safety().then_some(Safety::Site),
+    };
+    // The Site records its restored namespaces only at the end of a restore.
+    let status = live.status.as_ref().filter(|_| safety != Some(Safety::Volumes));
     Job {
         header: Header {
             format: archive::FORMAT.to_owned(),
@@ -137,6 +151,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
         predecessor: facts.last.as_ref().and_then(|last| last.status.as_ref()?.location.clone()),
         last_restore: status.and_then(|status| status.last_restore.clone()).map(Box::new),
         claim_rules: live.spec.claims.clone(),
+        saves_data: facts.takes_snapshots || facts.stores_data || has_dumps(facts),
         entry: CatalogueEntry {
             format: catalogue::FORMAT.to_owned(),
             backup: name,
@@ -157,6 +172,8 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             summary: None,
             storage: None,
             data: vec![],
+            failed: vec![],
+            safety,
         },
         // A backup for a deletion never shares its archive.
         last: facts
@@ -270,8 +287,8 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     });
     Decision {
         status,
-        site_update: Some(SiteUpdate {
-            last_backup,
+        site_update: facts.backup.safety_of().is_none().then(|| SiteUpdate {
+            last_backup: Some(last_backup),
             held: result.held.clone(),
             stored_volumes: result.stored_volumes.clone(),
             slot,
@@ -279,6 +296,43 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
         events: lost_volumes_event(result).into_iter().chain(loss).chain([verified]).collect(),
         next: Next::Done,
     }
+}
+
+/// Reports a backup that is in the catalogue, although `failure` says that it lacks some data.
+pub fn partial(facts: &Facts, result: &BackupResult, failure: Decision, now: Time) -> Decision {
+    let Decision { mut status, site_update, mut events, .. } = verified(facts, result, now);
+    let stalled = failure.status.conditions.get(ConditionType::Stalled).cloned();
+    let is_about_failure =
+        |it: &Condition| stalled.as_ref().is_some_and(|of| of.reason == it.reason);
+    for mut condition in failure.status.conditions.iter().filter(|it| is_about_failure(it)).cloned()
+    {
+        condition.message += &format!(
+            ". The rest is stored as a partial backup with {}, which can be restored",
+            counted(result.objects, "object")
+        );
+        status.conditions.retain(|it| it.type_ != condition.type_);
+        status.conditions.push(condition);
+    }
+    events.retain(|event| event.reason != Reason::Verified);
+    events.extend(failure.events);
+    let site_update =
+        site_update.map(|update| SiteUpdate { last_backup: None, slot: None, ..update });
+    Decision { status, site_update, events, next: Next::Done }
+}
+
+/// Returns the PVCs and dumps whose snapshot or copy has failed.
+pub fn failed_data(facts: &Facts) -> Vec<String> {
+    let status = status_of(facts);
+    let snapshots = status.snapshots.into_iter().filter(|it| it.state == SnapshotState::Failed);
+    let copies = status.data.into_iter().flat_map(|data| data.copies);
+    let copies = copies.filter(|it| it.state == CopyState::Failed).map(|it| it.name);
+    snapshots.map(|it| it.claim).chain(copies).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Whether a hook of the Site writes a dump in this Backup.
+pub fn has_dumps(facts: &Facts) -> bool {
+    let site = facts.site.iter().filter(|_| facts.backup.safety_of().is_none());
+    site.flat_map(|site| site.hooks().before_backup).any(|hook| hook.dump.is_some())
 }
 
 /// Updates `Verified` of a completed Backup after its archive, snapshots and data were checked again.
@@ -376,6 +430,9 @@ fn record_result(status: &mut BackupStatus, facts: &Facts, result: &BackupResult
 /// one of its Apps is held, because the workloads may be scaled down. The first Backup of a
 /// DeletionRequest runs before the scale-down, so it runs the hooks.
 pub fn why_hooks_are_skipped(facts: &Facts) -> Option<String> {
+    if facts.backup.safety_of().is_some() {
+        return Some("skipped because the Site is being restored".to_owned());
+    }
     let deletion = facts.site.as_ref()?.status.as_ref().and_then(|s| s.deletion.as_ref());
     let for_request = facts.backup.spec.purpose == BackupPurpose::BeforeDeletion;
     let request = facts.backup.labels().get(names::LABEL_REQUEST_UID);

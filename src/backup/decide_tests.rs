@@ -166,7 +166,7 @@ fn retries_until_verified_and_never_runs_again() {
     let decision = report(&facts, &Outcome::Verified(result.into()), now());
     assert!(decision.status.conditions.is_true(ConditionType::Verified));
     assert!(decision.status.conditions.get(ConditionType::Reconciling).is_none());
-    assert_eq!(decision.site_update.as_ref().unwrap().last_backup.objects, 3);
+    assert_eq!(decision.site_update.as_ref().unwrap().last_backup.as_ref().unwrap().objects, 3);
     assert_eq!(decision.status.signed_by.as_deref(), Some("ed25519:00"));
     let site = json!({"name": "acme", "uid": "su", "id": "site-1"});
     assert_eq!(json!(decision.status.site), site);

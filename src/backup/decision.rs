@@ -33,6 +33,8 @@ pub struct Job {
     pub predecessor: Option<String>,
     pub last_restore: Option<Box<LastRestore>>,
     pub claim_rules: Vec<ClaimRule>,
+    /// Whether the backup takes snapshots or copies data.
+    pub saves_data: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,10 +53,11 @@ pub struct Decision {
     pub next: Next,
 }
 
-/// The update of the Site's status after a verified backup.
+/// The update of the Site's status after a backup has entered the catalogue.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SiteUpdate {
-    pub last_backup: LastBackup,
+    /// Unset after a partial backup, which changes only the held backups.
+    pub last_backup: Option<LastBackup>,
     pub held: Vec<HeldBackup>,
     pub stored_volumes: Vec<StoredVolume>,
     /// The backup's schedule slot and the next start time, if the scheduler has not recorded them.

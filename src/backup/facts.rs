@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use crate::kinds::BackupPurpose;
 use crate::kinds::{
     Backup, ChangedObjects, Deletion, HeldBackup, ReadVersions, Reason, Site, StoredVolume, Time,
     VolumeProtection,
@@ -63,4 +64,21 @@ pub struct BackupResult {
     pub signed_by: Option<String>,
     /// The number of encryption recipients. Zero means that the archive is not encrypted.
     pub recipients: usize,
+}
+
+impl Facts {
+    /// Whether the Backup is meant to save the data of a PVC, given as `namespace/name`.
+    pub fn wants(&self, claim: &str) -> bool {
+        let by_site = |site: &Site| !site.spec.is_scratch(claim) && !site.spec.excludes(claim);
+        self.backup
+            .safety_of()
+            .map_or(self.site.as_ref().is_some_and(by_site), |all| all.contains(&claim))
+    }
+
+    /// Whether the rest is stored if a snapshot or copy fails. A deletion or a restore is waiting for
+    /// all of the data, and a deletion would fill the store with its attempts.
+    pub fn may_be_partial(&self) -> bool {
+        self.backup.spec.purpose != BackupPurpose::BeforeDeletion
+            && self.backup.safety_of().is_none()
+    }
 }

@@ -10,6 +10,7 @@
 
 mod act;
 mod batch;
+mod claim;
 mod claims;
 mod contents;
 mod data;
@@ -46,6 +47,15 @@ use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_s
 use crate::data::{Movers, cleanup};
 use crate::kinds::Backup;
 use crate::store::Store;
+
+/// The pure decisions about volume data, for the seeded test in `tests/volumes`.
+pub mod decisions {
+    pub use super::claim::Claim;
+    pub use super::data::plan::plan as plan_copies;
+    pub use super::facts::Facts;
+    pub use super::loss::decide::{Compared, New, Past, compare};
+    pub use super::snapshots::plan::{LiveClaim, plan as plan_snapshots};
+}
 
 /// Maximum number of concurrent backups. Each keeps pages of objects in memory, and a page of large
 /// Secrets takes megabytes.
@@ -87,7 +97,9 @@ async fn reconcile(
     };
     if facts.backup.has_ended() {
         if retention::is_pending(&facts.backup) {
-            retention::reconcile(ctx, store, &facts.backup).await?;
+            let wait =
+                retention::reconcile(ctx, store, runner.movers.as_ref(), &facts.backup).await?;
+            return Ok(wait.map_or_else(Action::await_change, Action::requeue));
         }
         return Ok(Action::await_change());
     }

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::facts::Facts;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
+use crate::cluster::owned_namespaces;
 use crate::cluster::{Context, During, Error, Result, get_cached};
 use crate::kinds::{App, Backup, Deletion, DeletionPolicy, Site, names};
 
@@ -32,7 +33,7 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         _ => None,
     };
     let owned = match &site {
-        Some(site) if !backup.has_ended() => owned_namespaces(ctx, site).await?,
+        Some(site) if !backup.has_ended() => owned_namespaces(&ctx.client, site).await?,
         _ => vec![],
     };
     let (takes_snapshots, stores_data) = match &site {
@@ -68,25 +69,16 @@ async fn read_site(ctx: &Context, name: &str) -> Result<Option<(Site, Value)>> {
     Ok(Some((site, object)))
 }
 
-/// Returns the namespaces that the Site has recorded or that have its label. Only the operator
-/// writes either.
-async fn owned_namespaces(ctx: &Context, site: &Site) -> Result<Vec<String>> {
+/// Whether a namespace of the Backup is gone or is being deleted.
+pub async fn is_losing_a_namespace(ctx: &Context, facts: &Facts) -> Result<bool> {
     let api: Api<Namespace> = Api::all(ctx.client.clone());
-    let mut owned = vec![];
-    for name in site.namespace_names() {
-        let is_recorded =
-            site.status.iter().flat_map(|status| &status.namespaces).any(|it| it.name == name);
-        if is_recorded || {
-            let live =
-                api.get_metadata_opt(&name).await.during(format!("read namespace {name}"))?;
-            live.is_some_and(|live| {
-                live.labels().get(names::LABEL_SITE) == site.metadata.name.as_ref()
-            })
-        } {
-            owned.push(name);
+    for name in &facts.owned {
+        let live = api.get_metadata_opt(name).await.during(format!("read namespace {name}"))?;
+        if live.is_none_or(|live| live.metadata.deletion_timestamp.is_some()) {
+            return Ok(true);
         }
     }
-    Ok(owned)
+    Ok(false)
 }
 
 /// Returns whether the Backup keeps snapshots, and whether it copies volume data to the store.
@@ -101,6 +93,9 @@ async fn data_options(ctx: &Context, site: &Site, backup: &Backup) -> Result<(bo
     let own = site.spec.data.clone().unwrap_or_default();
     let is_asked =
         backup.labels().get(names::LABEL_DATA_ASKED).is_some_and(|value| value == "true");
+    if backup.safety_of().is_some() {
+        return Ok((!is_asked, is_asked));
+    }
     Ok((own.snapshots || requires("snapshots"), own.store || requires("storeData") || is_asked))
 }
 

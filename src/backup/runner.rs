@@ -15,7 +15,7 @@ use super::data::{self, Copied, Data};
 use super::decision::{Decision, Job, Next, Step};
 use super::facts::{Facts, Outcome};
 use super::snapshots::{self, Slots};
-use super::{decide, hooks};
+use super::{decide, hooks, observe};
 use crate::cluster::objects::site_objects::SharedMetadata;
 use crate::cluster::{Context, Result, write_status};
 use crate::data::Movers;
@@ -31,7 +31,7 @@ pub struct Runner {
     pub ctx: Context,
     pub store: Store,
     slots: Slots,
-    movers: Option<Movers>,
+    pub movers: Option<Movers>,
     /// The archives that wait for snapshots or copies, by Backup UID. They are written again after a restart.
     drafts: Mutex<HashMap<String, Draft>>,
 }
@@ -70,7 +70,10 @@ impl Runner {
             }
             let hooks = facts.backup.status.as_ref().map(|it| it.after_snapshot_hooks.clone());
             decision.status.after_snapshot_hooks = hooks.unwrap_or_default();
-            snapshots::lifetime::discard(ctx, &self.store, &facts.backup).await?;
+            // Temporary snapshots go after the status is written, because a retry would miss them.
+            if !(decision.status.is_partial() && snapshots::decide::are_temporary(facts)) {
+                snapshots::lifetime::discard(ctx, &self.store, &facts.backup).await?;
+            }
         }
         if decision.status.has_ended() {
             snapshots::decide::conclude(&mut decision.status, ctx.now());
@@ -145,12 +148,25 @@ impl Runner {
             Copied::OtherClaims => return self.include_new_claims(facts).await,
         };
         ready.retain(|_| !snapshots::decide::are_temporary(facts));
+        let failure = |facts: &Facts| {
+            snapshots::decide::failure(facts, ctx.now())
+                .or_else(|| data::decide::failure(facts, ctx.now()))
+        };
+        // PVCs also fail while their namespace is being deleted. Such a backup must not become the newest.
+        if let Some(failure) = failure(facts)
+            && observe::is_losing_a_namespace(ctx, facts).await?
+        {
+            return Ok(failure);
+        }
         let draft =
             self.drafts.lock().remove(&uid).expect("only this Backup's reconcile removes it");
-        match self.with_progress(facts, act::publish(ctx, store, draft, ready, stored)).await {
+        let published = act::publish(ctx, store, draft, ready, stored, decide::failed_data(facts));
+        match self.with_progress(facts, published).await {
             Ok(result) => {
-                let mut decision =
-                    decide::report(facts, &Outcome::Verified(Box::new(result)), ctx.now());
+                let mut decision = match failure(facts) {
+                    Some(failure) => decide::partial(facts, &result, failure, ctx.now()),
+                    None => decide::report(facts, &Outcome::Verified(Box::new(result)), ctx.now()),
+                };
                 let unbound = snapshots::decide::unbound(facts, &claims);
                 snapshots::decide::ready(&mut decision.status, &unbound, ctx.now());
                 Ok(decision)

@@ -27,6 +27,7 @@ pub struct Ended {
     pub uid: Option<String>,
     pub created: Option<Time>,
     pub verified: bool,
+    pub is_safety: bool,
     pub purpose: BackupPurpose,
 }
 
@@ -37,6 +38,7 @@ impl Ended {
             uid: backup.uid(),
             created: backup.metadata.creation_timestamp.as_ref().map(Time::from),
             verified: backup.is_verified(),
+            is_safety: backup.is_safety(),
             purpose: backup.spec.purpose,
         })
     }

@@ -19,6 +19,7 @@ pub(crate) use client::id_lookup::{
 pub(crate) use client::last_written::LastWritten;
 pub(crate) use client::list::{Pages, by_name, count, get_cached, list_where};
 pub use client::object_version::ObjectVersion;
+pub(crate) use client::owned::owned_namespaces;
 pub use client::write::{create_if_absent, delete_if_unchanged, patch_if_unchanged};
 pub(crate) use client::write::{
     merge_diff, orphan_if_unchanged, patch_site_status, patch_status_if_unchanged,

@@ -1,21 +1,33 @@
 //! Deletes the Jobs, Secrets, PVCs, volumes and snapshots of movers.
 //!
 //! It must never delete a tenant's volume. It sets the reclaim policy `Delete` only on a volume that was
-//! provisioned for a mover's PVC and that no tenant has. It deletes only the PersistentVolume object of
+//! provisioned for a mover's PVC and that has no files of anyone else. It deletes only the PersistentVolume object of
 //! an alias, which leaves the storage alone.
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use kube::Api;
+use kube::api::ListParams;
 use serde_json::{Value, json};
 
+use super::deletable::{self, is_unique, why_kept};
 use super::job::PREFIX;
-use super::movers::{Movers, list};
-use super::volumes::{self, FILLED_FOR, claim_and_volume, claim_of, is_alias, is_provisioned_for};
+use super::movers::{Movers, list, live_movers};
+use super::volumes::{
+    self, FILLED_BY, FILLED_FOR, claim_and_volume, claim_of, is_alias, is_new_for,
+    is_provisioned_for,
+};
+use crate::cluster::objects::disks::index::Volumes;
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
+use crate::cluster::objects::disks::snapshots::SNAPSHOT;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
-use crate::cluster::{Context, Result, Shutdown};
-use crate::kinds::names::{DATA_NAMESPACE, LABEL_MOVER};
+use crate::cluster::{Context, During, EventRecord, Result, Shutdown};
+use crate::hold::volumes::bound_to;
+use crate::kinds::names::{ANNOTATION_KEEP_DISK, DATA_NAMESPACE, LABEL_MOVER};
+use crate::kinds::{ClaimResult, Reason};
 use crate::snapshots::objects::{OWNER, Owner};
 use crate::snapshots::{self, cleanup::is_running};
 
@@ -43,8 +55,8 @@ pub async fn run(movers: Option<Movers>, down: Shutdown) {
 
 async fn objects(ctx: &Context, labels: &str) -> Result<Vec<Value>> {
     let mut all = vec![];
-    // The volumes come first, because a filled one is found through its PVC.
-    for kind in ["PersistentVolume", "Job", "Secret", "PersistentVolumeClaim"] {
+    // A filled volume is found through its PVC, and only the Job knows whether a volume was empty.
+    for kind in ["PersistentVolume", "PersistentVolumeClaim", "Job", "Secret"] {
         all.extend(list(ctx, if kind == "Job" { "batch/v1" } else { "v1" }, kind, labels).await?);
     }
     Ok(all)
@@ -69,7 +81,7 @@ async fn collect(ctx: &Context, is_full_scan: bool) -> Result<()> {
     if is_full_scan {
         for volume in list(ctx, "v1", "PersistentVolume", "").await? {
             if volume["status"]["phase"] == "Released" {
-                result = result.and(let_provisioner_delete(ctx, &volume).await);
+                result = result.and(delete_late_volume(ctx, &volume).await);
             }
         }
     }
@@ -129,12 +141,88 @@ async fn remove(ctx: &Context, object: &Value) -> Result<()> {
         Some("PersistentVolume") => return untyped::delete(&ctx.client, object).await,
         Some("PersistentVolumeClaim") => {
             if let (_, Some(volume)) = claim_and_volume(ctx, &claim_of(name)).await? {
-                let_provisioner_delete(ctx, &volume).await?;
+                prepare_deletion(ctx, object, &volume).await?;
             }
         }
         _ => {}
     }
     untyped::delete(&ctx.client, &untyped::in_any_version(object)).await
+}
+
+/// Sets the reclaim policy `Delete` on the volumes that a drill has provisioned from snapshots in this scratch
+/// namespace. Their class may say `Retain`, which would leave a tenant's data where no purge finds it.
+pub async fn reclaim_with_namespace(ctx: &Context, namespace: &str) -> Result<()> {
+    let claims = Api::<PersistentVolumeClaim>::namespaced(ctx.client.clone(), namespace);
+    let operation = format!("list the PVCs in {namespace}");
+    for claim in claims.list(&ListParams::default()).await.during(operation)? {
+        let claim = json!(claim);
+        let is_clone = claim["spec"]["dataSource"]["kind"] == SNAPSHOT
+            && ClaimResult::recorded_on(&claim).is_some();
+        if is_clone
+            && let Some(volume) = bound_to(ctx, &claim).await?
+            && is_new_for(&volume, &claim)
+            && volume["spec"]["persistentVolumeReclaimPolicy"] == RETAIN
+        {
+            let patch = json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } });
+            untyped::patch(&ctx.client, &volume, patch).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Sets the reclaim policy of the volume of a mover's PVC, before that PVC is deleted.
+async fn prepare_deletion(ctx: &Context, claim: &Value, live: &Value) -> Result<()> {
+    let (volume, uid) = (&Volume::of(live), &claim["metadata"]["uid"]);
+    if is_alias(live) || live["spec"]["claimRef"]["uid"] != *uid {
+        return Ok(());
+    }
+    // The storage of a clone is always new.
+    let is_clone = claim["spec"]["dataSource"].is_object();
+    let was_empty = match is_clone {
+        true => Some(true),
+        false => {
+            let owner = claim["metadata"]["labels"][LABEL_MOVER].as_str().unwrap_or_default();
+            let movers = live_movers(ctx, &format!("{LABEL_MOVER}={owner}")).await?;
+            let mover = claim["metadata"]["name"].as_str().and_then(|name| movers.get(name));
+            mover.and_then(|mover| mover.found_empty(ctx.now()))
+        }
+    };
+    let all = if is_clone || is_unique(volume) {
+        Volumes::default()
+    } else {
+        Volumes::list(&ctx.client).await?
+    };
+    let (is_provisioned, shared_with) = (is_new_for(live, claim), all.sharing(volume).next());
+    match why_kept(&deletable::Facts { volume, is_provisioned, was_empty, shared_with }) {
+        Some(why) => keep(ctx, live, &why).await,
+        None => let_provisioner_delete(ctx, live).await,
+    }
+}
+
+async fn keep(ctx: &Context, volume: &Value, why: &str) -> Result<()> {
+    let annotations =
+        json!({ (ANNOTATION_KEEP_DISK): format!("a mover could not use it, and {why}") });
+    let patch = json!({ "metadata": { "annotations": annotations }, "spec": { "persistentVolumeReclaimPolicy": RETAIN } });
+    let kept = untyped::patch(&ctx.client, volume, patch).await?;
+    let note = format!("retained, because {why}; check its files, then delete it yourself");
+    if let Ok(kept) = serde_json::from_value::<PersistentVolume>(kept) {
+        ctx.record_event(&kept, &EventRecord::warning(Reason::DiskMissing, note)).await;
+    }
+    Ok(())
+}
+
+/// Deletes a volume that no mover has looked at, if it cannot have anyone else's files.
+async fn delete_late_volume(ctx: &Context, live: &Value) -> Result<()> {
+    let volume = &Volume::of(live);
+    match why_kept(&deletable::Facts {
+        volume,
+        is_provisioned: true,
+        was_empty: None,
+        shared_with: None,
+    }) {
+        Some(_) => Ok(()),
+        None => let_provisioner_delete(ctx, live).await,
+    }
 }
 
 /// Sets the reclaim policy `Delete` on a clone or an unfinished volume, whose class may say `Retain`.
@@ -144,6 +232,7 @@ async fn let_provisioner_delete(ctx: &Context, volume: &Value) -> Result<()> {
         && reference["name"].as_str().is_some_and(|name| name.starts_with(PREFIX))
         && is_provisioned_for(volume, &reference["uid"])
         && spec["persistentVolumeReclaimPolicy"] == RETAIN
+        && volume["metadata"]["annotations"][ANNOTATION_KEEP_DISK].is_null()
     {
         let patch = json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } });
         untyped::patch(&ctx.client, volume, patch).await?;
@@ -155,7 +244,7 @@ async fn let_provisioner_delete(ctx: &Context, volume: &Value) -> Result<()> {
 async fn settle(ctx: &Context, volume: &Value) -> Result<()> {
     let (reference, metadata) = (&volume["spec"]["claimRef"], &volume["metadata"]);
     let text = |field: &str| reference[field].as_str().unwrap_or_default();
-    let annotations = json!({ (OWNER): null, (FILLED_FOR): null });
+    let annotations = json!({ (OWNER): null, (FILLED_FOR): null, (FILLED_BY): null });
     let mut patch =
         json!({ "metadata": { "labels": { (LABEL_MOVER): null }, "annotations": annotations } });
     let filled_for = &metadata["annotations"][FILLED_FOR];

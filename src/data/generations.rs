@@ -6,13 +6,28 @@ use std::{fs, io};
 use bytes::Bytes;
 use tokio::process::Command;
 
+use super::mover::PARTS;
 use super::movers::{Movers, random_hex};
 use crate::cluster::runtime::schedule::hash;
 use crate::cluster::{Error, Result};
 use crate::kinds::Time;
 use crate::store::{DataKey, Generation, Mark, Repository, StoreError};
+use chrono::NaiveDateTime;
 
 const DAY: i64 = 86_400;
+/// A first copy that keeps timing out is continued for this long.
+const MAX_INTERRUPTED_SECONDS: i64 = 7 * DAY;
+const NAME_TIME: &str = "%Y%m%dt%H%M%Sz";
+
+/// Whether a generation may be deleted once no backup refers to it. An interrupted one is deleted long
+/// after the last backup could have selected it.
+pub fn is_given_up(generation: &Generation, now: Time) -> bool {
+    let started = NaiveDateTime::parse_and_remainder(&generation.repository.generation, NAME_TIME);
+    let age = started.map(|(time, _)| now.seconds_since(time.and_utc().into()));
+    generation.marks.contains(&Mark::Retired)
+        || generation.marks.contains(&Mark::Interrupted)
+            && age.is_ok_and(|age| age > 2 * MAX_INTERRUPTED_SECONDS)
+}
 
 /// Which generation a backup needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +52,14 @@ impl Need {
         Self { length, reserved_for: stays_longer.then(|| group.to_owned()) }
     }
 
+    /// Returns into how many parts the checks divide the data, so that the backups of the shortest
+    /// generation read all of it. `next` returns the time of the scheduled backup after a time.
+    pub fn parts(&self, start: Time, next: impl Fn(Time) -> Option<Time>) -> u32 {
+        let end = start.plus_seconds(self.length - self.length / 4);
+        let times = std::iter::successors(next(start), |time| next(*time));
+        times.take_while(|time| *time <= end).take(PARTS as usize).count().max(1) as u32
+    }
+
     /// Whether a generation with this key is still young enough. Each ends up to a quarter early, so
     /// that the sites of a fleet do not all start a full backup on the same day.
     fn accepts(&self, generation: &str, key: &DataKey, now: Time) -> bool {
@@ -53,8 +76,8 @@ impl Movers {
     pub async fn generation(&self, site_id: &str, need: &Need) -> Result<String> {
         let (store, now) = (&self.store, self.ctx.now());
         let all = store.generations(Some(site_id)).await.map_err(failed)?;
-        for Generation { repository, .. } in all.into_iter().rev().filter(|it| it.marks.is_empty())
-        {
+        let is_open = |it: &Generation| it.marks.iter().all(|mark| *mark == Mark::Interrupted);
+        for Generation { repository, marks } in all.into_iter().rev().filter(is_open) {
             let key = match store.data_key(&repository).await {
                 Err(error) if error.is_transient() => return Err(failed(error)),
                 key => key.ok().flatten(),
@@ -63,6 +86,7 @@ impl Movers {
             let is_usable = |key: &DataKey| {
                 key.keys_digest == store.keys_digest()
                     && need.accepts(&repository.generation, key, now)
+                    && (marks.is_empty() || now.seconds_since(key.time) < MAX_INTERRUPTED_SECONDS)
             };
             if !key.as_ref().is_some_and(is_usable) {
                 continue;
@@ -72,7 +96,7 @@ impl Movers {
             }
             store.mark_generation(&repository, Mark::Retired).await.map_err(failed)?;
         }
-        let name = format!("{}-{}", now.utc().format("%Y%m%dt%H%M%Sz"), random_hex(6)?);
+        let name = format!("{}-{}", now.utc().format(NAME_TIME), random_hex(6)?);
         let key = DataKey::new(store, random_hex(32)?, now, need.reserved_for.clone());
         let files = self.initialize(&name, &key.password).await.map_err(|error| {
             Error::other(
@@ -120,6 +144,27 @@ fn read_repository(directory: &Path) -> io::Result<Vec<(String, Bytes)>> {
 mod tests {
     use super::*;
     use crate::store::fixtures::memory;
+
+    #[test]
+    fn the_backups_of_a_generation_check_all_of_its_parts() {
+        let start: Time = serde_json::from_str("\"2026-01-01T00:00:00Z\"").unwrap();
+        for (keep_days, hours, expected) in [(7, 24, 5), (30, 24, 22), (7, 1, 30), (7, 24 * 7, 1)] {
+            let need = Need::new(Some(keep_days * DAY), None, "b", start);
+            assert_eq!(need.parts(start, |time| Some(time.plus_seconds(hours * 3600))), expected);
+        }
+    }
+
+    #[test]
+    fn an_interrupted_generation_is_given_up_after_two_weeks() {
+        let start: Time = serde_json::from_str("\"2026-01-01T00:00:00Z\"").unwrap();
+        let is_deleted = |marks: &[Mark], days: i64| {
+            let repository = Repository::new("s", "20260101t000000z-3fa9c01b7e55");
+            let generation = Generation { repository, marks: marks.iter().copied().collect() };
+            is_given_up(&generation, start.plus_seconds(days * DAY))
+        };
+        assert!(!is_deleted(&[Mark::Interrupted], 14) && is_deleted(&[Mark::Interrupted], 15));
+        assert!(!is_deleted(&[], 999) && is_deleted(&[Mark::Retired], 0));
+    }
 
     #[test]
     fn a_generation_takes_ordinary_backups_for_about_their_retention_time() {

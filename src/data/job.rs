@@ -3,14 +3,14 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::mover::VOLUME;
+use super::mover::restic::VOLUME;
 use super::queue::Rank;
 use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::hold_record::merge;
 use crate::hooks::job::{pod_problem, read};
 use crate::kinds::format::duration;
-use crate::kinds::{HookState, names};
+use crate::kinds::{HookState, Time, names};
 use crate::snapshots::objects::Owner;
 use crate::store::{Placement, Repository};
 
@@ -20,6 +20,8 @@ pub const PREFIX: &str = "reprieve-mover-";
 const SUBJECT: &str = "reprieve.dev/data-of";
 /// A mover gets this many further attempts after a transient failure.
 const RETRIES: u32 = 2;
+/// A mover that has run for this long has accepted its volume.
+const MAX_REFUSAL_SECONDS: i64 = 10;
 
 /// The settings of the movers' Pods, which the Helm chart provides.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -113,6 +115,16 @@ impl Transfer {
             let claim = json!({ "claimName": name, "readOnly": shared });
             volumes.push(json!({ "name": VOLUME, "persistentVolumeClaim": claim }));
         }
+        // The Pod cannot start without this volume. The Secret is created once the volume is checked.
+        if self.direction == Direction::Restore {
+            mounts.push(
+                json!({ "name": "admitted", "mountPath": "/tmp/admitted", "readOnly": true }),
+            );
+            let items = json!([{ "key": "RESTIC_REST_USERNAME", "path": "user" }]);
+            volumes.push(
+                json!({ "name": "admitted", "secret": { "secretName": name, "items": items } }),
+            );
+        }
         let labels = json!({ "app.kubernetes.io/name": "reprieve-mover" });
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
@@ -181,6 +193,23 @@ impl LiveMover {
             .filter_map(|pod| serde_json::from_str(termination(pod)["message"].as_str()?).ok())
     }
 
+    /// Whether a mover that fills a volume has found it empty. Returns `None` if that is not known. A mover
+    /// refuses another volume at once.
+    pub fn found_empty(&self, now: Time) -> Option<bool> {
+        let is_refusal =
+            |it: &Report| matches!(it, Report::Failed(it) if it.cause == Cause::Occupied);
+        let is_writing = |pod: &Value| {
+            let started =
+                pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"].clone();
+            serde_json::from_value(started)
+                .is_ok_and(|it| now.seconds_since(it) >= MAX_REFUSAL_SECONDS)
+        };
+        match self.reports().next() {
+            Some(_) => Some(!self.reports().any(|it| is_refusal(&it))),
+            None => self.pods.iter().any(is_writing).then_some(true),
+        }
+    }
+
     /// Returns why the last attempt has failed, or why the current one does not start.
     pub fn problem(&self) -> Option<Failure> {
         let pod = self.pods.iter().rfind(|pod| pod["status"]["phase"] != "Running")?;
@@ -203,13 +232,15 @@ impl LiveMover {
         let end = read(&self.job).end?;
         let failed = |why: String| Report::Failed(Failure::new(Cause::Transient, why));
         Some(match end.state() {
-            HookState::Succeeded => {
-                self.reports().rfind(|it| matches!(it, Report::Copied(_))).unwrap_or(Report::Done)
-            }
+            HookState::Succeeded => self
+                .reports()
+                .rfind(|it| matches!(it, Report::Copied(_) | Report::Salvaged(_)))
+                .unwrap_or(Report::Done),
             HookState::TimedOut => {
                 let seconds =
                     self.job["spec"]["activeDeadlineSeconds"].as_i64().unwrap_or_default();
-                failed(format!("the mover did not finish within {}", duration(seconds)))
+                let why = format!("the mover did not finish within {}", duration(seconds));
+                Report::Failed(Failure::new(Cause::Timeout, why))
             }
             _ => self.problem().map_or_else(|| failed(end.message), Report::Failed),
         })

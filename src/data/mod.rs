@@ -5,6 +5,7 @@
 //! [`mover`]. The operator starts movers through [`Movers`], and [`cleanup`] removes what they leave.
 
 pub mod cleanup;
+pub mod deletable;
 pub mod dumps;
 pub mod gateway;
 pub mod generations;

@@ -17,7 +17,10 @@ use super::metrics::DataMetrics;
 use super::queue::{MAX_START, Queue};
 use super::report::{Cause, Failure, Report, hex};
 use super::ticket::{Access, KEY_BYTES, TicketKey};
+use super::volumes;
+use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::objects::disks::snapshot_lists::select;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::untyped::{self, api_kind};
 use crate::cluster::{Context, Error, Result};
@@ -52,6 +55,7 @@ pub struct Movers {
     pub(super) restic: Arc<Mutex<PathBuf>>,
     limit: usize,
     state: Arc<Mutex<State>>,
+    volumes: VolumeIndex,
 }
 
 #[derive(Default)]
@@ -59,6 +63,8 @@ struct State {
     queue: Queue,
     live: HashMap<String, LiveMover>,
     listed: Option<Instant>,
+    /// Whether each Job of a restore may use its volume, once that is decided.
+    admitted: HashMap<String, Result<(), Failure>>,
 }
 
 pub(super) fn random_hex(bytes: usize) -> Result<String> {
@@ -82,6 +88,22 @@ pub(super) async fn list(
     Ok(listed.map_err(|error| Error::other(format!("list {plural}"), error))?.unwrap_or_default())
 }
 
+/// Reads the Jobs with these labels and their Pods, by name.
+pub(super) async fn live_movers(ctx: &Context, labels: &str) -> Result<HashMap<String, LiveMover>> {
+    // Read the Jobs first, so that the Pod of a finished Job is finished too.
+    let jobs = list(ctx, "batch/v1", "Job", labels).await?;
+    let mut pods = list(ctx, "v1", "Pod", "").await?;
+    pods.sort_by_cached_key(|pod| pod["metadata"]["creationTimestamp"].to_string());
+    let mover = |job: Value| {
+        let metadata = &job["metadata"];
+        let owned =
+            |pod: &mut Value| pod["metadata"]["ownerReferences"][0]["uid"] == metadata["uid"];
+        let pods = pods.extract_if(.., owned).collect();
+        (metadata["name"].as_str().unwrap_or_default().to_owned(), LiveMover { job, pods })
+    };
+    Ok(jobs.into_iter().map(mover).collect())
+}
+
 impl Movers {
     pub fn new(
         ctx: Context,
@@ -91,7 +113,15 @@ impl Movers {
         restic: PathBuf,
     ) -> Self {
         let (settings, restic) = (Arc::new(settings), Arc::new(Mutex::new(restic)));
-        Self { ctx, store, settings, restic, limit: limit.into(), state: Arc::default() }
+        Self {
+            ctx,
+            store,
+            settings,
+            restic,
+            limit: limit.into(),
+            state: Arc::default(),
+            volumes: VolumeIndex::default(),
+        }
     }
 
     pub fn limit(&self) -> usize {
@@ -112,7 +142,12 @@ impl Movers {
     fn running(&self, state: &State) -> usize {
         let is_stuck =
             |it: &LiveMover| it.is_pending() && self.age(it) > MAX_START.as_secs() as i64;
-        state.live.values().filter(|it| !it.has_ended() && !is_stuck(it)).count()
+        let is_refused = |name: &str| state.admitted.get(name).is_some_and(Result::is_err);
+        state
+            .live
+            .iter()
+            .filter(|(name, it)| !it.has_ended() && !is_stuck(it) && !is_refused(name))
+            .count()
     }
 
     /// Lists the Jobs unless that was done a moment ago, and updates the metrics.
@@ -125,35 +160,75 @@ impl Movers {
         if state.listed.is_some_and(|at| at.elapsed() < MAX_AGE) {
             return Ok(state);
         }
-        // Read the Jobs first, so that the Pod of a finished Job is finished too.
-        let jobs = list(&self.ctx, "batch/v1", "Job", names::LABEL_MOVER).await?;
-        let mut pods = list(&self.ctx, "v1", "Pod", "").await?;
-        pods.sort_by_cached_key(|pod| pod["metadata"]["creationTimestamp"].to_string());
-        let mover = |job: Value| {
-            let metadata = &job["metadata"];
-            let owned =
-                |pod: &mut Value| pod["metadata"]["ownerReferences"][0]["uid"] == metadata["uid"];
-            let pods = pods.extract_if(.., owned).collect();
-            (metadata["name"].as_str().unwrap_or_default().to_owned(), LiveMover { job, pods })
-        };
-        (state.live, state.listed) = (jobs.into_iter().map(mover).collect(), Some(Instant::now()));
+        let live = live_movers(&self.ctx, names::LABEL_MOVER).await?;
+        state.admitted.retain(|name, _| live.contains_key(name));
+        (state.live, state.listed) = (live, Some(Instant::now()));
         let metrics = self.ctx.metrics.of::<DataMetrics>();
         metrics.running.set(self.running(&state) as i64);
         metrics.waiting.set(state.queue.waiting(Instant::now()) as i64);
         Ok(state)
     }
 
-    /// Returns the progress of a transfer, and queues it if it has no Job. It makes no request of its
-    /// own, so a thousand transfers can ask every second.
+    /// Returns the progress of a transfer, and queues it if it has no Job. It makes requests of its own
+    /// only while a Job waits for its volume, so a thousand transfers can ask every second.
     pub async fn poll(&self, transfer: &Transfer) -> Result<Progress> {
         let (name, mut state) = (transfer.name(), self.current().await?);
         if let Some(mover) = state.live.get(&name) {
             let running = || Progress::Running(mover.problem().map(|it| it.message));
-            return Ok(mover.result().map_or_else(running, Progress::Ended));
+            let progress = mover.result().map_or_else(running, Progress::Ended);
+            let waits = transfer.direction == Direction::Restore
+                && mover.is_pending()
+                && !mover.has_ended();
+            let mut admitted = state.admitted.get(&name).cloned();
+            drop(state);
+            if admitted.is_none() && waits {
+                admitted = self.admit(transfer).await?;
+                self.state.lock().await.admitted.extend(admitted.clone().map(|it| (name, it)));
+            }
+            return Ok(match admitted {
+                Some(Err(failure)) => Progress::Ended(Report::Failed(failure)),
+                _ => progress,
+            });
         }
         let free = self.limit.saturating_sub(self.running(&state));
         let is_turn = state.queue.ask(&name, transfer.rank, free, Instant::now());
         Ok(if is_turn { Progress::Turn } else { Progress::Queued })
+    }
+
+    /// Lets the Pod of a restore start, unless its volume shares its storage. With `WaitForFirstConsumer`,
+    /// the volume exists only after the Pod. Returns `None` until then.
+    async fn admit(&self, transfer: &Transfer) -> Result<Option<Result<(), Failure>>> {
+        let claim = volumes::claim_of(&transfer.name());
+        let (_, Some(live)) = volumes::claim_and_volume(&self.ctx, &claim).await? else {
+            return Ok(None);
+        };
+        let all = self.volumes.get(&self.ctx.client, &transfer.owner.uid).await?;
+        let (volume, original) =
+            (Volume::of(&live), &live["metadata"]["annotations"][volumes::ALIAS_OF]);
+        if let Some(other) = all.sharing(&volume).find(|other| original != *other) {
+            let why = format!(
+                "the volume shares its storage with PersistentVolume {other}, so nothing was written to it"
+            );
+            return Ok(Some(Err(Failure::new(Cause::Occupied, why))));
+        }
+        self.provide_secret(transfer).await.map(Some)
+    }
+
+    async fn provide_secret(&self, transfer: &Transfer) -> Result<Result<(), Failure>> {
+        let access =
+            if transfer.direction == Direction::Backup { Access::Append } else { Access::Read };
+        let data =
+            match self.credentials(&transfer.repository, access, transfer.timeout_seconds).await? {
+                Ok(data) => json!({ "stringData": data }),
+                Err(failure) => return Ok(Err(failure)),
+            };
+        let (client, secret) = (&self.ctx.client, transfer.object("v1", "Secret", data.clone()));
+        // The ticket in a Secret from before a restart may be about to expire.
+        match untyped::read(client, &secret).await? {
+            Some(old) => drop(untyped::patch(client, &old, data).await?),
+            None => untyped::create(client, &secret).await?,
+        }
+        Ok(Ok(()))
     }
 
     /// Like [`Movers::poll`], but also finds out why a Job does not start, and logs a failure.
@@ -208,24 +283,20 @@ impl Movers {
         placement: &Placement,
         shared: bool,
     ) -> Result<Result<(), Failure>> {
-        let client = &self.ctx.client;
-        let access =
-            if transfer.direction == Direction::Backup { Access::Append } else { Access::Read };
-        let data =
-            match self.credentials(&transfer.repository, access, transfer.timeout_seconds).await? {
-                Ok(data) => json!({ "stringData": data }),
-                Err(failure) => return Ok(Err(failure)),
-            };
-        let secret = transfer.object("v1", "Secret", data.clone());
-        // The ticket in a Secret from before a restart may be about to expire.
-        match untyped::read(client, &secret).await? {
-            Some(old) => drop(untyped::patch(client, &old, data).await?),
-            None => untyped::create(client, &secret).await?,
+        let provided = match transfer.direction {
+            // The Secret follows in `admit`. A missing key must fail before a volume is provisioned.
+            Direction::Restore => {
+                self.credentials(&transfer.repository, Access::Read, 0).await?.map(drop)
+            }
+            Direction::Backup | Direction::Check => self.provide_secret(transfer).await?,
+        };
+        if provided.is_err() {
+            return Ok(provided);
         }
         let job = transfer.job(&self.settings, args, placement, shared);
         // Hold the lock, so that no list from before the Job replaces this entry.
         let mut state = self.state.lock().await;
-        untyped::create(client, &job).await?;
+        untyped::create(&self.ctx.client, &job).await?;
         state.queue.remove(&transfer.name());
         state.live.insert(transfer.name(), LiveMover { job, pods: vec![] });
         Ok(Ok(()))

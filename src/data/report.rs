@@ -1,4 +1,5 @@
-//! What a mover reports in its termination message. It never contains the name of a tenant's file.
+//! What a mover reports in its termination message. It names a tenant's files only if a user has asked
+//! for the intact files of a damaged copy.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,8 +14,21 @@ pub enum Report {
     Copied(CopyContent),
     /// The task has succeeded. A restored volume was also checked.
     Done,
+    /// The volume was filled with everything that is intact.
+    Salvaged(LostFiles),
     Failed(Failure),
 }
+
+/// The files and directories that a restore has left out, because they are damaged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostFiles {
+    pub count: i64,
+    /// As many names as fit into a termination message. [`LOST_FILES`] has all.
+    pub first: Vec<String>,
+}
+
+/// The file in the root of a salvaged volume that lists what is missing.
+pub const LOST_FILES: &str = "REPRIEVE-LOST-FILES.txt";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
@@ -29,6 +43,10 @@ pub enum Cause {
     Permanent,
     /// The repository is damaged.
     Damage,
+    /// The volume to fill has other files, or shares its storage. Nothing was written.
+    Occupied,
+    /// The Job has reached its deadline.
+    Timeout,
 }
 
 impl Failure {

@@ -6,6 +6,7 @@
 use serde_json::{Value, json};
 
 use super::job::{PREFIX, Transfer};
+use super::report::LostFiles;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::{RETAIN, merge};
 use crate::cluster::objects::untyped;
@@ -18,6 +19,48 @@ use crate::store::CataloguedSnapshot;
 
 /// The annotation on a filled volume with the UID of the PVC that it was provisioned for.
 pub(super) const FILLED_FOR: &str = "reprieve.dev/filled-for";
+/// The annotation on a filled volume with the name of its transfer and the files that it lacks.
+pub(super) const FILLED_BY: &str = "reprieve.dev/filled-by";
+/// The annotation on an alias with the name of the tenant's PersistentVolume.
+pub(super) const ALIAS_OF: &str = "reprieve.dev/alias-of";
+
+/// A volume that a mover has filled and checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Filled {
+    pub volume: String,
+    pub lost: LostFiles,
+}
+
+fn filled_by(transfer: &Transfer, lost: &LostFiles) -> String {
+    json!([transfer.name(), lost]).to_string()
+}
+
+/// Returns the result if this transfer has filled the volume.
+pub fn filled(volume: &Value, transfer: &Transfer) -> Option<Filled> {
+    let text = volume["metadata"]["annotations"][FILLED_BY].as_str()?;
+    let (by, lost): (String, LostFiles) = serde_json::from_str(text).ok()?;
+    let volume = volume["metadata"]["name"].as_str()?.to_owned();
+    (by == transfer.name()).then_some(Filled { volume, lost })
+}
+
+/// Records on the tenant's volume that this transfer has filled it through an alias.
+pub async fn mark_filled(
+    ctx: &Context,
+    transfer: &Transfer,
+    volume: &Value,
+    lost: &LostFiles,
+) -> Result<()> {
+    let patch =
+        json!({ "metadata": { "annotations": { (FILLED_BY): filled_by(transfer, lost) } } });
+    untyped::patch(&ctx.client, volume, patch).await.map(drop)
+}
+
+/// Whether the transfer has a PVC, and so has begun.
+pub async fn has_begun(ctx: &Context, transfer: &Transfer) -> Result<bool> {
+    let name = transfer.name();
+    let claim = untyped::get(&ctx.client, "PersistentVolumeClaim", Some(DATA_NAMESPACE), &name);
+    Ok(claim.await?.is_some())
+}
 
 pub async fn volume(ctx: &Context, name: &str) -> Result<Option<Value>> {
     untyped::get(&ctx.client, "PersistentVolume", None, name).await
@@ -98,10 +141,14 @@ pub async fn has_read_clone(ctx: &Context, transfer: &Transfer) -> Result<bool> 
     else {
         return Ok(false);
     };
+    Ok(is_new_for(&volume, &claim))
+}
+
+/// Whether a provisioner has created the volume since the PVC, which is bound to it, was created.
+pub(super) fn is_new_for(volume: &Value, claim: &Value) -> bool {
     let created = |object: &Value| object["metadata"]["creationTimestamp"].to_string();
-    let is_provisioned =
-        volume["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"].is_string();
-    Ok(is_provisioned && created(&volume) >= created(&claim))
+    volume["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"].is_string()
+        && created(volume) >= created(claim)
 }
 
 /// Provides the tenant's volume `source` itself.
@@ -113,9 +160,10 @@ pub async fn provide_alias(ctx: &Context, transfer: &Transfer, source: &Value) -
     spec["volumeAttributesClassName"] = Value::Null;
     let mut claim = claim(transfer, &json!(""), &spec["accessModes"], &spec["capacity"]["storage"]);
     claim["spec"]["volumeName"] = json!(name);
+    let metadata = json!({ "annotations": { (ALIAS_OF): source["metadata"]["name"] } });
     untyped::create(
         &ctx.client,
-        &transfer.object("v1", "PersistentVolume", json!({ "spec": spec })),
+        &transfer.object("v1", "PersistentVolume", json!({ "metadata": metadata, "spec": spec })),
     )
     .await?;
     untyped::create(&ctx.client, &claim).await
@@ -132,23 +180,24 @@ pub async fn provide_empty(
     let mut claim =
         claim(transfer, &spec["storageClassName"], &writable(&spec["accessModes"]), size);
     claim["spec"]["volumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
+    claim["spec"]["selector"] = spec["selector"].clone();
     untyped::create(&ctx.client, &claim).await
 }
 
-/// Returns the volume that was filled and handed over, and that no PVC has taken yet.
-pub async fn handed_over(ctx: &Context, transfer: &Transfer) -> Result<Option<String>> {
+/// Returns the volume that was filled and handed over, and that no other PVC has taken.
+pub async fn handed_over(ctx: &Context, transfer: &Transfer) -> Result<Option<Filled>> {
     let (_, volume) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?;
     let is_reserved = |volume: &Value| {
         let (reference, (namespace, name)) =
             (&volume["spec"]["claimRef"], split_claim(&transfer.subject));
         reference["namespace"] == namespace
             && reference["name"] == name
-            && reference["uid"].is_null()
+            && (reference["uid"].is_null() || volume["status"]["phase"] != "Released")
     };
-    Ok(volume.filter(is_reserved).and_then(|it| it["metadata"]["name"].as_str().map(str::to_owned)))
+    Ok(volume.filter(is_reserved).and_then(|it| filled(&it, transfer)))
 }
 
-/// Reserves the filled volume for the tenant's PVC `wanted`, and returns its name. That takes one
+/// Reserves the filled volume for the tenant's PVC `wanted`. That takes one
 /// write, so the volume is never released and keeps its reclaim policy. A `temporary` volume is
 /// deleted with its PVC, whatever its class says.
 pub async fn hand_over(
@@ -156,7 +205,8 @@ pub async fn hand_over(
     transfer: &Transfer,
     wanted: &Value,
     temporary: bool,
-) -> Result<Option<String>> {
+    lost: &LostFiles,
+) -> Result<Option<Filled>> {
     let (Some(claim), Some(volume)) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?
     else {
         return Ok(None);
@@ -171,13 +221,12 @@ pub async fn hand_over(
     let reference =
         json!({ "namespace": namespace, "name": name, "uid": null, "resourceVersion": null });
     let mut patch = json!({
-        "metadata": { "annotations": { (FILLED_FOR): uid } },
+        "metadata": { "annotations": { (FILLED_FOR): uid, (FILLED_BY): filled_by(transfer, lost) } },
         "spec": { "claimRef": reference, "accessModes": wanted["spec"]["accessModes"] },
     });
     merge(&mut patch["metadata"], transfer.owner.marks(names::LABEL_MOVER));
     if temporary && is_provisioned_for(&volume, uid) {
         patch["spec"]["persistentVolumeReclaimPolicy"] = json!("Delete");
     }
-    untyped::patch(&ctx.client, &volume, patch).await?;
-    Ok(volume["metadata"]["name"].as_str().map(str::to_owned))
+    Ok(filled(&untyped::patch(&ctx.client, &volume, patch).await?, transfer))
 }

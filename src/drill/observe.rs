@@ -15,7 +15,7 @@ use crate::kinds::{
     Backup, ConditionType, Conditions, DrillStage, DrillStrategy, DrilledArchive, NamespaceRef,
     Reason, Restore, RestoreDrill, Time, names,
 };
-use crate::store::{Store, StoreError};
+use crate::store::{CatalogueEntry, Store, StoreError};
 
 /// Reads the drill and the related state. Returns `None` if the drill does not exist.
 pub async fn observe(ctx: &Context, store: &Store, name: &str, now: Time) -> Result<Option<Facts>> {
@@ -115,7 +115,7 @@ async fn with_ids(
     for id in ids {
         let mut entries = store.backups_of(id).await.map_err(sample_error)?;
         let oldest = entries.first().map(|entry| entry.time);
-        entries.retain(|entry| at.is_none_or(|at| entry.time <= at));
+        entries = Vec::from_iter(CatalogueEntry::newest(entries.iter(), at).cloned());
         if entries.is_empty() {
             let why = match oldest {
                 Some(oldest) => format!(

@@ -164,6 +164,7 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
             run_hooks: None,
             data: (spec.data || spec.keep_seconds.is_some()).then_some(data),
             rollback: None,
+            volume: None,
             cancel: false,
         },
         status: None,

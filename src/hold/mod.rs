@@ -6,5 +6,6 @@
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub(crate) mod read;
+pub mod volumes;
 pub mod workload;
 pub(crate) mod write;

@@ -101,6 +101,8 @@ pub struct Claim {
 pub enum Disk {
     /// The PVC was never bound, so it has no data to lose.
     Unbound,
+    /// The PVC has no volume yet, and its data is in its data source.
+    Awaited,
     /// The volume is missing or bound to another PVC, so it cannot be retained.
     Lost,
     Volume(Box<HeldObject>),
@@ -118,7 +120,7 @@ impl Claim {
     pub(crate) fn volume(&self) -> Option<&HeldObject> {
         match &self.disk {
             Disk::Volume(volume) => Some(volume),
-            Disk::Unbound | Disk::Lost => None,
+            Disk::Unbound | Disk::Awaited | Disk::Lost => None,
         }
     }
 
@@ -130,7 +132,7 @@ impl Claim {
     /// volume to a snapshot, because the volume has the latest data.
     pub(crate) fn protection(&self) -> Option<VolumeProtection> {
         let (protection, snapshot) = match (&self.disk, &self.snapshot) {
-            (Disk::Unbound, _) => return None,
+            (Disk::Unbound | Disk::Awaited, _) => return None,
             (Disk::Volume(volume), _) if !volume.is_terminating() => {
                 (Protection::RetainedDisk, None)
             }
@@ -146,7 +148,7 @@ impl Claim {
 }
 
 /// One write to a held object.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edit {
     /// The URL path of the object's kind in its namespace.
     pub collection: String,

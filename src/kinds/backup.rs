@@ -1,12 +1,13 @@
 //! The Backup kind: one backup of one Site.
 
-use kube::{CustomResource, KubeSchema};
+use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Condition, ConditionType, Conditions};
 use super::data::BackupData;
 use super::hook::HookStatus;
+use super::names;
 use super::nullable;
 use super::reason::released::Reason;
 use super::restore::restore_site_command;
@@ -134,6 +135,23 @@ impl Backup {
         self.status.as_ref().is_some_and(|s| s.conditions.is_true(ConditionType::Verified))
     }
 
+    /// Returns whether the Backup is in the catalogue without the data of some PVCs or dumps.
+    pub fn is_partial(&self) -> bool {
+        self.status.as_ref().is_some_and(BackupStatus::is_partial)
+    }
+
+    /// Returns whether the Backup saves a state that is being repaired.
+    pub fn is_safety(&self) -> bool {
+        self.spec.purpose == BackupPurpose::Manual
+            && self.labels().get(names::LABEL_SAFETY).is_some_and(|value| value == "true")
+    }
+
+    /// Returns the only PVCs whose data a safety Backup saves, if it is limited to some.
+    pub fn safety_of(&self) -> Option<Vec<&str>> {
+        let claims = self.annotations().get(names::ANNOTATION_SAFETY_OF);
+        claims.filter(|_| self.is_safety()).map(|claims| claims.split(',').collect())
+    }
+
     /// Returns why a Backup that was once verified cannot be restored any more.
     pub fn damage(&self) -> Option<&str> {
         let verified = self.status.as_ref()?.conditions.get(ConditionType::Verified)?;
@@ -148,6 +166,23 @@ impl Backup {
 }
 
 impl BackupStatus {
+    /// Returns whether the Backup has failed because of its snapshots or copies.
+    pub fn lacks_data(&self) -> bool {
+        let reasons = [
+            Reason::SnapshotFailed,
+            Reason::SnapshotUnsupported,
+            Reason::DataIncomplete,
+            Reason::DataUnsupported,
+        ];
+        let stalled = self.conditions.get(ConditionType::Stalled);
+        stalled.is_some_and(|it| reasons.map(Reason::as_str).contains(&it.reason.as_str()))
+    }
+
+    /// Returns whether the Backup is in the catalogue without the data of some PVCs or dumps.
+    pub fn is_partial(&self) -> bool {
+        self.lacks_data() && self.location.is_some()
+    }
+
     /// Returns whether a hook, a snapshot or a copy has started.
     pub fn has_started(&self) -> bool {
         !self.hooks.is_empty()

@@ -41,7 +41,7 @@ conditions! {
     "Site" {
         Ready: Ready OwnerGone DiskMissing Progressing DuplicateId PolicyNotFound AccountChanged
             NamespaceNotAdoptable NamespaceTerminating NamespaceLost AwaitingRestore StoreUnavailable
-            PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped;
+            PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped [ClaimTerminating];
         BackupScheduled: Scheduled Suspended InvalidSchedule EntityNotActive ClocksDisagree BackupFailed;
         BackupCurrent: BackupCurrent BackupOverdue NoSchedule;
         LossDetected: ObjectsLost VolumeLost RestoreIncomplete;
@@ -50,7 +50,7 @@ conditions! {
         ContactsValid: ContactsValid InvalidContact;
         Reconciling: Progressing StoreUnavailable;
         Stalled: DiskMissing DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
-            NamespaceLost;
+            NamespaceLost [ClaimTerminating];
     }
     "App" {
         Ready: Ready Progressing ObjectsNotReady InvalidManifest ApplyFailed Forbidden NotOwned
@@ -113,11 +113,11 @@ conditions! {
             StillTerminating CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser
             NothingToRestore SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots
             AwaitingConfirmation RollingBack RolledBack RollbackRefused RollbackReverted FillingVolumes
-            BackingUp DryRun DryRunFailed;
+            BackingUp DryRun DryRunFailed [VolumeRestored];
         Verified: Verified Progressing Restoring StoreUnavailable DiscoveryFailed StillTerminating
             CreateFailed WaitingForReady HookRunning PartiallyFailed CancelledByUser NothingToRestore
             SeveralBackups TimeNotCome ArchiveInvalid WaitingForSnapshots AwaitingConfirmation RollingBack
-            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp;
+            RolledBack RollbackRefused RollbackReverted FillingVolumes BackingUp [VolumeRestored];
         Reconciling: Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
             StillTerminating CreateFailed WaitingForReady HookRunning WaitingForSnapshots
             AwaitingConfirmation RollingBack FillingVolumes BackingUp;

@@ -31,7 +31,8 @@ pub struct BackupData {
 pub struct DataCopy {
     /// The PVC as `namespace/name`, or the file name of the dump.
     pub name: String,
-    /// The PersistentVolume of the PVC. Unset for a dump.
+    /// The PersistentVolume of the PVC, or the data source that a pending PVC waits for. Unset for a
+    /// dump.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
     /// The state of the copy: `Pending`, `Stored`, `Skipped` or `Failed`.
@@ -73,7 +74,7 @@ pub enum CopyState {
     Stored,
     /// A backup for a DeletionRequest could not copy the data. The volume is retained instead.
     Skipped,
-    /// The data could not be copied, so the Backup has failed.
+    /// The data could not be copied, so the Backup is not verified.
     Failed,
 }
 

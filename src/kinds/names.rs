@@ -86,6 +86,19 @@ pub const ANNOTATION_START_EMPTY: &str = "reprieve.dev/start-empty";
 /// Annotation on a PVC: the names of the PersistentVolumes that its current volume replaces, separated
 /// by commas. A restore accepts such a PVC in place of the one in the backup.
 pub const ANNOTATION_REPLACES_VOLUME: &str = "reprieve.dev/replaces-volume";
+/// Annotation on a restored PVC: the source and the time of its data, as JSON.
+pub const ANNOTATION_RESTORED_FROM: &str = "reprieve.dev/restored-from";
+/// Annotation on a PersistentVolume that a restore has created again: the backup that recorded it.
+pub const ANNOTATION_RECREATED_FROM: &str = "reprieve.dev/recreated-from";
+/// Annotation on a PersistentVolume that a restore has passed over: the UID in its `claimRef` at that time.
+/// Until it is bound again, a restore uses it only with `spec.data.from: Volume`.
+pub const ANNOTATION_REPLACED_FOR: &str = "reprieve.dev/replaced-for";
+/// Label on a Backup of a state that is being repaired. Its value is `true`. A Restore uses such a
+/// backup only if you name it or its exact time.
+pub const LABEL_SAFETY: &str = "reprieve.dev/safety-backup";
+/// Annotation on a safety Backup that runs during a restore: the only PVCs whose data it saves, as
+/// `namespace/name` and separated by commas.
+pub const ANNOTATION_SAFETY_OF: &str = "reprieve.dev/safety-of";
 /// Annotation on a Backup that releases held backups of the same site: their names, separated by
 /// commas. The operator removes it afterwards.
 pub const ANNOTATION_RELEASE: &str = "reprieve.dev/release";

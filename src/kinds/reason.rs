@@ -895,4 +895,29 @@ reasons! {
 
     // Every new reason belongs below this line.
     @added
+    /// A PVC is being deleted. Its volume is retained, but its Pods cannot start again.
+    ClaimTerminating: Some(
+        "To keep the data, run the command in the message, which recreates the PVC with the same \
+         volume. If the deletion is intended, stop the Pods that use the PVC."
+    ),
+    /// A restored PVC has a volume that may have been written after the backup, so its data can be
+    /// newer than the restored objects.
+    VolumeNewer: Some(
+        "No action is needed if you want the latest data. For the data of the backup, run `kubectl \
+         reprieve rollback`."
+    ),
+    /// A controller would get a newer volume together with older objects, and no snapshot or copy of
+    /// that volume could be taken first.
+    NoSafetyBackup: Some(
+        "Add a VolumeSnapshotClass or set the chart value `data.enabled`, then restore again. If you \
+         have saved the data yourself, add `--skip-safety-backup`."
+    ),
+    /// A PVC was restored without the files that are damaged in the backup store.
+    FilesLost: Some("The file `REPRIEVE-LOST-FILES.txt` on the volume lists them."),
+    /// The backup lacks the current data of some PVCs or dumps.
+    PartialBackup: Some("Check the time of each PVC's data in `status.volumes`."),
+    /// A Job or Pod had not finished at the time of the backup, so it runs again.
+    RunsAgain: Some("To skip it, list it in the Restore's `spec.exclude`."),
+    /// The data of a PVC was restored into a new PVC.
+    VolumeRestored: None,
 }

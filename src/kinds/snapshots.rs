@@ -33,13 +33,14 @@ pub struct SiteData {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub store: bool,
-    /// What to do if `store` is on and a PVC is in use but cannot have a CSI snapshot. `Fail` fails the
-    /// backup. `Live` reads the volume while it is being written, which is not safe for a database.
+    /// What to do if `store` is on and a PVC is in use but cannot have a CSI snapshot. `Fail` leaves
+    /// its data out, so that the backup is partial and not verified. `Live` reads the volume while it is being written, which is not safe for a database.
     /// Defaults to `Fail`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub without_snapshot: Option<WithoutSnapshot>,
     /// How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
-    /// 21600 (6 hours).
+    /// 21600 (6 hours), or to one second for each 5 MiB of the volume's capacity if that is longer. The
+    /// next backup continues a copy that has timed out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 172_800))]
     pub copy_timeout_seconds: Option<i64>,

@@ -100,6 +100,7 @@ async fn list_objects(session: &Session, id: Option<&str>) -> Result<Exit> {
         let status = backup.status.clone().unwrap_or_default();
         let verified = match (backup.is_verified(), status.completion_time) {
             (true, Some(time)) => session.reader.ago(time),
+            _ if backup.is_partial() => "no, partial".to_owned(),
             _ => "no".to_owned(),
         };
         let kept = backup.spec.keep_until_time.map(|time| session.reader.time(time));

@@ -73,7 +73,11 @@ pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exi
     };
     let report = status.report.clone().unwrap_or_default();
     if !print_value(&status)? {
-        show!("{}", report::preview(&report, &session.reader));
+        show!(
+            "{}{}",
+            report::volumes(&status.volumes, &session.reader),
+            report::preview(&report, &session.reader)
+        );
         for it in status.failures.iter().chain(&status.notices) {
             say!(
                 "{}",

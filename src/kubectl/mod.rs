@@ -22,6 +22,7 @@ mod output;
 mod request;
 mod restore;
 mod restore_object;
+mod restore_volume;
 mod rollback;
 mod session;
 mod status;
@@ -107,6 +108,10 @@ enum Command {
     /// Stops the workloads that use the volumes, keeps the current volumes, binds the restored ones
     /// and starts the workloads again.
     Rollback(rollback::Args),
+    /// Restore the data of a PVC, or some of its files, into a new PVC beside it.
+    ///
+    /// The Site keeps running, and its PVC is not changed.
+    RestoreVolume(restore_volume::Args),
     /// Back up Sites now, or list, inspect and release Backups.
     Backup(backup::BackupArgs),
     /// Run a restore drill to test that backups can be restored.
@@ -224,6 +229,9 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
         Command::Explain(args) => explain::explain(&session().await?, args).await,
         Command::Restore(args) => restore::restore(&session().await?, args).await,
         Command::Inspect(args) => inspect::inspect(&session().await?, args).await,
+        Command::RestoreVolume(args) => {
+            restore_volume::restore_volume(&session().await?, args).await
+        }
         Command::Rollback(args) => rollback::rollback(&session().await?, args).await,
         Command::Backup(args) => backup::backup(&session().await?, args).await,
         Command::Drill(args) => drill::drill(&session().await?, args).await,

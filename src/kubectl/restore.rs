@@ -14,6 +14,8 @@ use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::view::advice::with_flags;
 use super::view::overview::progress;
+use super::view::reader::Reader;
+use super::view::report;
 use super::{Exit, dry_run, kinds};
 use crate::cli::terminal::is_interactive;
 use crate::cli::times;
@@ -78,9 +80,14 @@ pub struct Args {
     /// Also restore Sites that a DeletionRequest has purged.
     #[arg(long)]
     include_purged: bool,
-    /// Restore even if the data of a PVC is lost. The PVC is created empty.
+    /// Restore even if the data of a PVC is lost. A damaged copy gives its intact files, and a PVC without
+    /// any source is created empty.
     #[arg(long)]
     accept_data_loss: bool,
+    /// Let a third-party controller have a volume that is newer than the backup without saving it first. The
+    /// controller may overwrite the newer data.
+    #[arg(long)]
+    skip_safety_backup: bool,
     /// Whether to run the `afterRestore` hooks. By default they run unless --object is given.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     run_hooks: Option<bool>,
@@ -110,7 +117,7 @@ pub struct DataArgs {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum, serde::Serialize)]
 enum DataFrom {
-    /// The volumes that the backup names. No other cluster may be using them.
+    /// The existing volumes, as they are. No other cluster may be using them.
     Volume,
     /// The CSI snapshots of the backup.
     Snapshot,
@@ -171,6 +178,9 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
     });
     if args.load_dumps {
         restore["spec"]["data"]["loadDumps"] = json!(true);
+    }
+    if args.skip_safety_backup {
+        restore["spec"]["data"]["skipSafetyBackup"] = json!(true);
     }
     if !args.object.is_empty() {
         restore["spec"]["include"] = json!(selectors(&args.object)?);
@@ -245,14 +255,14 @@ pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
             say!("{}  {printed}", reader.clock());
         }
         if live.has_ended() {
-            return Ok(report_result(&live));
+            return Ok(report_result(&live, &reader));
         }
     }
 }
 
-pub fn report_result(restore: &Restore) -> Exit {
+pub fn report_result(restore: &Restore, reader: &Reader) -> Exit {
     let status = restore.status.clone().unwrap_or_default();
-    show!("{}", describe_result(&status));
+    show!("{}{}", report::volumes(&status.volumes, reader), describe_result(&status));
     if status.conditions.is_true(ConditionType::Succeeded) {
         Exit::Success
     } else {

@@ -12,7 +12,13 @@ use crate::kinds::format::quoted;
 pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Restore> {
     let (restore, operation): (Restore, _) = (serde_json::from_value(restore)?, "create a Restore");
     let safeguards = |it: &Restore| {
-        (it.spec.data.clone(), it.spec.rollback.clone(), it.spec.dry_run, it.spec.revert)
+        (
+            it.spec.data.clone(),
+            it.spec.rollback.clone(),
+            it.spec.volume.clone(),
+            it.spec.dry_run,
+            it.spec.revert,
+        )
     };
     if safeguards(&restore) != Default::default() {
         let params = PostParams { dry_run: true, ..PostParams::default() };

@@ -15,6 +15,7 @@ use super::view::reader::Reader;
 use super::{Exit, Interrupted, kinds};
 use crate::cli::terminal::{Interrupt, confirm, is_interactive};
 use crate::cli::times;
+use crate::kinds::ClaimSource;
 use crate::kinds::format::quoted;
 use crate::kinds::{
     Backup, Consistency, Restore, RollbackStage, RollbackStatus, RollbackVolume, TargetKind, Time,
@@ -35,11 +36,14 @@ pub struct Args {
     /// Use this Backup.
     #[arg(long, value_name = "NAME", conflicts_with = "at", value_parser = kinds::name::<Backup>)]
     backup: Option<String>,
-    /// Roll back only this PVC. Can be repeated. Default: every PVC that has a snapshot.
+    /// Roll back only this PVC. Can be repeated. Default: every PVC that has a snapshot or a copy.
     #[arg(long, value_name = "NAMESPACE/NAME", value_parser = claim)]
     claim: Vec<String>,
     #[command(flatten)]
     data: DataArgs,
+    /// If a copy in the backup store is damaged, use its intact files.
+    #[arg(long)]
+    accept_data_loss: bool,
     /// Bind the volumes that this earlier rollback has kept.
     #[arg(long, value_name = "RESTORE", conflicts_with_all = ["id", "at", "backup", "claim", "from", "storage_class"])]
     undo: Option<String>,
@@ -54,7 +58,7 @@ pub struct Args {
     no_wait: bool,
 }
 
-fn claim(text: &str) -> Result<String> {
+pub fn claim(text: &str) -> Result<String> {
     match text.split_once('/') {
         Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() => Ok(text.to_owned()),
         _ => bail!("expected NAMESPACE/NAME, such as acme/data-db-0"),
@@ -99,10 +103,16 @@ pub async fn rollback(session: &Session, args: &Args) -> Result<Exit> {
     Ok(exit)
 }
 
-async fn spec(session: &Session, args: &Args) -> Result<Value> {
-    let id = &kinds::id(session, TargetKind::Site, args.id.as_deref().unwrap_or_default()).await?;
-    let source = match &args.backup {
-        None => json!({ "sites": { "ids": [id], "atTime": args.at } }),
+/// Returns the `spec.source` for one backup of a Site.
+pub async fn source(
+    session: &Session,
+    id: &str,
+    backup: Option<&String>,
+    at: Option<Time>,
+) -> Result<Value> {
+    let id = &kinds::id(session, TargetKind::Site, id).await?;
+    Ok(match backup {
+        None => json!({ "sites": { "ids": [id], "atTime": at } }),
         Some(name) => {
             let Some(backup) =
                 with_operation(session.all::<Backup>().get_opt(name).await, "read the Backup")?
@@ -122,9 +132,17 @@ async fn spec(session: &Session, args: &Args) -> Result<Value> {
             }
             json!({ "backupRefs": [{ "name": name }] })
         }
-    };
+    })
+}
+
+async fn spec(session: &Session, args: &Args) -> Result<Value> {
+    let source =
+        source(session, args.id.as_deref().unwrap_or_default(), args.backup.as_ref(), args.at)
+            .await?;
     let claims: Vec<Value> = args.claim.iter().map(|claim| json!({ "claim": claim })).collect();
-    Ok(json!({ "source": source, "data": args.data.spec()?, "rollback": { "claims": claims } }))
+    Ok(
+        json!({ "source": source, "data": args.data.spec()?, "acceptDataLoss": args.accept_data_loss, "rollback": { "claims": claims } }),
+    )
 }
 
 async fn undo_spec(session: &Session, name: &str) -> Result<Value> {
@@ -154,7 +172,7 @@ async fn review(session: &Session, name: &str, args: &Args) -> Result<Option<Exi
         })
         .await?;
     if live.has_ended() {
-        return Ok(Some(report_result(&live)));
+        return Ok(Some(report_result(&live, &session.reader)));
     }
     let Some(plan) = plan_of(&live) else {
         bail!("timed out waiting for the plan. Check `kubectl reprieve doctor`");
@@ -194,22 +212,28 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
             Some(Consistency::Stopped) => " (workloads stopped)",
             Some(Consistency::Quiesced) => " (quiesced)",
             Some(Consistency::Snapshot) => " (crash-consistent)",
-            Some(Consistency::Live) | None => "",
+            Some(Consistency::Live) => " (read while in use)",
+            None => "",
         };
-        let taken =
-            it.snapshot_time.map(|time| format!(", {}", reader.time(time))).unwrap_or_default();
-        let gets = match &it.volume {
-            Some(volume) => format!("volume {volume}"),
-            None => format!("snapshot of backup {}{taken}{state}", plan.backup),
+        let time = it.data.as_ref().and_then(|data| data.time).or(it.snapshot_time);
+        let taken = time.map(|time| format!(", {}", reader.time(time))).unwrap_or_default();
+        let gets = match (&it.volume, it.data.as_ref().map(|data| data.source)) {
+            (Some(volume), _) => format!("volume {volume}{taken}"),
+            (None, Some(ClaimSource::Store)) => {
+                format!("copy of backup {}{taken}{state}", plan.backup)
+            }
+            (None, _) => format!("snapshot of backup {}{taken}{state}", plan.backup),
         };
         vec![it.claim.clone(), gets, it.kept_volume.clone().unwrap_or_else(|| "none".to_owned())]
     };
     let table =
         reader.table(&["PVC", "GETS", "KEPT VOLUME"], plan.volumes.iter().map(row).collect());
+    let note = |it: &RollbackVolume| Some(format!("{}: {}\n", it.claim, it.data.as_ref()?.message));
+    let notes: String = plan.volumes.iter().filter_map(note).collect();
     let stopped =
         if plan.workloads.is_empty() { "none".to_owned() } else { plan.workloads.join(", ") };
     format!(
-        "Rollback of Site {} (ID {})\n\n{table}\nWorkloads that stop and start again: {stopped}\n\
+        "Rollback of Site {} (ID {})\n\n{table}\n{notes}\nWorkloads that stop and start again: {stopped}\n\
          The current data stays on the kept volumes, so the rollback can be undone.\n",
         plan.site,
         quoted(&plan.site_id, 60)

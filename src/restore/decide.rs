@@ -8,11 +8,13 @@ use super::job::{SitePhase, SiteReport};
 use super::source::selection::SourceError;
 use super::source::{self, Facts, RestoreScope};
 use crate::cluster::EventRecord;
+use crate::kinds::ClaimResult;
 use crate::kinds::format::counted;
 use crate::kinds::{
     Condition, ConditionStatus, ConditionType, Conditions, EstimateBasis, ObjectCounts, Reason,
     RestoreFailure, RestoreStatus, SiteCounts, StageEstimate, Time,
 };
+use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
@@ -28,6 +30,9 @@ pub struct Decision {
     /// When to reconcile again. `None` if the Restore has ended.
     pub requeue: Option<Duration>,
 }
+
+const MAX_VOLUMES: usize = 1000;
+const MAX_DESCRIBED_VOLUMES: usize = 100;
 
 /// The requeue interval while the source is not available, such as a request that is still
 /// deleting.
@@ -71,6 +76,7 @@ pub fn report(
         verified_sites: old.verified_sites.clone(),
         drill_hooks: old.drill_hooks.clone(),
         notices: source::notices(facts),
+        volumes: volumes(&old, sites),
         ..Default::default()
     };
     let mut counts = SiteCounts { total: len(sites), ..Default::default() };
@@ -207,6 +213,25 @@ pub fn report(
     Decision { status, events: notes, requeue: (!ended).then_some(SITE_RETRY) }
 }
 
+/// Lists the data of the PVCs. After a restart, only the old status has those of the finished sites.
+fn volumes(old: &RestoreStatus, sites: &[SiteReport]) -> Vec<ClaimResult> {
+    let all = old.volumes.iter().chain(sites.iter().flat_map(|site| &site.volumes));
+    let by_claim: BTreeMap<&String, &ClaimResult> = all.map(|it| (&it.claim, it)).collect();
+    limited(by_claim.into_values())
+}
+
+/// Keeps `status.volumes` within its limits. Lost files come first, and only the first entries keep their
+/// messages.
+pub fn limited<'a>(volumes: impl IntoIterator<Item = &'a ClaimResult>) -> Vec<ClaimResult> {
+    let mut all: Vec<&ClaimResult> = volumes.into_iter().collect();
+    all.sort_by_key(|it| it.lost_files == 0);
+    let shorten = |(at, it): (usize, &ClaimResult)| match at < MAX_DESCRIBED_VOLUMES {
+        true => it.clone(),
+        false => ClaimResult { message: String::new(), ..it.clone() },
+    };
+    all.into_iter().take(MAX_VOLUMES).enumerate().map(shorten).collect()
+}
+
 fn set_estimate(
     status: &mut RestoreStatus,
     old: &RestoreStatus,
@@ -258,7 +283,7 @@ fn set_estimate(
 }
 
 fn is_missing_volume(notice: &&RestoreFailure) -> bool {
-    notice.reason == Reason::DiskMissing.as_str()
+    [Reason::DiskMissing, Reason::FilesLost].map(Reason::as_str).contains(&notice.reason.as_str())
 }
 
 /// Truncates a list to the status limit. Missing volumes come first. Each site then gets its first

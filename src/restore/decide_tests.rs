@@ -51,6 +51,7 @@ fn notices_survive_a_restart() {
     let site_report = SiteReport {
         name: "s0".into(),
         phase: SitePhase::Restoring(None),
+        volumes: vec![],
         total: 4,
         done: 4,
         notices: vec![],
@@ -90,7 +91,7 @@ fn restores_only_purged_entities_of_an_ended_request() {
 }
 
 fn site_report(name: &str, phase: SitePhase) -> SiteReport {
-    SiteReport { name: name.into(), phase, total: 4, done: 4, notices: vec![] }
+    SiteReport { name: name.into(), phase, total: 4, done: 4, notices: vec![], volumes: vec![] }
 }
 
 fn verified(name: &str) -> SitePhase {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::kinds::ClaimResult;
 use crate::kinds::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, VerifiedSite};
 use crate::store::{CataloguedApp, Identity};
 
@@ -60,6 +61,7 @@ pub struct SiteReport {
     pub total: i64,
     pub done: i64,
     pub notices: Vec<RestoreFailure>,
+    pub volumes: Vec<ClaimResult>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 //! [`rollback`], which replaces PVCs and keeps their volumes, and a [`site::revert`] of named objects.
 
 mod archive;
+mod backups;
 mod decide;
 mod dry_run;
 mod estimate;
@@ -14,6 +15,7 @@ mod history;
 mod job;
 mod memory_budget;
 pub(crate) mod metrics;
+mod new_claim;
 mod objects;
 mod observe;
 mod orphans;
@@ -23,6 +25,8 @@ mod rollback;
 mod scheduler;
 mod site;
 mod source;
+/// Public for the seeded test in `tests/volumes`.
+pub mod volume;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,7 +36,8 @@ use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 use tokio::sync::watch;
 
-use self::objects::ReservedVolumes;
+use self::volume::facts::Options;
+use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::{Context, Result, Shutdown, controller, drive, write_status};
 use crate::data::{self, Movers};
 use crate::kinds::{ConditionType, Conditions, Restore, RestoreSpec, Time};
@@ -68,8 +73,14 @@ pub async fn run(ctx: Context, store: Store, movers: Option<Movers>, down: Shutd
     let restores: Api<DeserializeGuard<Restore>> = Api::all(ctx.client.clone());
     let controller = controller(restores);
     let seen = controller.store();
-    let reconciler =
-        Reconciler { ctx: ctx.clone(), store, movers, runs: RunStates::default(), restores: seen };
+    let reconciler = Reconciler {
+        ctx: ctx.clone(),
+        store,
+        movers,
+        runs: RunStates::default(),
+        restores: seen,
+        volumes: VolumeIndex::default(),
+    };
     let orphans = orphans::run(reconciler.clone(), down.clone());
     let restores = drive("restore", controller, ctx, TIMEOUT, down, move |restore| {
         reconcile(reconciler.clone(), restore)
@@ -87,9 +98,15 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
         return dry_run::reconcile(reconciler.context(&uid, &facts.restore), facts).await;
     }
     let idle = history::record(ctx, &reconciler.store, &facts.restore).await;
-    if facts.restore.spec.rollback.is_some() {
-        let has_ended = facts.restore.has_ended();
-        let action = rollback::reconcile(ctx, &reconciler.store, facts).await?;
+    if facts.restore.spec.rollback.is_some() || facts.restore.spec.volume.is_some() {
+        let (has_ended, mut context) =
+            (facts.restore.has_ended(), reconciler.context(&uid, &facts.restore));
+        // These poll every second, so they must not list all volumes each time.
+        (context.cluster, context.volumes) = (ctx.clone(), reconciler.volumes.clone());
+        let action = match facts.restore.spec.volume {
+            Some(_) => new_claim::reconcile(&context, facts).await?,
+            None => rollback::reconcile(&context, facts).await?,
+        };
         return Ok(if has_ended { idle } else { action });
     }
     let had_ended = facts.restore.has_ended();
@@ -115,7 +132,7 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
             }
             let decision = reconciler.resume(&uid, &mut facts, &scope).await?;
             let Some(decision) = decision else { return Ok(Action::await_change()) };
-            if decision.requeue.is_none() && facts.restore.spec.source.drill.is_none() {
+            if decision.requeue.is_none() {
                 remove_staged_snapshots(ctx, &Owner::restore(&name, &uid)).await;
             }
             decision
@@ -181,7 +198,8 @@ impl Reconciler {
             revert: restore.spec.revert,
             accept_data_loss: restore.spec.accept_data_loss,
             run_hooks: restore.spec.run_hooks.unwrap_or(restore.spec.include.is_none()),
-            reserved: ReservedVolumes::default(),
+            volumes: VolumeIndex::default(),
+            options: Options::of(restore),
             references: Arc::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),

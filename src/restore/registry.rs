@@ -13,6 +13,7 @@ use super::metrics::{AtStage, RestoreMetrics, State};
 use super::scheduler::forecast::Forecast;
 use super::scheduler::progress::SitesProgress;
 use crate::cluster::Context;
+use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::data::Movers;
 use crate::kinds::Restore;
 use crate::store::Store;
@@ -34,6 +35,7 @@ pub struct Reconciler {
     pub ctx: Context,
     pub store: Store,
     pub movers: Option<Movers>,
+    pub volumes: VolumeIndex,
     pub runs: RunStates,
     pub restores: reflector::Store<DeserializeGuard<Restore>>,
 }

@@ -32,9 +32,11 @@ use super::wait::{
 /// The number of start attempts if another process takes a port.
 const ATTEMPTS: u32 = 5;
 
-type Locate = fn(Progress) -> Result<Binaries>;
-
-async fn start(options: Options, real_node: Option<RealNode>, binaries: Locate) -> Result<Sandbox> {
+async fn start(
+    options: Options,
+    real_node: Option<RealNode>,
+    binaries: impl FnOnce(Progress) -> Result<Binaries> + Send + 'static,
+) -> Result<Sandbox> {
     install_tls_provider();
     let Options { dir, reprieve, nodes, name, static_manifests, progress } = options;
     let locate = move || {
@@ -259,6 +261,15 @@ impl Sandbox {
     /// behind.
     pub async fn start(options: Options) -> Result<Self> {
         start(options, None, binaries::locate).await
+    }
+
+    /// Like [`Sandbox::start`], with the binaries in this directory. They may be of another Kubernetes
+    /// version.
+    ///
+    /// # Errors
+    /// Fails like [`Sandbox::start`].
+    pub async fn start_with_binaries(options: Options, directory: PathBuf) -> Result<Self> {
+        start(options, None, |_| Ok(Binaries::in_directory(directory))).await
     }
 
     /// Like [`Sandbox::start`], with any supported Kubernetes version that saves a build.

@@ -15,6 +15,7 @@ use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, create_if_absent, is_conflict,
     patch_if_unchanged, set_finalizer,
 };
+use crate::hold::write::apply_edit;
 use crate::kinds::{Site, names};
 
 /// Applies the effects in order, and updates the facts with their results. Stops at the first
@@ -27,6 +28,13 @@ pub async fn act(ctx: &Context, facts: &mut Facts, effects: &[Effect]) -> Result
             Effect::AdoptNamespace(name) => adopt_namespace(ctx, facts, name).await?,
             Effect::CreateAccount(namespace) => create_account(ctx, facts, namespace).await?,
             Effect::BindAccount(namespace) => bind_account(ctx, facts, namespace).await?,
+            Effect::RetainVolume(edit) => {
+                apply_edit(ctx, edit).await?;
+                facts
+                    .terminating
+                    .iter_mut()
+                    .for_each(|it| drop(it.retain.take_if(|it| it == edit)));
+            }
         }
     }
     Ok(())

@@ -8,12 +8,14 @@ use kube::ResourceExt;
 
 use super::awaiting_restore::{await_restore, has_start_empty_annotation};
 use super::decision::{Decision, Effect, Problem, WAIT_INTERVAL, duplicate_id, why_paused};
+use super::facts::TerminatingClaim;
 use super::facts::{Count, Facts, NamespaceFacts};
 use super::hook_validation;
 use super::lost_namespace::{accepts_loss, lost};
 use super::protection::decide as protection;
 use super::watch::rows::{Account, NamespaceRow};
 use crate::cluster::EventRecord;
+use crate::hold::volumes::describe_terminating;
 use crate::kinds::format::counted;
 use crate::kinds::{
     Condition, ConditionStatus, ConditionType, Conditions, Contact, NamespaceRef, Reason, Site,
@@ -23,6 +25,14 @@ use crate::kinds::{
 /// Requeue interval for a Site with a lost namespace while a Restore may be about to report a
 /// result.
 const RESTORE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A PVC that no running Pod uses is usually gone within this many seconds.
+const USUAL_DELETION_SECONDS: i64 = 60;
+
+/// Whether a deletion is more than the orderly removal of a workload and its PVC.
+fn is_stuck(claim: &TerminatingClaim, now: Time) -> bool {
+    claim.is_in_use || now.seconds_since(claim.since) >= USUAL_DELETION_SECONDS
+}
 
 pub fn decide(facts: &Facts, now: Time) -> Decision {
     let mut status = facts.site.status.clone().unwrap_or_default();
@@ -81,6 +91,11 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         });
         let missing = protection::missing_data(&facts.site, &status);
         problems.extend(missing.map(|message| Problem { reason: Reason::DiskMissing, message }));
+        for it in facts.terminating.iter().filter(|it| is_stuck(it, now)) {
+            effects.extend(it.retain.clone().map(Effect::RetainVolume));
+            let message = describe_terminating(&it.claim, &it.volume, &facts.site.spec.id);
+            problems.push(Problem { reason: Reason::ClaimTerminating, message });
+        }
         problems.extend(missing_policy(facts));
         problems.extend(missing_role(facts));
     }
@@ -137,7 +152,8 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     }
     // Poll, because the owners of a namespace are not watched.
     let owned = |n: &NamespaceFacts| n.live.as_ref().is_some_and(|live| !live.owners.is_empty());
-    let needs_polling = stalled || facts.namespaces.iter().any(owned);
+    let needs_polling =
+        stalled || !facts.terminating.is_empty() || facts.namespaces.iter().any(owned);
     let was_restored = old_reason.as_deref() == Some(Reason::Restoring.as_str());
     let restoring = facts.loss.as_ref().filter(|loss| loss.restoring || was_restored);
     let restoring = restoring.map(|_| RESTORE_POLL_INTERVAL);

@@ -51,6 +51,7 @@ pub(in crate::site) fn facts(site: Site, namespace: NamespaceFacts) -> Facts {
         site,
         namespaces: vec![namespace],
         holders: vec![own],
+        terminating: vec![],
         policy_exists: true,
         max_backup_age: None,
         role_exists: true,

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::recreate::decide::unexpected_delete_pause;
 use crate::cluster::{EntityRef, EventRecord};
+use crate::hold::workload::Edit;
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DeletionPhase, DeletionRequest, RESTORE_STOPPED,
     Reason, Site, SiteRestore, SiteState, SiteStatus, TargetKind, Time, names,
@@ -41,6 +42,8 @@ pub enum Effect {
     AdoptNamespace(String),
     CreateAccount(String),
     BindAccount(String),
+    /// Retain the volume of a PVC that is being deleted.
+    RetainVolume(Edit),
 }
 
 /// The reason why reconciling is paused for a Site and its Apps.

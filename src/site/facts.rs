@@ -2,6 +2,7 @@
 
 use super::watch::rows::{Account, NamespaceRow};
 use crate::cluster::EntityRef;
+use crate::hold::workload::Edit;
 use crate::hooks::RejectedHook;
 use crate::kinds::{Inventory, Site, Time};
 
@@ -22,6 +23,20 @@ pub struct Facts {
     pub hooks: HookCheck,
     pub count: Count,
     pub repaired: Vec<String>,
+    pub terminating: Vec<TerminatingClaim>,
+}
+
+/// A bound PVC that is being deleted.
+#[derive(Clone, Debug)]
+pub struct TerminatingClaim {
+    /// The PVC, as `namespace/name`.
+    pub claim: String,
+    pub volume: String,
+    pub since: Time,
+    /// Whether a Pod that is not being deleted uses it.
+    pub is_in_use: bool,
+    /// The edit that retains its volume, if that is still needed.
+    pub retain: Option<Edit>,
 }
 
 /// The backups that can restore a lost namespace, and the last failed attempt.

@@ -20,6 +20,7 @@ mod observe;
 mod owners;
 pub(crate) mod protection;
 pub mod recreate;
+mod terminating;
 mod watch;
 
 use std::sync::Arc;

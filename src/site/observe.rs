@@ -39,6 +39,7 @@ pub async fn observe(
             namespace.deleted_owner = owners::describe_deleted(ctx, &live.owners).await;
         }
     }
+    facts.terminating = super::terminating::observe(ctx, fleet, &facts).await?;
     if lost {
         let backup = newest_backup(ctx, &facts.site.spec.id).await?;
         let (failed, restoring) = failed_restores.last(ctx, &facts.site).await?;
@@ -79,6 +80,7 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
         hooks: HookCheck::NotDue,
         count,
         repaired: vec![],
+        terminating: vec![],
         namespaces,
         site,
     }
@@ -103,8 +105,9 @@ async fn newest_backup(ctx: &Context, id: &str) -> Result<Option<String>> {
     let selector =
         ListParams::default().fields(&format!("status.site.id={}", escape_selector_value(id)));
     let all = api.list(&selector).await.during("list the Site's Backups")?;
-    let newest = all.into_iter().filter(Backup::is_verified).max_by_key(|backup| {
-        (backup.status.as_ref().and_then(|s| s.completion_time), backup.name_any())
-    });
+    let newest =
+        all.into_iter().filter(|it| it.is_verified() && !it.is_safety()).max_by_key(|backup| {
+            (backup.status.as_ref().and_then(|s| s.completion_time), backup.name_any())
+        });
     Ok(newest.map(|backup| backup.name_any()))
 }

@@ -3,6 +3,8 @@
 //! A snapshot is deleted from the storage system only if its content is marked as expired. A backup
 //! that is missing from the store is not enough, because the store may be misconfigured.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::core::v1::{ObjectReference, PersistentVolumeClaim};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
@@ -40,6 +42,17 @@ pub async fn after(ctx: &Context, owner: &Owner) -> Result<()> {
 /// Cleans up after every Backup and Restore that has ended, and deletes expired snapshots.
 pub async fn all(ctx: &Context) -> Result<()> {
     repeat_on_conflict(ctx, None).await
+}
+
+/// Returns the handles of the snapshots that are staged for a PVC, which may still be waiting for its Pod.
+pub async fn staged_handles(ctx: &Context) -> Result<BTreeSet<String>> {
+    let all = api::list(&ctx.client, content_kind(), &staged(names::LABEL_SNAPSHOT_FOR)).await?;
+    Ok(all.iter().flatten().filter_map(|content| Content::of(content).handle).collect())
+}
+
+/// Narrows the selector `own` to the second contents of snapshots.
+fn staged(own: &str) -> String {
+    format!("{own},!{},!{}", names::LABEL_KEPT, names::LABEL_EXPIRED)
 }
 
 async fn repeat_on_conflict(ctx: &Context, ending: Option<&Owner>) -> Result<()> {
@@ -82,8 +95,7 @@ async fn collect(ctx: &Context, ending: Option<&Owner>) -> Result<()> {
     }
     // The contents that remain, and may share their snapshot with an expired one.
     let mut others = vec![];
-    let staged = format!("{own},!{},!{}", names::LABEL_KEPT, names::LABEL_EXPIRED);
-    for content in list(content_kind(), &staged).await? {
+    for content in list(content_kind(), &staged(&own)).await? {
         let deleted = delete_staged(ctx, &content, ending).await;
         if !matches!(deleted, Ok(true)) {
             others.push(Content::of(&content));
@@ -115,7 +127,8 @@ pub async fn is_running(ctx: &Context, Owner { kind, name, uid }: Owner) -> Resu
     let (client, operation) = (ctx.client.clone(), format!("read {kind} {name}"));
     let running = if kind == Owner::BACKUP {
         let live = Api::<Backup>::all(client).get_opt(&name).await.during(operation)?;
-        live.filter(|it| !it.has_ended()).and_then(|it| it.uid())
+        let is_checking = |it: &Backup| it.annotations().contains_key(names::ANNOTATION_VERIFY);
+        live.filter(|it| !it.has_ended() || is_checking(it)).and_then(|it| it.uid())
     } else {
         let live = Api::<Restore>::all(client).get_opt(&name).await.during(operation)?;
         live.filter(|it| !it.has_ended()).and_then(|it| it.uid())

@@ -7,6 +7,7 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::snapshots::{API_VERSION, CONTENT, Content, GROUP, SNAPSHOT};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
+use crate::kinds::format::listed;
 use crate::kinds::names;
 use crate::store::CataloguedSnapshot;
 
@@ -202,6 +203,27 @@ pub fn format_bytes(bytes: i64) -> String {
         .into_iter()
         .find(|(shift, _)| bytes % (1 << shift) == 0);
     exact.map_or_else(|| bytes.to_string(), |(shift, unit)| format!("{}{unit}", bytes >> shift))
+}
+
+pub const DEFAULT_CLASS: &str = "snapshot.storage.kubernetes.io/is-default-class";
+
+/// Selects the only VolumeSnapshotClass of a driver, or its default class.
+pub fn class_of(driver: &str, classes: &[Value]) -> Result<String, String> {
+    let names = |only_default: bool| -> Vec<String> {
+        let is_default = |it: &Value| it["metadata"]["annotations"][DEFAULT_CLASS] == "true";
+        let matching =
+            classes.iter().filter(|it| it["driver"] == driver && (!only_default || is_default(it)));
+        matching.filter_map(|it| it["metadata"]["name"].as_str()).map(str::to_owned).collect()
+    };
+    match (names(false).as_slice(), names(true).as_slice()) {
+        ([name], _) | (_, [name]) => Ok(name.clone()),
+        ([], _) => Err(format!("the driver {driver} has no VolumeSnapshotClass; create one")),
+        (all, _) => Err(format!(
+            "the driver {driver} has the VolumeSnapshotClasses {}; annotate exactly one with \
+             {DEFAULT_CLASS}=true",
+            listed(all, 3)
+        )),
+    }
 }
 
 #[cfg(test)]

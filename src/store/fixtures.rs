@@ -103,6 +103,8 @@ pub fn catalogued(site: Identity, backup: &str, time: Time, location: &str) -> C
         summary: None,
         storage: None,
         data: vec![],
+        failed: vec![],
+        safety: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,
@@ -128,7 +130,7 @@ pub async fn stored_data(store: &Store) -> super::CataloguedData {
     store.create_generation(&repository, &key, files.into()).await.unwrap();
     let data = serde_json::json!({
         "name": "acme/data", "volume": "pv", "generation": "g1", "id": "s1", "time": time, "sequence": 0,
-        "bytes": 1, "files": 1, "uploadedBytes": 1, "repository": store.repository_size(&repository).await.unwrap(),
+        "bytes": 1, "files": 1, "uploadedBytes": 1, "repository": store.record_files(&repository).await.unwrap(),
     });
     serde_json::from_value(data).unwrap()
 }

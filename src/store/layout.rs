@@ -47,6 +47,13 @@ pub fn archive(site_id: &str, backup: &str, backup_uid: &str, attempt: &str) -> 
     format!("{}/{backup}.{uid}.{attempt}{ARCHIVE_SUFFIX}", site_directory(site_id))
 }
 
+/// Returns the part of an archive's location that all attempts of one Backup share.
+pub fn backup_of(archive: &str) -> Option<&str> {
+    let (backup, attempt) = archive.strip_suffix(ARCHIVE_SUFFIX)?.rsplit_once('.')?;
+    // Older archives have a UID but no attempt suffix.
+    (backup.contains('.') && !attempt.contains('/')).then_some(backup)
+}
+
 pub fn catalogue_entry(archive: &str) -> String {
     format!("{}.json", archive.strip_suffix(ARCHIVE_SUFFIX).unwrap_or(archive))
 }

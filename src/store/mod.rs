@@ -69,9 +69,9 @@ pub use catalogue::data::RepositorySize;
 pub use catalogue::data::{CataloguedData, Placement};
 pub use catalogue::entry::{
     CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedReference, CataloguedTenant, Contents,
-    Summary,
+    CopyPeak, Safety, Summary,
 };
-pub use catalogue::retention::{ExtraRetention, Hold};
+pub use catalogue::retention::{ExtraRetention, Hold, Replaced};
 pub use catalogue::site_archives::{ArchiveFile, SiteArchives};
 pub use catalogue::storage::{CataloguedSnapshot, Storage, Volumes};
 pub use crypto::encryption::Encryption;

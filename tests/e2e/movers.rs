@@ -106,7 +106,18 @@ fn owners_modes_links_xattrs_and_holes_survive() -> std::io::Result<()> {
 
     fs::write(target.join("data/left-over"), "")?;
     let again = gateway.mover("acme", &target, &[], &["restore", &first.id, &inventory]);
-    expect_failure(again, Cause::Permanent, "differ from the backup");
+    expect_failure(again, Cause::Occupied, "not empty");
+    assert!(target.join("data/left-over").exists());
+
+    let other = tempfile::tempdir()?;
+    let wrong =
+        gateway.mover("acme", other.path(), &[], &["restore", &first.id, "--inventory=sha256:00"]);
+    expect_failure(wrong, Cause::Permanent, "differ from the backup");
+    assert_eq!(
+        fs::read_dir(other.path().join("data"))?.count(),
+        0,
+        "a failed fill leaves no files"
+    );
     Ok(())
 }
 

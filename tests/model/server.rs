@@ -164,7 +164,7 @@ impl Model {
                     }
                     let volumes = live.claims.iter_mut().filter_map(|c| match &mut c.disk {
                         Disk::Volume(volume) => Some(&mut **volume),
-                        Disk::Unbound | Disk::Lost => None,
+                        Disk::Unbound | Disk::Awaited | Disk::Lost => None,
                     });
                     let mut all = live.held.iter_mut().chain(volumes);
                     let workload = edit.collection.ends_with("/deployments");

@@ -205,7 +205,7 @@ pub fn values(site: &mut SiteFacts) -> impl Iterator<Item = &mut Value> {
     use reprieve::hold::workload::Disk;
     let volumes = site.claims.iter_mut().filter_map(|c| match &mut c.disk {
         Disk::Volume(volume) => Some(&mut volume.value),
-        Disk::Unbound | Disk::Lost => None,
+        Disk::Unbound | Disk::Awaited | Disk::Lost => None,
     });
     site.held.iter_mut().map(|h| &mut h.value).chain(volumes)
 }

@@ -149,7 +149,8 @@ spec:
                   copyTimeoutSeconds:
                     description: |-
                       How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
-                      21600 (6 hours).
+                      21600 (6 hours), or to one second for each 5 MiB of the volume's capacity if that is longer. The
+                      next backup continues a copy that has timed out.
                     format: int64
                     maximum: 172800.0
                     minimum: 10.0
@@ -4115,7 +4116,9 @@ spec:
                           nullable: true
                           type: string
                         volume:
-                          description: The PersistentVolume of the PVC. Unset for a dump.
+                          description: |-
+                            The PersistentVolume of the PVC, or the data source that a pending PVC waits for. Unset for a
+                            dump.
                           nullable: true
                           type: string
                       required:
@@ -4442,8 +4445,9 @@ spec:
             properties:
               acceptDataLoss:
                 description: |-
-                  Restores a Site even if the data of a PVC is lost. A missing PVC is created empty, and a PVC
-                  that has another volume is left unchanged. Defaults to false, in which case the Site fails
+                  Restores a Site even if the data of a PVC is lost. A damaged copy gives all of its intact
+                  files, a PVC without any source is created empty, and a PVC that has another volume is left
+                  unchanged. Defaults to false, in which case the Site fails
                   and its workloads are not created.
                 nullable: true
                 type: boolean
@@ -4472,6 +4476,13 @@ spec:
                     description: |-
                       If true, the `afterRestore` hooks that load a `dump` run. They can overwrite a database outside
                       the cluster. Defaults to false.
+                    nullable: true
+                    type: boolean
+                  skipSafetyBackup:
+                    description: |-
+                      If true, a third-party controller gets a volume that is newer than the backup without a snapshot
+                      or copy of it being taken first. The controller may then overwrite the newer data. Defaults to
+                      false.
                     nullable: true
                     type: boolean
                   storageClasses:
@@ -4654,8 +4665,8 @@ spec:
                 properties:
                   claims:
                     description: |-
-                      The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot in the backup is
-                      rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
+                      The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot or a copy in the
+                      backup is rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
                     items:
                       description: A PVC to roll back.
                       properties:
@@ -4893,6 +4904,38 @@ spec:
                     && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store ==
                     oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) ||
                     self.drill == oldSelf.drill)
+              volume:
+                description: |-
+                  Restores the data of one PVC, or some of its paths, into a new PVC beside it. Nothing else is
+                  changed. Immutable. Example: `{"claim": "acme/uploads", "into": "uploads-monday"}`.
+                nullable: true
+                properties:
+                  claim:
+                    description: The PVC in the backup, as `namespace/name`.
+                    maxLength: 317
+                    pattern: ^[-a-z0-9]+/[-.a-z0-9]+$
+                    type: string
+                  into:
+                    description: The name of the new PVC. It must not exist.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                  paths:
+                    description: |-
+                      The files and directories to restore, relative to the root of the volume, at most 64. They need
+                      a copy in the backup store. If unset, the whole volume is restored. Example: `["uploads/2026"]`.
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - claim
+                - into
+                type: object
             required:
             - source
             type: object
@@ -4909,7 +4952,10 @@ spec:
                 (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) &&
                 has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) &&
                 (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) ==
-                (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps)
+                (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps) &&
+                (has(self.data) && has(self.data.skipSafetyBackup) && self.data.skipSafetyBackup) ==
+                (has(oldSelf.data) && has(oldSelf.data.skipSafetyBackup) &&
+                oldSelf.data.skipSafetyBackup)
             - message: only rollback.confirm can be changed; create a new Restore
               rule: >-
                 has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) &&
@@ -4930,6 +4976,12 @@ spec:
               rule: "!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1"
             - message: revert requires include, with a kind and a name in every entry
               rule: "!(has(self.revert) && self.revert) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))"
+            - message: >-
+                volume requires exactly one Site ID or Backup as the source, and no rollback,
+                include, exclude or report
+              rule: "!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
+            - message: volume is immutable; create a new Restore
+              rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -5473,6 +5525,62 @@ spec:
                           - Live
                           nullable: true
                           type: string
+                        data:
+                          description: The source and the time of the data that the PVC gets.
+                          nullable: true
+                          properties:
+                            bytes:
+                              description: The total size of those files, in bytes.
+                              format: int64
+                              nullable: true
+                              type: integer
+                            claim:
+                              description: The PVC, as `namespace/name`.
+                              type: string
+                            files:
+                              description: The number of files in the data, if it is known.
+                              format: int64
+                              nullable: true
+                              type: integer
+                            lostFiles:
+                              description: |-
+                                The number of files and directories that are left out, because they are damaged in the backup
+                                store.
+                              format: int64
+                              type: integer
+                            message:
+                              description: A human-readable description. Only the first 100 entries have one.
+                              type: string
+                            newer:
+                              description: True if the volume may have been written after the backup.
+                              type: boolean
+                            source:
+                              description: |-
+                                Where the data comes from: `Existing`, `Volume`, `Reattached`, `Snapshot`, `Store`, `Reserved`,
+                                `UserSnapshot` or `Empty`.
+                              enum:
+                              - Existing
+                              - Volume
+                              - Reattached
+                              - Snapshot
+                              - Store
+                              - Reserved
+                              - UserSnapshot
+                              - Empty
+                              type: string
+                            time:
+                              description: The time that the data is from. Unset if it is unknown.
+                              format: date-time
+                              nullable: true
+                              type: string
+                            volume:
+                              description: The existing PersistentVolume that has the data or is filled with it.
+                              nullable: true
+                              type: string
+                          required:
+                          - claim
+                          - source
+                          type: object
                         keptVolume:
                           description: The PersistentVolume that the PVC has before the rollback, if any. It is kept.
                           nullable: true
@@ -5487,8 +5595,8 @@ spec:
                           type: string
                         volume:
                           description: |-
-                            The existing PersistentVolume that the PVC gets. If unset, it gets a new volume from the
-                            backup's snapshot.
+                            The PersistentVolume that the PVC gets. Unset if it gets a new volume from the backup's
+                            snapshot, and until a volume is filled from the backup store.
                           nullable: true
                           type: string
                       required:
@@ -5671,6 +5779,67 @@ spec:
                   - name
                   - objects
                   - uid
+                  type: object
+                maxItems: 1000
+                type: array
+              volumes:
+                description: |-
+                  The source and the time of the data of each PVC, at most 1000. Each restored PVC also has them in
+                  its annotation `reprieve.dev/restored-from`.
+                items:
+                  description: The source and the time of the data of a PVC.
+                  properties:
+                    bytes:
+                      description: The total size of those files, in bytes.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    claim:
+                      description: The PVC, as `namespace/name`.
+                      type: string
+                    files:
+                      description: The number of files in the data, if it is known.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    lostFiles:
+                      description: |-
+                        The number of files and directories that are left out, because they are damaged in the backup
+                        store.
+                      format: int64
+                      type: integer
+                    message:
+                      description: A human-readable description. Only the first 100 entries have one.
+                      type: string
+                    newer:
+                      description: True if the volume may have been written after the backup.
+                      type: boolean
+                    source:
+                      description: |-
+                        Where the data comes from: `Existing`, `Volume`, `Reattached`, `Snapshot`, `Store`, `Reserved`,
+                        `UserSnapshot` or `Empty`.
+                      enum:
+                      - Existing
+                      - Volume
+                      - Reattached
+                      - Snapshot
+                      - Store
+                      - Reserved
+                      - UserSnapshot
+                      - Empty
+                      type: string
+                    time:
+                      description: The time that the data is from. Unset if it is unknown.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    volume:
+                      description: The existing PersistentVolume that has the data or is filled with it.
+                      nullable: true
+                      type: string
+                  required:
+                  - claim
+                  - source
                   type: object
                 maxItems: 1000
                 type: array

@@ -7,21 +7,31 @@ use tokio::sync::OnceCell;
 
 use super::placement::{self, User};
 use super::plan::fail;
+use crate::backup::claim::Claim;
+use crate::backup::claims;
 use crate::backup::facts::Facts;
 use crate::backup::snapshots::owner;
+use crate::cluster::runtime::schedule::Schedule;
 use crate::cluster::{Context, Error, EventRecord, Result};
+use crate::data::generations::Need;
 use crate::data::mover::PARTS;
 use crate::data::report::{Cause, Failure, Report};
 use crate::data::{Direction, Movers, Progress, Rank, Transfer, cleanup, dumps, volumes};
 use crate::kinds::format::size;
 use crate::kinds::{BackupPurpose, Consistency, CopyState, DataCopy, Reason, Site, Time};
+use crate::snapshots::objects::{catalogued, quantity};
 use crate::snapshots::staging::Availability;
+use crate::store::{CatalogueEntry, RepositorySize};
 use crate::store::{
     CataloguedData, CataloguedSnapshot, Mark, Placement, Repository, Store, StoreError,
 };
+use serde_json::Value;
 
 /// A smaller PVC may shrink without a warning.
 const MIN_SHRINKING_BYTES: i64 = 1 << 20;
+/// The default deadline allows for a clone that is read this slowly.
+const MIN_BYTES_PER_SECOND: f64 = (5 << 20) as f64;
+const MAX_TIMEOUT_SECONDS: i64 = 172_800;
 
 pub struct Copier<'a> {
     pub ctx: &'a Context,
@@ -31,8 +41,8 @@ pub struct Copier<'a> {
     pub site: &'a Site,
     pub repository: Repository,
     pub snapshots: &'a [CataloguedSnapshot],
-    /// The data in the Site's earlier backups, oldest first. Most polls never read it.
-    pub earlier: OnceCell<Vec<CataloguedData>>,
+    /// The Site's earlier backups, oldest first. Most polls never read them.
+    pub earlier: OnceCell<Vec<CatalogueEntry>>,
     pub users: OnceCell<BTreeMap<String, User>>,
 }
 
@@ -56,14 +66,36 @@ impl Copier<'_> {
         }
     }
 
+    async fn earlier(&self) -> Result<&Vec<CatalogueEntry>> {
+        let read = async || self.store.backups_of(&self.site.spec.id).await.map_err(unavailable);
+        self.earlier.get_or_try_init(read).await
+    }
+
     /// Returns the newest earlier copy of the same volume or dump.
     async fn previous(&self, copy: &DataCopy) -> Result<Option<&CataloguedData>> {
-        let read = async || {
-            let entries = self.store.backups_of(&self.site.spec.id).await.map_err(unavailable)?;
-            Ok::<_, Error>(entries.into_iter().flat_map(|entry| entry.data).collect())
-        };
-        let earlier = self.earlier.get_or_try_init(read).await?;
-        Ok(earlier.iter().rfind(|it| it.name == copy.name && it.volume == copy.volume))
+        let mut all = self.earlier().await?.iter().flat_map(|entry| &entry.data);
+        Ok(all.rfind(|it| it.name == copy.name && it.volume == copy.volume))
+    }
+
+    /// Whether an earlier attempt at this copy may have left data in the repository.
+    async fn was_interrupted(&self, copy: &DataCopy) -> Result<bool> {
+        Ok(self.earlier().await?.last().is_some_and(|it| it.failed.contains(&copy.name))
+            || self
+                .store
+                .has_mark(&self.repository, Mark::Interrupted)
+                .await
+                .map_err(unavailable)?)
+    }
+
+    /// Returns the number of parts for the regular checks. It stays the same while the schedule does.
+    fn parts(&self) -> u32 {
+        let Some(backup) = &self.site.spec.backup else { return PARTS };
+        let schedule =
+            Schedule::new("spec.backup", &backup.schedule, backup.time_zone.as_deref(), None);
+        let created = self.site.metadata.creation_timestamp.as_ref().map(Time::from);
+        let (Ok(schedule), Some(start)) = (schedule, created) else { return PARTS };
+        Need::new(Some(backup.keep_seconds), None, "", start)
+            .parts(start, |time| schedule.next(time))
     }
 
     /// Returns that copy if it is in this Backup's repository.
@@ -89,6 +121,31 @@ impl Copier<'_> {
         self.snapshots.iter().find(|it| it.claim == copy.name && copy.consistency == it.consistency)
     }
 
+    /// Whether the mover reads a clone of a snapshot, which may be one that the PVC is waiting for.
+    fn reads_clone(&self, copy: &DataCopy) -> bool {
+        self.snapshot(copy).is_some() || copy.consistency == Some(Consistency::Snapshot)
+    }
+
+    /// Returns the volume to read, and the snapshot to clone it from. A pending PVC stands in for the
+    /// volume that it would get.
+    async fn source(
+        &self,
+        copy: &DataCopy,
+        name: &str,
+    ) -> Result<Option<(Value, Option<CataloguedSnapshot>)>> {
+        if self.snapshot(copy).is_some() || !self.reads_clone(copy) {
+            let volume = volumes::volume(self.ctx, name).await?;
+            return Ok(volume.map(|volume| (volume, self.snapshot(copy).cloned())));
+        }
+        let content = claims::content_of(self.ctx, &copy.name, name).await?;
+        let snapshot = content.and_then(|content| catalogued(&copy.name, &content));
+        let (claim, _) = volumes::claim_and_volume(self.ctx, &copy.name).await?;
+        Ok(claim.zip(snapshot).map(|(mut claim, snapshot)| {
+            claim["spec"]["capacity"] = claim["spec"]["resources"]["requests"].clone();
+            (claim, Some(snapshot))
+        }))
+    }
+
     /// Takes the next step of a pending copy. Returns whether it has found damage in the repository.
     pub async fn advance(&self, copy: &mut DataCopy) -> Result<bool> {
         let transfer = self.transfer(copy);
@@ -106,7 +163,7 @@ impl Copier<'_> {
                 Err(failure) => failure,
             },
             Progress::Ended(Report::Copied(content))
-                if self.snapshot(copy).is_none()
+                if !self.reads_clone(copy)
                     || volumes::has_read_clone(self.ctx, &transfer).await? =>
             {
                 (copy.state, copy.content, copy.message) = (CopyState::Stored, Some(content), None);
@@ -115,12 +172,15 @@ impl Copier<'_> {
             }
             // The Pods of a Job that has timed out are gone, so only the status knows their problem.
             Progress::Ended(Report::Failed(failure)) => match &copy.message {
-                Some(last) if *last != failure.message && failure.cause == Cause::Transient => {
+                Some(last)
+                    if *last != failure.message
+                        && matches!(failure.cause, Cause::Transient | Cause::Timeout) =>
+                {
                     Failure::new(failure.cause, format!("{}; before that: {last}", failure.message))
                 }
                 _ => failure,
             },
-            Progress::Ended(Report::Done) => {
+            Progress::Ended(Report::Done | Report::Salvaged(_)) => {
                 let why = "the mover's Pod was deleted with its result";
                 if self.is_overdue(&transfer) {
                     Failure::new(Cause::Transient, why)
@@ -136,12 +196,18 @@ impl Copier<'_> {
             ),
         };
         self.movers.withdraw(&transfer).await;
-        fail(copy, &failure.message);
-        if failure.cause == Cause::Damage {
-            self.store
-                .mark_generation(&self.repository, Mark::Damaged)
-                .await
-                .map_err(unavailable)?;
+        copy.time.get_or_insert(self.ctx.now());
+        let (mark, advice) = match failure.cause {
+            Cause::Damage => (Some(Mark::Damaged), ""),
+            Cause::Timeout => (
+                Some(Mark::Interrupted),
+                "; the next backup continues it, or raise the Site's spec.data.copyTimeoutSeconds",
+            ),
+            _ => (None, ""),
+        };
+        fail(copy, &format!("{}{advice}", failure.message));
+        if let Some(mark) = mark {
+            self.store.mark_generation(&self.repository, mark).await.map_err(unavailable)?;
         }
         Ok(failure.cause == Cause::Damage)
     }
@@ -160,23 +226,26 @@ impl Copier<'_> {
             let args = ["check-dump".to_owned(), tag, copy.name.clone()];
             return self.movers.start(transfer, &args, &Placement::default(), false).await;
         };
-        let Some(source) = volumes::volume(self.ctx, volume).await? else {
-            return refuse(format!("its volume {volume} was deleted during the backup"));
+        let Some((source, snapshot)) = self.source(copy, volume).await? else {
+            return refuse(format!("its volume or snapshot {volume} is missing or not ready"));
         };
+        let mut transfer = transfer.clone();
+        if self.site.spec.data.as_ref().is_none_or(|data| data.copy_timeout_seconds.is_none()) {
+            let bytes = source["spec"]["capacity"]["storage"].as_str().and_then(quantity);
+            let seconds = (bytes.unwrap_or_default() / MIN_BYTES_PER_SECOND) as i64;
+            transfer.timeout_seconds = seconds.clamp(transfer.timeout_seconds, MAX_TIMEOUT_SECONDS);
+        }
+        let transfer = &transfer;
         let mut args = vec!["backup".to_owned()];
         let mut node = None;
-        if let Some(snapshot) = self.snapshot(copy) {
+        if let Some(snapshot) = &snapshot {
+            copy.time = copy.time.or(snapshot.time);
             match volumes::provide_clone(self.ctx, transfer, &source, snapshot).await? {
                 Availability::Ready => {}
                 Availability::Missing(why) => return refuse(why),
                 Availability::Unknown(why) => {
-                    let waited = copy.time.map_or(0, |time| self.ctx.now().seconds_since(time));
                     copy.message = Some(why.clone());
-                    return if waited > transfer.timeout_seconds {
-                        refuse(why)
-                    } else {
-                        Ok(Ok(()))
-                    };
+                    return if self.is_overdue(transfer) { refuse(why) } else { Ok(Ok(())) };
                 }
             }
         } else {
@@ -197,19 +266,27 @@ impl Copier<'_> {
         if self.facts.backup.spec.purpose != BackupPurpose::BeforeDeletion {
             let parent = self.parent(copy).await?;
             args.extend(parent.map(|parent| format!("--parent={}", parent.content.id)));
-            args.push(format!("--part={}", parent.map_or(0, |it| it.sequence + 1) % PARTS + 1));
+            let (sequence, parts) = (parent.map_or(0, |it| it.sequence + 1), self.parts());
+            args.extend([format!("--part={}", sequence % parts + 1), format!("--parts={parts}")]);
+        }
+        if self.was_interrupted(copy).await? {
+            args.push("--resume".to_owned());
         }
         let placement = placement::of_mover(self.placement(copy).await?, &source, node);
-        self.movers.start(transfer, &args, &placement, self.snapshot(copy).is_none()).await
+        self.movers.start(transfer, &args, &placement, snapshot.is_none()).await
     }
 
     /// Describes finished copies for the catalogue, or returns why the store does not have them. A
-    /// skipped copy keeps the data of an earlier backup, so that a restore still finds it.
+    /// skipped or failed copy keeps the data of an earlier backup, so that a restore still finds it.
     pub async fn catalogued(
         &self,
         copies: &[DataCopy],
+        claims: &[Claim],
     ) -> Result<Result<Vec<CataloguedData>, String>> {
-        let repository = self.store.repository_size(&self.repository).await.map_err(unavailable)?;
+        let repository = match copies.iter().any(|it| it.content.is_some()) {
+            true => self.store.record_files(&self.repository).await.map_err(unavailable)?,
+            false => RepositorySize::default(),
+        };
         let damage = async |data: &[CataloguedData]| {
             self.store.data_damage(&self.site.spec.id, data).await.map_err(unavailable)
         };
@@ -217,8 +294,10 @@ impl Copier<'_> {
         for copy in copies {
             let previous = self.previous(copy).await?;
             let Some(content) = copy.content.clone() else {
+                // A partial backup keeps even a damaged copy, whose intact files can still be restored.
                 if let Some(previous) = previous
-                    && damage(std::slice::from_ref(previous)).await?.is_none()
+                    && (copy.state == CopyState::Failed
+                        || damage(std::slice::from_ref(previous)).await?.is_none())
                 {
                     inherited.push(previous.clone());
                 }
@@ -239,15 +318,17 @@ impl Copier<'_> {
                     )
                     .await;
             }
+            // A PVC that was waiting for the snapshot may have its volume in the archive.
+            let archived = claims.iter().find(|it| it.name == copy.name).and_then(Claim::data_name);
             own.push(CataloguedData {
                 name: copy.name.clone(),
-                volume: copy.volume.clone(),
+                volume: archived.map(str::to_owned).or(copy.volume.clone()),
                 generation: self.repository.generation.clone(),
                 content,
                 time: copy.time.unwrap_or(self.ctx.now()),
                 consistency: copy.consistency,
                 sequence: self.parent(copy).await?.map_or(0, |it| it.sequence + 1),
-                repository,
+                repository: repository.clone(),
                 placement: self.placement(copy).await?,
             });
         }

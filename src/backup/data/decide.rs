@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::backup::claims::Claim;
-use crate::backup::decide::{pending_status, reference_to, refused, set};
+use crate::backup::claim::Claim;
+use crate::backup::decide::{has_dumps, pending_status, reference_to, refused, set};
 use crate::backup::decision::{Decision, Next};
 use crate::backup::facts::Facts;
-use crate::backup::snapshots::plan::{MAX_NAMED, is_wanted};
+use crate::backup::snapshots::plan::MAX_NAMED;
 use crate::kinds::format::{counted, listed, size};
 use crate::kinds::{
     BackupData, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, DataCopy,
@@ -28,19 +28,16 @@ pub fn wanted(facts: &Facts) -> Option<BackupData> {
     (data.volumes || has_dumps(facts)).then_some(data)
 }
 
-pub fn has_dumps(facts: &Facts) -> bool {
-    facts.site.iter().flat_map(|site| site.hooks().before_backup).any(|hook| hook.dump.is_some())
-}
-
-/// Whether every PVC in the archive that needs a copy has one of its volume.
+/// Whether every PVC in the archive that needs a copy has one of its data.
 pub fn cover(facts: &Facts, claims: &[Claim]) -> bool {
-    let Some((data, site)) = data_of(facts).filter(|it| it.volumes).zip(facts.site.as_ref()) else {
-        return true;
-    };
-    let mut bound = claims.iter().filter_map(Claim::bound_volume);
-    bound.all(|(claim, volume)| {
-        !is_wanted(&site.spec, &claim)
-            || data.copies.iter().any(|it| it.name == claim && it.volume.as_ref() == Some(&volume))
+    let Some(data) = data_of(facts).filter(|it| it.volumes) else { return true };
+    claims.iter().filter(|claim| facts.wants(&claim.name)).all(|claim| {
+        let Some(name) = claim.data_name() else { return true };
+        let is_its = |volume: &String| volume == name || claim.replaces.contains(volume);
+        let copy = data.copies.iter().find(|it| it.name == claim.name);
+        copy.is_some_and(|it| {
+            it.state == CopyState::Failed || it.volume.as_ref().is_some_and(is_its)
+        })
     })
 }
 
@@ -97,8 +94,17 @@ pub fn waiting(facts: &Facts, now: Time) -> Decision {
 }
 
 /// Fails the Backup if one of its copies has failed.
-pub fn failure(facts: &Facts, reason: Reason, now: Time) -> Option<Decision> {
-    let why = described(data_of(facts)?, CopyState::Failed)?;
+pub fn failure(facts: &Facts, now: Time) -> Option<Decision> {
+    let data = data_of(facts)?;
+    let why = described(data, CopyState::Failed)?;
+    // A copy gets its time when it is tried.
+    let is_impossible =
+        |it: &DataCopy| it.state == CopyState::Failed && it.volume.is_some() && it.time.is_none();
+    let reason = if data.copies.iter().any(is_impossible) {
+        Reason::DataUnsupported
+    } else {
+        Reason::DataIncomplete
+    };
     Some(failed(facts, reason, &format!("cannot copy {why}"), now))
 }
 
@@ -112,8 +118,9 @@ pub fn failed(facts: &Facts, reason: Reason, why: &str, now: Time) -> Decision {
 
 /// Completes the status of a Backup that has ended.
 pub fn conclude(status: &mut BackupStatus, now: Time) {
+    let is_catalogued = status.conditions.is_true(ConditionType::Verified) || status.is_partial();
     let Some(data) = &mut status.data else { return };
-    if !status.conditions.is_true(ConditionType::Verified) {
+    if !is_catalogued {
         let message = "stopped because the backup failed";
         for copy in data.copies.iter_mut().filter(|it| it.state == CopyState::Pending) {
             (copy.state, copy.message) = (CopyState::Skipped, Some(message.to_owned()));
@@ -136,10 +143,22 @@ pub fn conclude(status: &mut BackupStatus, now: Time) {
         size(bytes),
         size(uploaded)
     );
-    let skipped = described(data, CopyState::Skipped);
+    let (skipped, failed) =
+        (described(data, CopyState::Skipped), described(data, CopyState::Failed));
     if data.temporary_snapshots {
         status.snapshots.clear();
         status.conditions.unset(ConditionType::SnapshotsReady);
+    }
+    if let Some(failed) = failed {
+        if status
+            .conditions
+            .get(ConditionType::DataStored)
+            .is_none_or(|it| it.status != ConditionStatus::False)
+        {
+            let message = format!("{stored}; not copied: {failed}");
+            set(status, ConditionType::DataStored, false, Reason::DataIncomplete, &message, now);
+        }
+        return;
     }
     match skipped {
         None => set(status, ConditionType::DataStored, true, Reason::DataStored, &stored, now),

@@ -6,13 +6,13 @@
 mod copier;
 pub mod decide;
 mod placement;
-mod plan;
+pub mod plan;
 
 use kube::{Api, ResourceExt};
 
 use self::copier::{Copier, unavailable};
 use self::decide::data_of;
-use super::claims::Claim;
+use super::claim::Claim;
 use super::decision::Decision;
 use super::facts::Facts;
 use super::snapshots;
@@ -25,6 +25,7 @@ use crate::hooks::dump::{Dump, Task};
 use crate::kinds::{
     Backup, BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
 };
+use crate::kinds::{Site, Time};
 use crate::store::{CataloguedData, CataloguedSnapshot, Mark, Repository, Store};
 
 #[derive(Clone, Copy)]
@@ -48,6 +49,12 @@ fn repository(facts: &Facts) -> Repository {
     Repository::new(id, data_of(facts).and_then(|it| it.generation.as_deref()).unwrap_or_default())
 }
 
+fn need(facts: &Facts, site: &Site, now: Time) -> Need {
+    let (backup, keep) = (&facts.backup, site.spec.backup.as_ref().map(|it| it.keep_seconds));
+    let group = backup.labels().get(names::LABEL_REQUEST_UID).cloned().or(backup.uid());
+    Need::new(keep, backup.spec.keep_until_time, &group.unwrap_or_default(), now)
+}
+
 impl Data<'_> {
     /// Records what the Backup copies, once movers are free. Returns `None` when the hooks may start.
     pub async fn prepare(self, facts: &mut Facts) -> Result<Option<Decision>> {
@@ -68,18 +75,10 @@ impl Data<'_> {
 
     /// Writes the data to the status, with a generation as soon as something needs one.
     async fn record(self, movers: &Movers, facts: &mut Facts, mut data: BackupData) -> Result<()> {
-        let is_needed =
-            decide::has_dumps(facts) || data.copies.iter().any(|it| it.state == CopyState::Pending);
+        let is_needed = super::decide::has_dumps(facts)
+            || data.copies.iter().any(|it| it.state == CopyState::Pending);
         if let Some(site) = facts.site.as_ref().filter(|_| is_needed && data.generation.is_none()) {
-            let (backup, keep) =
-                (&facts.backup, site.spec.backup.as_ref().map(|it| it.keep_seconds));
-            let group = backup.labels().get(names::LABEL_REQUEST_UID).cloned().or(backup.uid());
-            let need = Need::new(
-                keep,
-                backup.spec.keep_until_time,
-                &group.unwrap_or_default(),
-                self.ctx.now(),
-            );
+            let need = need(facts, site, self.ctx.now());
             data.generation = Some(movers.generation(&site.spec.id, &need).await?);
         }
         if data_of(facts) == Some(&data) {
@@ -136,10 +135,9 @@ impl Data<'_> {
             data.copies = plan::plan(facts, &live, classes.as_deref(), &users);
             self.record(movers, facts, data).await?;
             data = data_of(facts).cloned().unwrap_or_default();
-            let is_volume =
-                data.copies.iter().any(|it| it.state == CopyState::Failed && it.volume.is_some());
-            let reason = if is_volume { Reason::DataUnsupported } else { Reason::DataIncomplete };
-            if let Some(failure) = decide::failure(facts, reason, ctx.now()) {
+            if let Some(failure) =
+                decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial())
+            {
                 return not(failure);
             }
             if !decide::cover(facts, claims) {
@@ -163,7 +161,7 @@ impl Data<'_> {
         let (mut finished, mut is_damaged) = (vec![], false);
         for copy in data.copies.iter_mut().filter(|it| it.state == CopyState::Pending) {
             is_damaged |= copier.advance(copy).await?;
-            finished.extend((copy.state == CopyState::Stored).then(|| copier.transfer(copy)));
+            finished.extend((copy.state != CopyState::Pending).then(|| copier.transfer(copy)));
         }
         self.record(movers, facts, data.clone()).await?;
         // The status has the results now. If this fails, the end of the Backup cleans up.
@@ -173,37 +171,43 @@ impl Data<'_> {
         if is_damaged {
             request_verification(&ctx.client, &facts.backup.name_any()).await;
         }
-        if let Some(failure) = decide::failure(facts, Reason::DataIncomplete, ctx.now()) {
+        if let Some(failure) = decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial())
+        {
             return not(failure);
         }
         if data.copies.iter().any(|it| it.state == CopyState::Pending) {
             return not(decide::waiting(facts, ctx.now()));
         }
-        match copier.catalogued(&data.copies).await? {
+        match copier.catalogued(&data.copies, claims).await? {
             Ok(all) => Ok(Copied::All(all)),
             Err(why) => not(decide::failed(facts, Reason::DataIncomplete, &why, ctx.now())),
         }
     }
 
-    /// Completes the data of a Backup that is ending. A generation that no backup refers to is retired.
+    /// Completes the data of a Backup that is ending. A generation that no backup refers to is retired,
+    /// unless the next backup can continue a copy in it.
     pub async fn conclude(self, status: &mut BackupStatus) -> Result<()> {
         decide::conclude(status, self.ctx.now());
         let data = status.data.clone().unwrap_or_default();
         let count = |state| data.copies.iter().filter(|it| it.state == state).count();
         let is_verified = status.conditions.is_true(ConditionType::Verified);
         let id = status.site.as_ref().and_then(|site| site.id.as_ref());
-        if let Some((id, generation)) = id.zip(data.generation.as_ref())
-            && (!is_verified || count(CopyState::Stored) == 0)
-        {
-            let entries = self.store.backups_of(id).await.map_err(unavailable)?;
-            if !entries.iter().flat_map(|entry| &entry.data).any(|it| it.generation == *generation)
-            {
-                let repository = Repository::new(id, generation);
-                self.store
-                    .mark_generation(&repository, Mark::Retired)
-                    .await
-                    .map_err(unavailable)?;
-            }
+        if let Some((id, generation)) = id.zip(data.generation.as_ref()) {
+            let repository = Repository::new(id, generation);
+            let is_used = is_verified && count(CopyState::Stored) > 0 || {
+                let entries = self.store.backups_of(id).await.map_err(unavailable)?;
+                entries.iter().flat_map(|entry| &entry.data).any(|it| it.generation == *generation)
+            };
+            let marked = async {
+                if is_used {
+                    self.store.unmark_generation(&repository, Mark::Interrupted).await
+                } else if self.store.has_mark(&repository, Mark::Interrupted).await? {
+                    Ok(())
+                } else {
+                    self.store.mark_generation(&repository, Mark::Retired).await
+                }
+            };
+            marked.await.map_err(unavailable)?;
         }
         let metrics = self.ctx.metrics.of::<DataMetrics>();
         let not_stored = status.volumes.iter().filter(|it| it.stored_time.is_none()).count();

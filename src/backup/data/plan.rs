@@ -1,8 +1,11 @@
 //! Decides how each PVC and dump gets to the backup store. Pure.
 
+use crate::backup::decide::has_dumps;
 use crate::backup::facts::Facts;
 use crate::backup::snapshots::plan::{LiveClaim, snapshot_of};
+use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::kinds::SnapshotState;
 use crate::kinds::{
     BackupPurpose, Consistency, CopyState, DataCopy, HookState, SnapshotStatus, WithoutSnapshot,
 };
@@ -19,10 +22,13 @@ pub fn plan(
     let status = facts.backup.status.clone().unwrap_or_default();
     let mut all = status.data.map(|data| data.copies).unwrap_or_default();
     let is_first = all.is_empty();
-    for live in claims.iter().filter(|it| it.has_data()) {
-        let volume = live.claim["spec"]["volumeName"].as_str().map(str::to_owned);
+    for (live, data) in claims.iter().filter_map(|it| Some((it, it.data()?))) {
+        let volume = Some(data.name().to_owned());
         if let Some(old) = all.iter_mut().find(|it| it.name == live.name) {
-            if old.volume != volume {
+            // A PVC that was waiting for a snapshot may have got its volume from it by now.
+            if old.volume != volume
+                && live.claim["spec"]["dataSource"]["name"].as_str() != old.volume.as_deref()
+            {
                 fail(old, "the PVC was bound to another volume during the backup");
             }
             continue;
@@ -37,7 +43,20 @@ pub fn plan(
             consistency: is_unused.then_some(Consistency::Stopped),
             ..DataCopy::default()
         };
-        match problem(facts, live, snapshot.is_some() || is_unused, classes) {
+        let failed = snapshot
+            .filter(|it| it.state == SnapshotState::Failed)
+            .and_then(|it| it.message.clone());
+        let is_quiet = snapshot.is_some() || is_unused || !live.has_volume();
+        match problem(facts, live, is_quiet, classes)
+            .or(failed.map(|why| format!("it has no snapshot: {why}")))
+        {
+            _ if matches!(data, ClaimData::Source(_)) => {
+                let why = format!(
+                    "it has no volume yet, and its data is only in its data source {}",
+                    data.name()
+                );
+                (copy.state, copy.message) = (CopyState::Skipped, Some(why));
+            }
             Some(why) if facts.backup.spec.purpose == BackupPurpose::BeforeDeletion => {
                 (copy.state, copy.message) = (CopyState::Skipped, Some(why));
             }
@@ -46,12 +65,17 @@ pub fn plan(
                 Some(snapshot) => {
                     (copy.consistency, copy.time) = (snapshot.consistency, snapshot.start_time)
                 }
+                None if !live.has_volume() => copy.consistency = Some(Consistency::Snapshot),
                 None => copy.consistency = copy.consistency.or(Some(Consistency::Live)),
             },
         }
         all.push(copy);
     }
-    let hooks = facts.site.iter().flat_map(|site| site.hooks().before_backup).filter(|_| is_first);
+    let hooks = facts
+        .site
+        .iter()
+        .flat_map(|site| site.hooks().before_backup)
+        .filter(|_| is_first && has_dumps(facts));
     for (hook, name) in hooks.filter_map(|hook| Some((hook.name, hook.dump?))) {
         let record = status.hooks.iter().find(|record| record.name == hook);
         let mut copy =
@@ -169,6 +193,11 @@ mod tests {
             assert!(copy.message.clone().unwrap_or_default().contains(fact), "{copy:?}");
         }
         assert_eq!(planned(json!({"claim": {"status": {"phase": "Pending"}}})), []);
+        for (kind, expected) in [("VolumeSnapshot", Pending), ("PersistentVolumeClaim", Skipped)] {
+            let spec = json!({"volumeName": null, "dataSource": {"kind": kind, "name": "s"}});
+            let all = planned(json!({"claim": {"spec": spec, "status": {"phase": "Pending"}}}));
+            assert_eq!((all[0].state, all[0].volume.as_deref()), (expected, Some("s")));
+        }
     }
 
     #[test]

@@ -73,6 +73,8 @@ pub struct Needed {
     pub ids: BTreeSet<String>,
     /// The `keepUntilTime` of each existing Backup, by archive location.
     pub backups: BTreeMap<String, Option<Time>>,
+    /// The handles of the snapshots that restored PVCs are waiting for.
+    pub snapshots: BTreeSet<String>,
     /// A running Restore. It may read any archive, so nothing expires.
     pub restore: Option<String>,
     /// Whether the Site's spec or the store has a legal hold.
@@ -116,7 +118,14 @@ pub fn decide(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time
     if entries.iter().any(|entry| needed.ids.contains(&entry.site.id)) {
         return Verdict::default();
     }
-    let last = last_backups(archives, owner);
+    // Neither a safety backup nor a partial one takes the place of the last complete backup.
+    let mut last = last_backups(archives, owner, |it| it.safety.is_none());
+    last.extend(last_backups(archives, owner, |it| it.safety.is_none() && it.failed.is_empty()));
+    // Later backups of such a PVC find its data only through a backup that has the snapshot.
+    for handle in &needed.snapshots {
+        let has_it = |it: &&CatalogueEntry| it.own_snapshots().any(|it| it.handle == *handle);
+        last.extend(entries.iter().filter(has_it).max_by_key(|it| it.time).map(|it| &*it.location));
+    }
     let is_due = |entry: &CatalogueEntry| {
         kept_until(entry, archives, owner, needed).is_some_and(|until| until < now)
     };
@@ -146,7 +155,11 @@ pub fn decide(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time
 /// Returns the last backup of each Site that may still exist: the newest one with a complete
 /// archive. A Site that was purged and restored has no backup under its new UID yet, so the newest
 /// backup of its ID is kept.
-fn last_backups<'a>(archives: &'a SiteArchives, owner: &Owner) -> BTreeSet<&'a str> {
+fn last_backups<'a>(
+    archives: &'a SiteArchives,
+    owner: &Owner,
+    counts: impl Fn(&CatalogueEntry) -> bool,
+) -> BTreeSet<&'a str> {
     let is_complete = |entry: &CatalogueEntry| {
         let objects =
             |f: &ArchiveFile| f.location == entry.objects_archive() && f.size == entry.bytes;
@@ -154,7 +167,8 @@ fn last_backups<'a>(archives: &'a SiteArchives, owner: &Owner) -> BTreeSet<&'a s
         archives.files.iter().any(objects) && archives.files.iter().any(own)
     };
     let mut last: BTreeMap<&str, &CatalogueEntry> = BTreeMap::new();
-    for entry in archives.listing.entries.iter().filter(|entry| is_complete(entry)) {
+    for entry in archives.listing.entries.iter().filter(|entry| is_complete(entry) && counts(entry))
+    {
         let newest = last.entry(&entry.site.uid).or_insert(entry);
         if newest.time <= entry.time {
             *newest = entry;

@@ -77,6 +77,15 @@ fn the_latest_retention_time_applies() {
 }
 
 #[test]
+fn a_partial_or_safety_backup_lets_no_complete_one_expire() {
+    let mut all: Vec<_> = (0..5).map(|day| entry("u1", day, Some(1))).collect();
+    all[2..4].iter_mut().for_each(|it| it.failed.push("acme/data".into()));
+    all[4].safety = Some(crate::store::Safety::Site);
+    let expired = expired_on(&archives(all), &existing(None), &Needed::default(), 99);
+    assert_eq!(expired, ["b0", "b2", "b4"]);
+}
+
+#[test]
 fn keeps_an_archive_while_backups_refer_to_it() {
     let mut all: Vec<CatalogueEntry> = (0..4).map(|day| entry("u1", day, Some(1))).collect();
     for refers in [1, 2] {

@@ -3,6 +3,7 @@
 use super::observe::expiry_error;
 use crate::backup::lists::{backups, running_restore};
 use crate::cluster::{Context, Result};
+use crate::data::generations::is_given_up;
 use crate::data::metrics::DataMetrics;
 use crate::kinds::Backup;
 use crate::store::{CatalogueEntry, Mark, Repository, Store};
@@ -29,7 +30,7 @@ fn refers_to(entry: &CatalogueEntry, generation: &str) -> bool {
 /// Deletes the retired generations. A failure for one does not stop the others.
 pub async fn sweep(ctx: &Context, store: &Store) -> Result<()> {
     let mut retired = store.generations(None).await.map_err(expiry_error)?;
-    retired.retain(|it| it.marks.contains(&Mark::Retired));
+    retired.retain(|it| is_given_up(it, ctx.now()));
     if retired.is_empty() || running_restore(ctx).await?.is_some() {
         return Ok(());
     }

@@ -14,9 +14,14 @@ const HISTORY_LIMIT: usize = 3;
 pub fn over_limit<'a>(backups: &'a [Ended], referenced: &BTreeSet<String>) -> Vec<&'a Ended> {
     let mut all: Vec<&Ended> = backups.iter().collect();
     all.sort_by_key(|b| std::cmp::Reverse((b.created, &b.name)));
-    let (mut verified, mut failed) = (0, 0);
+    let (mut verified, mut failed, mut safety) = (0, 0, 0);
     all.into_iter()
         .filter(|backup| {
+            // A repair must not push out the Backup that it repairs from.
+            if backup.verified && backup.is_safety {
+                safety += 1;
+                return safety > HISTORY_LIMIT || verified >= HISTORY_LIMIT;
+            }
             if backup.verified {
                 verified += 1;
                 return verified > HISTORY_LIMIT;
@@ -72,6 +77,9 @@ mod tests {
         };
         assert_eq!(names(&[]), ["b6", "b5", "b1"]);
         assert_eq!(names(&["b6", "b1"]), ["b5"]);
+        let mut repaired = all[..7].to_vec();
+        repaired[1..].iter_mut().for_each(|it| it.is_safety = true);
+        assert!(over_limit(&repaired, &BTreeSet::new()).iter().all(|it| it.name != "b1"));
     }
 
     /// A hook that fails every hour must not fill etcd.

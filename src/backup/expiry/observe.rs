@@ -11,6 +11,7 @@ use crate::cluster::{
     Context, During, Error, Result, api_server_time, by_name, escape_selector_value,
 };
 use crate::kinds::{Backup, DeletionRequest, EntityPhase, RequestState, Site, TargetKind, Time};
+use crate::snapshots::cleanup::staged_handles;
 use crate::store::{CatalogueEntry, Identity, Restored, Store};
 
 pub fn expiry_error(error: impl ToString) -> Error {
@@ -69,6 +70,7 @@ pub struct Open {
 pub async fn open(ctx: &Context) -> Result<Open> {
     let (restore, all) = tokio::try_join!(running_restore(ctx), open_requests(ctx))?;
     let (mut needed, mut requests) = (Needed { restore, ..Needed::default() }, BTreeSet::new());
+    needed.snapshots = staged_handles(ctx).await?;
     // A request can wait for its date for months. Its hold takes new backups.
     let is_scheduled = |request: &DeletionRequest| {
         let state = request.status.as_ref().and_then(|status| status.state);

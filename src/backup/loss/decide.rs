@@ -4,18 +4,22 @@ use std::collections::{BTreeSet, HashSet};
 
 use serde_json::{Value, json};
 
+use super::data;
+use crate::backup::claim::Claim;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{ClaimContent, ClaimRule, Reason, names};
-use crate::store::Summary;
+use crate::store::{CatalogueEntry, Summary};
 
 /// The objects of an empty namespace: the Namespace, two ServiceAccounts and a RoleBinding.
 const PER_NAMESPACE: u64 = 4;
 /// Maximum number of kinds or PVCs that a message names.
 const MAX_NAMED: usize = 5;
+/// Fewer missing objects are a loss of their kind only if none is left.
+const MIN_LOST_OF_KIND: u64 = 5;
 
 /// Counts the objects that are expected to last.
-pub fn size(summary: &Summary) -> u64 {
+fn size(summary: &Summary) -> u64 {
     summary.lasting().map(|(_, count)| count).sum()
 }
 
@@ -23,12 +27,82 @@ fn is_empty(summary: &Summary) -> bool {
     size(summary) <= 1 + PER_NAMESPACE * summary.kinds.get("Namespace").copied().unwrap_or(0)
 }
 
-/// Reports a loss of more than a quarter of the objects, or of all of the tenant's objects. Each
-/// kind is counted separately, so that new objects of one kind cannot hide the loss of another.
-pub fn objects_lost(before: &Summary, now: &Summary) -> Option<(Reason, String)> {
+/// An earlier backup, with its summary.
+#[derive(Clone, Copy)]
+pub struct Past<'a> {
+    pub entry: &'a CatalogueEntry,
+    pub summary: &'a Summary,
+}
+
+/// The backup that is being taken.
+#[derive(Clone, Copy)]
+pub struct New<'a> {
+    pub entry: &'a CatalogueEntry,
+    pub summary: &'a Summary,
+    pub claims: &'a [Claim],
+    pub rules: &'a [ClaimRule],
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    pub reason: Reason,
+    pub detail: String,
+    /// The location of the backup to hold.
+    pub fuller: String,
+}
+
+pub struct Compared {
+    /// The summary of the new backup, with its peaks.
+    pub summary: Summary,
+    pub losses: Vec<Loss>,
+}
+
+/// Compares everything that a restore would deliver with the `last` backup. `peak` is the recent backup with
+/// the most objects, which reveals a loss that is spread over several backups.
+pub fn compare(new: New<'_>, last: Past<'_>, peak: Option<Past<'_>>) -> Compared {
+    let of = |past: Past<'_>| {
+        let fuller = past.entry.location.clone();
+        move |(reason, detail)| Loss { reason, detail, fuller }
+    };
+    let replaced = new
+        .claims
+        .iter()
+        .flat_map(|it| it.replaces.iter().map(|old| (it.name.clone(), old.clone())));
+    let volumes = volumes_lost(last.summary, new.summary, &replaced.collect(), new.rules);
+    let objects = objects_lost(last.summary, new.summary).map(of(last));
+    let objects = objects.or_else(|| objects_lost(peak?.summary, new.summary).map(of(peak?)));
+    let (data, copy_peaks) =
+        data::compare(new.entry, new.summary, new.claims, new.rules, (last.entry, last.summary));
+    let fullest = peak.into_iter().chain([last]).max_by_key(|it| size(it.summary));
+    let fullest = fullest.filter(|it| {
+        objects.is_none() && volumes.is_none() && size(it.summary) > size(new.summary)
+    });
+    let data = data.into_iter().map(|(fuller, all)| Loss {
+        reason: Reason::VolumeLost,
+        detail: format!("lacks data ({})", listed(&all, MAX_NAMED)),
+        fuller,
+    });
+    let mut losses: Vec<Loss> =
+        volumes.map(of(last)).into_iter().chain(data).chain(objects).collect();
+    let mut held = HashSet::new();
+    losses.retain(|loss| held.insert(loss.fuller.clone()));
+    let peak = fullest.map(|it| it.entry.location.clone());
+    Compared { summary: Summary { peak, copy_peaks, ..new.summary.clone() }, losses }
+}
+
+/// Whether a kind has lost all of its objects, or most of many. PVCs are compared by their data instead.
+fn is_kind_lost(kind: &str, lost: u64, before: &Summary) -> bool {
+    let had = before.kinds[kind];
+    kind != "PersistentVolumeClaim" && (lost == had || lost * 2 > had && lost >= MIN_LOST_OF_KIND)
+}
+
+/// Reports the loss of a kind, of more than a quarter of the objects, or of all of the tenant's objects.
+/// Each kind is counted separately, so that new objects of one kind cannot hide the loss of another.
+fn objects_lost(before: &Summary, now: &Summary) -> Option<(Reason, String)> {
     let kinds = before.lost_in(now);
     let (lost, total) = (kinds.iter().map(|(lost, _)| lost).sum::<u64>(), size(before));
-    let emptied = is_empty(now) && !is_empty(before);
+    let emptied = is_empty(now) && !is_empty(before)
+        || kinds.iter().any(|(lost, kind)| is_kind_lost(kind, *lost, before));
     let kinds: Vec<String> =
         kinds.into_iter().map(|(lost, kind)| format!("{lost} {kind}")).collect();
     (lost * 4 > total || emptied).then(|| {
@@ -39,7 +113,7 @@ pub fn objects_lost(before: &Summary, now: &Summary) -> Option<(Reason, String)>
 
 /// Reports PVCs that are missing or have lost their volume. `replaced` has each PVC with the
 /// volumes that its current one replaces.
-pub fn volumes_lost(
+fn volumes_lost(
     before: &Summary,
     now: &Summary,
     replaced: &BTreeSet<(String, String)>,
@@ -104,7 +178,7 @@ mod tests {
         Summary {
             kinds: own.iter().chain(kinds).map(|(kind, n)| ((*kind).to_owned(), *n)).collect(),
             volumes: volumes.iter().map(|(c, v)| ((*c).to_owned(), (*v).to_owned())).collect(),
-            peak: None,
+            ..Summary::default()
         }
     }
 
@@ -119,6 +193,9 @@ mod tests {
         assert!(lost(&[("Secret", 9)], &[("ConfigMap", 50)]), "hidden by another kind");
         assert!(!lost(&[("Secret", 1), ("Job.batch", 90)], &[("Secret", 1)]), "finished Jobs");
         assert!(!lost(&[], &[]));
+        let with = |count| [("Secret", 90), ("Certificate.cert-manager.io", count)];
+        assert!(lost(&with(1), &with(0)), "a whole kind, however small its share");
+        assert!(lost(&with(9), &with(4)) && !lost(&with(9), &with(5)) && !lost(&with(3), &with(1)));
     }
 
     #[test]

@@ -1,22 +1,22 @@
 //! Compares each new backup with its predecessor, and holds the predecessor if it detects a large
 //! loss.
 
-mod decide;
+mod data;
+pub mod decide;
 
 use std::collections::{BTreeMap, HashSet};
 
 use serde_json::Value;
 
-use super::claims::Claim;
+use self::data::PEAK_SECONDS;
+use self::decide::{Compared, Loss, New, Past};
+use super::claim::Claim;
 use super::decision::Job;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::kinds::{HeldBackup, Reason, names};
-use crate::store::{CatalogueEntry, Expected, Hold, Store, StoreError, Summary};
-
-/// How long the fullest recent backup is used for comparison, in seconds.
-const PEAK_SECONDS: i64 = 7 * 86_400;
+use crate::store::{CatalogueEntry, Expected, Hold, Safety, Store, StoreError, Summary, layout};
 
 /// Counts the objects of a backup, and collects its PVCs.
 #[derive(Default)]
@@ -37,13 +37,14 @@ impl Tally {
         *self.kinds.entry(key.qualified_kind()).or_default() += 1;
         if key.is_pvc() {
             let object = live.and_then(JsonText::read).unwrap_or_else(object);
-            self.claims.push(Claim::of(key, &object, state));
+            self.claims.push(Claim::of(key.claim_name(), &object, state == ObjectState::Ready));
         }
     }
 
     fn summary(&self) -> Summary {
-        let volumes = self.claims.iter().filter_map(Claim::bound_volume).collect();
-        Summary { kinds: self.kinds.clone(), volumes, peak: None }
+        let named = |claim: &Claim| Some((claim.name.clone(), claim.data_name()?.to_owned()));
+        let volumes = self.claims.iter().filter_map(named).collect();
+        Summary { kinds: self.kinds.clone(), volumes, ..Summary::default() }
     }
 }
 
@@ -54,8 +55,12 @@ pub async fn compare(
     job: &Job,
     entry: &CatalogueEntry,
     tally: &Tally,
+    volume_uids: BTreeMap<String, String>,
 ) -> Result<(Summary, Option<HeldBackup>), StoreError> {
-    let mut summary = tally.summary();
+    let summary = Summary { volume_uids, ..tally.summary() };
+    if entry.safety == Some(Safety::Volumes) {
+        return Ok((summary, None));
+    }
     let Some(last) = predecessor(store, job).await? else { return Ok((summary, None)) };
     // A hold would keep data that is meant to be erased.
     if last.site.uid != entry.site.uid
@@ -69,33 +74,33 @@ pub async fn compare(
         None => None,
     };
     let peak = peak.filter(|peak| entry.time.seconds_since(peak.time) < PEAK_SECONDS);
-    let replaced = tally.claims.iter().flat_map(Claim::replaced_volumes).collect();
-
-    let mut loss = incomplete_restore(store, job, &last).await?.or_else(|| {
-        let volumes = decide::volumes_lost(&before, &summary, &replaced, &job.claim_rules);
-        Some((volumes.or_else(|| decide::objects_lost(&before, &summary))?, last.clone()))
-    });
-    let mut fullest = (decide::size(&before), last.location);
-    if let (None, Some(peak)) = (&loss, peak) {
-        let at_peak = summary_of(store, &peak, entry).await?;
-        if decide::size(&at_peak) > fullest.0 {
-            fullest = (decide::size(&at_peak), peak.location.clone());
+    let at_peak = match &peak {
+        Some(peak) => Some(summary_of(store, peak, entry).await?),
+        None => None,
+    };
+    let new = New { entry, summary: &summary, claims: &tally.claims, rules: &job.claim_rules };
+    let peak = peak.as_ref().zip(at_peak.as_ref()).map(|(entry, summary)| Past { entry, summary });
+    let Compared { summary, losses } =
+        decide::compare(new, Past { entry: &last, summary: &before }, peak);
+    let (mut first, mut locations) = (None, HashSet::new());
+    for Loss { reason, detail, fuller } in incomplete_restore(job, &last).into_iter().chain(losses)
+    {
+        // The fuller backup may have expired.
+        let fuller =
+            readable(store.entry_of(&fuller).await)?.flatten().unwrap_or_else(|| last.clone());
+        let held = HeldBackup {
+            name: fuller.backup.clone(),
+            time: fuller.time,
+            objects: fuller.as_backup().objects,
+            reason: reason.to_string(),
+            message: format!("backup {} {detail}", entry.backup),
+        };
+        if locations.insert(fuller.location.clone()) {
+            store.hold(&Hold::new(&fuller.site.id, &fuller.location, held.clone())).await?;
+            first.get_or_insert(held);
         }
-        loss = decide::objects_lost(&at_peak, &summary).map(|loss| (loss, peak));
     }
-    let Some(((reason, detail), fuller)) = loss else {
-        summary.peak = (fullest.0 > decide::size(&summary)).then_some(fullest.1);
-        return Ok((summary, None));
-    };
-    let held = HeldBackup {
-        name: fuller.backup.clone(),
-        time: fuller.time,
-        objects: fuller.as_backup().objects,
-        reason: reason.to_string(),
-        message: format!("backup {} {detail}", entry.backup),
-    };
-    store.hold(&Hold::new(&fuller.site.id, &fuller.location, held.clone())).await?;
-    Ok((summary, Some(held)))
+    Ok((summary, first))
 }
 
 /// Turns permanent damage into `None`. A damaged predecessor must not stop new backups.
@@ -113,13 +118,20 @@ fn readable<T>(result: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
 /// Finds the previous backup of the same ID, even if it was taken in another cluster.
 async fn predecessor(store: &Store, job: &Job) -> Result<Option<CatalogueEntry>, StoreError> {
     let id = &job.header.site.id;
+    // A partial backup is not the Site's last verified one, so a Site that saves data reads the catalogue.
     if let Some(location) = &job.predecessor
         && let Some(entry) = readable(store.entry_of(location).await)?.flatten()
         && entry.site.id == *id
+        && !job.saves_data
     {
         return Ok(Some(entry));
     }
-    Ok(store.backups_of(id).await?.pop())
+    // An earlier attempt of this Backup may have reached the catalogue just before a crash.
+    let is_other = |it: &CatalogueEntry| {
+        it.safety != Some(Safety::Volumes)
+            && layout::backup_of(&it.location) != layout::backup_of(&job.entry.location)
+    };
+    Ok(store.backups_of(id).await?.into_iter().rfind(is_other))
 }
 
 /// Returns the summary of an earlier backup, without the Apps that were purged before the `new`
@@ -158,27 +170,16 @@ async fn summary_of(
     Ok(readable(read.await)?.unwrap_or_default())
 }
 
-type Loss = ((Reason, String), CatalogueEntry);
-
-/// Reports the first backup after a restore that skipped objects, together with the restore's
-/// source backup.
-async fn incomplete_restore(
-    store: &Store,
-    job: &Job,
-    last: &CatalogueEntry,
-) -> Result<Option<Loss>, StoreError> {
-    let is_recent = |time| time >= last.time;
-    let restore = job.last_restore.as_ref();
-    let Some(restore) = restore.filter(|it| it.left_out > 0 && is_recent(it.verified_time)) else {
-        return Ok(None);
-    };
-    let source = match &restore.backup {
-        Some(backup) => readable(store.entry_of(&backup.location).await)?.flatten(),
-        None => None,
-    };
+/// Reports the first backup after a restore that skipped objects, and holds the restore's source backup.
+fn incomplete_restore(job: &Job, last: &CatalogueEntry) -> Option<Loss> {
+    let restore =
+        job.last_restore.as_ref().filter(|it| it.left_out > 0 && it.verified_time >= last.time)?;
     let (name, left_out) = (&restore.restore_ref.name, restore.left_out);
-    let detail = format!("was taken after Restore {name}, which skipped {left_out} of the objects");
-    Ok(Some(((Reason::RestoreIncomplete, detail), source.unwrap_or_else(|| last.clone()))))
+    Some(Loss {
+        reason: Reason::RestoreIncomplete,
+        detail: format!("was taken after Restore {name}, which skipped {left_out} of the objects"),
+        fuller: restore.backup.as_ref().map_or(&last.location, |it| &it.location).clone(),
+    })
 }
 
 /// Returns the Apps of the earlier backup that an approved deletion has purged since.

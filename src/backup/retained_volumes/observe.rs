@@ -14,7 +14,7 @@ use crate::backup::expiry;
 use crate::backup::lists::{PAGE, backups_for, requests, running_restore};
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::Content;
-use crate::cluster::objects::hold_record::OriginalState;
+use crate::cluster::objects::hold_record::{OriginalState, is_request};
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Pages, ProbeTargets, Result, find_by_id, is_not_found,
     observe_guard,
@@ -231,7 +231,7 @@ pub async fn in_store(
     };
     facts.purges = ledger.good.iter().filter(ours).cloned().collect();
     facts.ledger_refused = ledger.refused.first().map(ToString::to_string);
-    for request in &requests {
+    for request in requests.iter().filter(|it| is_request(it)) {
         for DeserializeGuard(backup) in backups_for(ctx, request).await? {
             facts.backups.push(backup.map_err(|error| release_error(error.error))?);
         }
@@ -274,10 +274,15 @@ fn used_by(volume: &RetainedVolume, live: &Value) -> Used {
     let (uid, own) = (&volume.reference()["uid"], volume.precondition.name.as_str());
     let same = live["metadata"]["uid"] == *uid;
     let (spec, status) = (&live["spec"], &live["status"]);
+    // A rollback gives the PVC another volume on purpose, so the PVC is not waiting for this one.
+    let is_replaced =
+        !same && uid.is_string() && status["phase"] == "Bound" && spec["volumeName"] != own;
+    let holders = kept_by([volume]);
     let bound = match volume.is_content() {
         // A recreated VolumeSnapshot has a different content.
         true if !same && uid.is_string() => return Used::No,
         true => status["boundVolumeSnapshotContentName"] == own,
+        false if is_replaced && holders.iter().all(|it| !is_request(it)) => return Used::No,
         false => {
             let phases = [&status["phase"], &volume.value["status"]["phase"]];
             spec["volumeName"] == own && phases.iter().all(|phase| **phase == "Bound")

@@ -1,6 +1,7 @@
 //! Handles user changes to a completed Backup: an extended `keepUntilTime`, the release of a held
 //! backup, and a request to verify it again.
 
+mod recheck;
 pub mod verify;
 
 use kube::{Api, ResourceExt};
@@ -8,11 +9,14 @@ use serde_json::json;
 
 use crate::kinds::{Backup, HeldBackup, Reason, TargetKind, Time, names};
 
+use self::recheck::Check;
 use crate::cluster::{
     Context, Error, EventRecord, ObjectVersion, Result, find_by_id, patch_if_unchanged,
     patch_site_status, write_status,
 };
+use crate::data::Movers;
 use crate::store::{Store, StoreError, layout};
+use std::time::Duration;
 
 /// Maximum number of held backups in a Site's status.
 const MAX_LISTED: usize = 20;
@@ -39,8 +43,14 @@ pub async fn held(store: &Store, id: &str) -> Result<Vec<HeldBackup>, StoreError
     Ok(holds.into_iter().skip(older).map(|hold| hold.backup).collect())
 }
 
-/// Handles one pending change. The final write triggers the next reconcile.
-pub async fn reconcile(ctx: &Context, store: &Store, backup: &Backup) -> Result<()> {
+/// Handles one pending change. The final write triggers the next reconcile. Returns how long to wait if
+/// the change needs more time.
+pub async fn reconcile(
+    ctx: &Context,
+    store: &Store,
+    movers: Option<&Movers>,
+    backup: &Backup,
+) -> Result<Option<Duration>> {
     let api: Api<Backup> = Api::all(ctx.client.clone());
     let old = backup.status.clone().unwrap_or_default();
     if let Some((location, time)) = unrecorded(backup) {
@@ -49,7 +59,7 @@ pub async fn reconcile(ctx: &Context, store: &Store, backup: &Backup) -> Result<
         let mut status = old.clone();
         status.recorded_keep_until_time = Some(time);
         status.observed_generation = backup.metadata.generation;
-        return write_status(&api, backup, Some(&old), &status, false).await.map(drop);
+        return write_status(&api, backup, Some(&old), &status, false).await.map(|_| None);
     }
     let id = old.site.and_then(|site| site.id);
     let (annotation, handled) = match (backup.annotations().get(names::ANNOTATION_RELEASE), &id) {
@@ -57,13 +67,21 @@ pub async fn reconcile(ctx: &Context, store: &Store, backup: &Backup) -> Result<
             (names::ANNOTATION_RELEASE, release(ctx, store, backup, id, names).await)
         }
         (Some(_), None) => (names::ANNOTATION_RELEASE, Ok(())),
-        (None, Some(id)) => (names::ANNOTATION_VERIFY, verify::site(ctx, store, id).await),
+        (None, Some(id)) => {
+            let check = recheck::advance(ctx, store, movers, backup, id).await?;
+            let verified =
+                if check == Check::Running { Ok(()) } else { verify::site(ctx, store, id).await };
+            if check != Check::Done {
+                return verified.map(|()| Some(recheck::POLL_INTERVAL));
+            }
+            (names::ANNOTATION_VERIFY, verified)
+        }
         (None, None) => (names::ANNOTATION_VERIFY, Ok(())),
     };
     handled?;
     // If the Backup has changed, this conflicts. The retry repeats the work, which is harmless.
     let patch = json!({ "metadata": { "annotations": { (annotation): null } } });
-    patch_if_unchanged(&api, &ObjectVersion::of(backup), patch).await.map(drop)
+    patch_if_unchanged(&api, &ObjectVersion::of(backup), patch).await.map(|_| None)
 }
 
 async fn release(ctx: &Context, store: &Store, on: &Backup, id: &str, names: &str) -> Result<()> {

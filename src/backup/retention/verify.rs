@@ -119,12 +119,13 @@ pub async fn site(ctx: &Context, store: &Store, id: &str) -> Result<()> {
             backup.status = Some(status);
         }
     }
-    correct_last_backup(ctx, &backups).await
+    correct_last_backup(ctx, backups).await
 }
 
 /// Points the Site's `lastBackup` at the newest Backup that is still verified. `backups` must be
 /// sorted by time.
-async fn correct_last_backup(ctx: &Context, backups: &[Backup]) -> Result<()> {
+async fn correct_last_backup(ctx: &Context, mut backups: Vec<Backup>) -> Result<()> {
+    backups.retain(|backup| backup.safety_of().is_none());
     let Some(newest) = backups.last() else { return Ok(()) };
     let name = &newest.spec.site_ref.name;
     let sites: Api<Site> = Api::all(ctx.client.clone());

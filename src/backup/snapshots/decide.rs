@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::plan::{MAX_NAMED, is_wanted};
-use crate::backup::claims::Claim;
+use super::plan::MAX_NAMED;
+use crate::backup::claim::Claim;
 use crate::backup::decide::{pending_status, poll, reference_to, refused, set};
 use crate::backup::decision::{Decision, Next};
 use crate::backup::facts::Facts;
@@ -154,19 +154,25 @@ fn is_quiesced(facts: &Facts) -> bool {
 /// Whether every PVC in the archive that needs a snapshot has one of its volume.
 pub fn cover(facts: &Facts, claims: &[Claim]) -> bool {
     let has_snapshot = |(claim, volume): (String, String)| {
-        snapshots(facts).iter().any(|it| it.claim == claim && it.volume == volume)
+        snapshots(facts).iter().any(|it| {
+            it.claim == claim && (it.volume == volume || it.state == SnapshotState::Failed)
+        })
     };
     wanted(facts, claims).filter_map(Claim::bound_volume).all(has_snapshot)
 }
 
 /// Returns the PVCs in the archive that would get a snapshot if they were bound.
 pub fn unbound(facts: &Facts, claims: &[Claim]) -> Vec<String> {
-    wanted(facts, claims).filter(|it| it.is_unprovisioned()).map(|it| it.name.clone()).collect()
+    wanted(facts, claims).filter(|it| it.data.is_none()).map(|it| it.name.clone()).collect()
 }
 
 fn wanted<'a>(facts: &'a Facts, claims: &'a [Claim]) -> impl Iterator<Item = &'a Claim> {
-    let site = facts.site.as_ref().filter(|_| is_planned(facts) && !are_temporary(facts));
-    claims.iter().filter(move |claim| site.is_some_and(|site| is_wanted(&site.spec, &claim.name)))
+    let keeps = is_planned(facts) && !are_temporary(facts);
+    claims.iter().filter(move |claim| keeps && facts.wants(&claim.name))
+}
+
+pub fn is_open(snapshot: &SnapshotStatus) -> bool {
+    matches!(snapshot.state, SnapshotState::Pending | SnapshotState::Taken)
 }
 
 fn described<'a>(snapshots: impl Iterator<Item = &'a SnapshotStatus>) -> String {
@@ -188,7 +194,7 @@ fn pending(facts: &Facts, reason: Reason, message: &str, now: Time) -> BackupSta
 
 /// Returns the status of a Backup that is waiting for these snapshots.
 pub fn with_snapshots(facts: &Facts, snapshots: Vec<SnapshotStatus>, now: Time) -> BackupStatus {
-    let message = match described(snapshots.iter().filter(|it| it.state != SnapshotState::Ready)) {
+    let message = match described(snapshots.iter().filter(|it| is_open(it))) {
         open if open.is_empty() => "no snapshot is pending; writing the archive".to_owned(),
         open => format!("waiting for the snapshot of {open}"),
     };
@@ -212,28 +218,44 @@ pub fn queued(facts: &Facts, limit: usize, wait: Duration, now: Time) -> Decisio
     Decision { status, site_update: None, events: vec![], next: Next::Wait(wait) }
 }
 
-/// Returns a decision if a snapshot has failed or is not taken yet.
+/// Returns a decision if a snapshot is not taken yet, or if the Backup cannot continue without one.
 pub fn until_taken(facts: &Facts, now: Time) -> Option<Decision> {
-    let in_state = |state| snapshots(facts).iter().filter(move |it| it.state == state);
-    if in_state(SnapshotState::Failed).next().is_some() {
-        let why =
-            format!("failed to take a snapshot of {}", described(in_state(SnapshotState::Failed)));
-        return Some(failed(facts, Reason::SnapshotFailed, &why, now));
-    }
-    in_state(SnapshotState::Pending).next().map(|_| waiting(facts, now))
+    let is_pending = snapshots(facts).iter().any(|it| it.state == SnapshotState::Pending);
+    failure(facts, now)
+        .filter(|_| !facts.may_be_partial())
+        .or_else(|| is_pending.then(|| waiting(facts, now)))
 }
 
-pub fn failed(facts: &Facts, reason: Reason, why: &str, now: Time) -> Decision {
-    let mut decision = refused(facts, reason, why.to_owned(), now);
+/// Fails the Backup if one of its snapshots has failed or is impossible.
+pub fn failure(facts: &Facts, now: Time) -> Option<Decision> {
+    let all = || snapshots(facts).iter().filter(|it| it.state == SnapshotState::Failed);
+    let (reason, why) = match all().next()?.class_name.is_empty() {
+        true => (
+            Reason::SnapshotUnsupported,
+            format!(
+                "cannot take a snapshot of {}; to back up without a PVC's data, list it in the Site's \
+                 spec.data.exclude",
+                described(all())
+            ),
+        ),
+        false => {
+            (Reason::SnapshotFailed, format!("failed to take a snapshot of {}", described(all())))
+        }
+    };
+    let mut decision = refused(facts, reason, why.clone(), now);
     for type_ in [ConditionType::Verified, ConditionType::SnapshotsReady] {
-        set(&mut decision.status, type_, false, reason, why, now);
+        set(&mut decision.status, type_, false, reason, &why, now);
     }
-    decision
+    Some(decision)
 }
 
-/// Completes the condition of a verified Backup.
+/// Completes the condition of a Backup that is in the catalogue.
 pub fn ready(status: &mut BackupStatus, unbound: &[String], now: Time) {
-    if status.conditions.get(ConditionType::SnapshotsReady).is_none() {
+    if status
+        .conditions
+        .get(ConditionType::SnapshotsReady)
+        .is_none_or(|it| it.status == ConditionStatus::False)
+    {
         return;
     }
     let mut message = format!("{} ready", counted(status.snapshots.len(), "snapshot"));
@@ -249,7 +271,7 @@ pub fn ready(status: &mut BackupStatus, unbound: &[String], now: Time) {
 
 /// Marks the snapshots of a failed Backup as discarded.
 pub fn conclude(status: &mut BackupStatus, now: Time) {
-    if status.conditions.is_true(ConditionType::Verified) {
+    if status.conditions.is_true(ConditionType::Verified) || status.is_partial() {
         return;
     }
     let message = "discarded because the backup failed";

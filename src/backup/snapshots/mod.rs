@@ -47,7 +47,7 @@ pub fn are_missing(facts: &Facts, claims: &[LiveClaim], classes: Option<&[Value]
 }
 
 fn is_clonable(live: &LiveClaim, classes: Option<&[Value]>) -> bool {
-    live.has_data() && !live.is_block() && plan::snapshot_of(live, classes).is_ok()
+    live.has_volume() && !live.is_block() && plan::snapshot_of(live, classes).is_ok()
 }
 
 /// Plans the snapshots and waits for their turn. Returns `None` when the hooks may start.
@@ -58,22 +58,21 @@ pub async fn prepare(ctx: &Context, slots: &Slots, facts: &mut Facts) -> Result<
         return Ok(Some(refusal));
     }
     let status = status_of(facts);
-    let open = status.snapshots.iter().filter(|it| it.state != SnapshotState::Ready).count();
+    let open = status.snapshots.iter().filter(|it| decide::is_open(it)).count();
     let wait = slots.acquire(&owner(&facts.backup).uid, open, status.has_started());
     Ok(wait.map(|wait| decide::queued(facts, slots.limit(), wait, ctx.now())))
 }
 
-/// Records a snapshot for every PVC that has none yet. Returns the refusal if that is impossible.
+/// Records a snapshot for every PVC that has none yet. Returns a decision if the Backup cannot continue.
 pub async fn plan(ctx: &Context, facts: &mut Facts) -> Result<Option<Decision>> {
     let (mut claims, classes) = observe::claims(ctx, facts).await?;
     // The plan of the copies decides what happens to the others.
     if are_temporary(facts) {
         claims.retain(|live| is_clonable(live, classes.as_deref()));
     }
-    match plan::plan(&status_of(facts).snapshots, &claims, classes.as_deref()) {
-        Ok(snapshots) => record(ctx, facts, snapshots).await.map(|()| None),
-        Err(why) => Ok(Some(decide::failed(facts, Reason::SnapshotUnsupported, &why, ctx.now()))),
-    }
+    record(ctx, facts, plan::plan(&status_of(facts).snapshots, &claims, classes.as_deref()))
+        .await?;
+    Ok(decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial()))
 }
 
 async fn record(ctx: &Context, facts: &mut Facts, snapshots: Vec<SnapshotStatus>) -> Result<()> {
@@ -91,7 +90,7 @@ async fn record(ctx: &Context, facts: &mut Facts, snapshots: Vec<SnapshotStatus>
 }
 
 /// Advances the snapshots. Returns a decision until all of them are taken, and their catalogue
-/// records once all are ready.
+/// records once all are ready or have failed.
 pub async fn take(
     ctx: &Context,
     facts: &mut Facts,
@@ -153,7 +152,10 @@ pub async fn take(
     }
     Ok(match decide::until_taken(facts, ctx.now()) {
         Some(decision) => Err(Box::new(decision)),
-        None => Ok((ready.len() == new.len()).then_some(ready)),
+        None => {
+            let unfailed = new.iter().filter(|it| it.state != SnapshotState::Failed);
+            Ok((ready.len() == unfailed.count()).then_some(ready))
+        }
     })
 }
 

@@ -7,7 +7,7 @@ use kube::Api;
 use serde_json::{Value, json};
 
 use super::decide::Observed;
-use super::plan::{LiveClaim, is_wanted};
+use super::plan::LiveClaim;
 use crate::backup::facts::Facts;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::split_claim;
@@ -29,9 +29,7 @@ pub async fn claims(ctx: &Context, facts: &Facts) -> Result<(Vec<LiveClaim>, Opt
     for claim in listed.map_err(|error| Error::other("list the Site's PVCs", error))? {
         let text = |field: &str| claim["metadata"][field].as_str().unwrap_or_default();
         let name = format!("{}/{}", text("namespace"), text("name"));
-        if is_derived(&claim)
-            || !facts.site.as_ref().is_some_and(|site| is_wanted(&site.spec, &name))
-        {
+        if is_derived(&claim) || !facts.wants(&name) {
             continue;
         }
         let volume = match claim["spec"]["volumeName"].as_str() {

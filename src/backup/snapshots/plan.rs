@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
+use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::snapshots::API_VERSION;
-use crate::kinds::format::listed;
-use crate::kinds::{SiteSpec, SnapshotState, SnapshotStatus};
+use crate::kinds::{SnapshotState, SnapshotStatus};
+use crate::snapshots::objects::class_of;
 
-const DEFAULT_CLASS: &str = "snapshot.storage.kubernetes.io/is-default-class";
 /// Maximum number of PVCs that a message names.
 pub const MAX_NAMED: usize = 3;
 
@@ -19,8 +19,12 @@ pub struct LiveClaim {
 }
 
 impl LiveClaim {
-    pub fn has_data(&self) -> bool {
-        matches!(self.claim["status"]["phase"].as_str(), Some("Bound" | "Lost"))
+    pub fn data(&self) -> Option<ClaimData> {
+        ClaimData::of(&self.claim)
+    }
+
+    pub fn has_volume(&self) -> bool {
+        matches!(self.data(), Some(ClaimData::Volume(_)))
     }
 
     pub fn is_block(&self) -> bool {
@@ -31,7 +35,7 @@ impl LiveClaim {
     pub fn problem(&self) -> Option<String> {
         let Self { claim, volume, .. } = self;
         if claim["status"]["phase"] == "Lost"
-            || volume["spec"]["claimRef"]["uid"] != claim["metadata"]["uid"]
+            || self.has_volume() && volume["spec"]["claimRef"]["uid"] != claim["metadata"]["uid"]
         {
             let name = claim["spec"]["volumeName"].as_str().unwrap_or_default();
             return Some(format!(
@@ -39,26 +43,24 @@ impl LiveClaim {
             ));
         }
         let is_deleted = !claim["metadata"]["deletionTimestamp"].is_null();
-        is_deleted
-            .then(|| "it is being deleted; wait until it is gone, or restore the Site".to_owned())
+        is_deleted.then(|| {
+            "it is being deleted; wait until it is gone, or see the Site's condition Ready"
+                .to_owned()
+        })
     }
 }
 
-pub fn is_wanted(site: &SiteSpec, claim: &str) -> bool {
-    !site.is_scratch(claim) && !site.excludes(claim)
-}
-
-/// Returns a snapshot for each bound PVC, or why some are impossible. A snapshot in `old` that has
-/// started stays in the plan. `classes` is `None` if the cluster does not serve the snapshot API.
+/// Returns a snapshot for each bound PVC. One that is impossible is `Failed`, and has no class. A snapshot
+/// in `old` that has started stays in the plan. `classes` is `None` if the cluster does not serve the
+/// snapshot API.
 pub fn plan(
     old: &[SnapshotStatus],
     claims: &[LiveClaim],
     classes: Option<&[Value]>,
-) -> Result<Vec<SnapshotStatus>, String> {
+) -> Vec<SnapshotStatus> {
     let mut all: Vec<SnapshotStatus> =
         old.iter().filter(|it| it.start_time.is_some()).cloned().collect();
-    let mut problems = vec![];
-    for live in claims.iter().filter(|it| it.has_data()) {
+    for live in claims.iter().filter(|it| it.has_volume()) {
         match all.iter_mut().find(|it| it.claim == live.name) {
             Some(started) if live.claim["spec"]["volumeName"] == *started.volume => {}
             Some(started) => {
@@ -66,20 +68,16 @@ pub fn plan(
                 started.message =
                     Some("the PVC was bound to another volume during the backup".to_owned());
             }
-            None => match snapshot_of(live, classes) {
-                Ok(snapshot) => all.push(snapshot),
-                Err(why) => problems.push(format!("PVC {} ({why})", live.name)),
-            },
+            None => all.push(snapshot_of(live, classes).unwrap_or_else(|why| SnapshotStatus {
+                claim: live.name.clone(),
+                volume: live.claim["spec"]["volumeName"].as_str().unwrap_or_default().to_owned(),
+                state: SnapshotState::Failed,
+                message: Some(why),
+                ..SnapshotStatus::default()
+            })),
         }
     }
-    if problems.is_empty() {
-        return Ok(all);
-    }
-    Err(format!(
-        "cannot take a snapshot of {}; to back up without a PVC's data, list it in the Site's \
-         spec.data.exclude",
-        listed(&problems, MAX_NAMED)
-    ))
+    all
 }
 
 pub fn snapshot_of(live: &LiveClaim, classes: Option<&[Value]>) -> Result<SnapshotStatus, String> {
@@ -107,31 +105,13 @@ pub fn snapshot_of(live: &LiveClaim, classes: Option<&[Value]>) -> Result<Snapsh
     })
 }
 
-/// Selects the only VolumeSnapshotClass of a driver, or its default class.
-fn class_of(driver: &str, classes: &[Value]) -> Result<String, String> {
-    let names = |only_default: bool| -> Vec<String> {
-        let is_default = |it: &Value| it["metadata"]["annotations"][DEFAULT_CLASS] == "true";
-        let matching =
-            classes.iter().filter(|it| it["driver"] == driver && (!only_default || is_default(it)));
-        matching.filter_map(|it| it["metadata"]["name"].as_str()).map(str::to_owned).collect()
-    };
-    match (names(false).as_slice(), names(true).as_slice()) {
-        ([name], _) | (_, [name]) => Ok(name.clone()),
-        ([], _) => Err(format!("the driver {driver} has no VolumeSnapshotClass; create one")),
-        (all, _) => Err(format!(
-            "the driver {driver} has the VolumeSnapshotClasses {}; annotate exactly one with \
-             {DEFAULT_CLASS}=true",
-            listed(all, MAX_NAMED)
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
     use crate::cluster::objects::hold_record::merge;
+    use crate::snapshots::objects::DEFAULT_CLASS;
 
     fn claim(changes: Value) -> LiveClaim {
         let mut both = json!({
@@ -156,7 +136,7 @@ mod tests {
             [class("a", "d", "false"), class("b", "other", "true")],
             [class("b", "d", "false"), class("a", "d", "true")],
         ] {
-            assert_eq!(plan(&[], &[claim(json!({}))], Some(&classes)).unwrap()[0].class_name, "a");
+            assert_eq!(plan(&[], &[claim(json!({}))], Some(&classes))[0].class_name, "a");
         }
     }
 
@@ -178,8 +158,11 @@ mod tests {
             (json!({"claim": {"status": {"phase": "Lost"}}}), one.clone(), "lost its volume"),
             (json!({"claim": {"metadata": {"deletionTimestamp": "t"}}}), one, "being deleted"),
         ] {
-            let why = plan(&[], &[claim(changes)], classes.as_deref()).unwrap_err();
-            assert!(why.contains("PVC acme/data") && why.contains(fix), "{why}");
+            let [failed] = &plan(&[], &[claim(changes)], classes.as_deref())[..] else {
+                panic!("{fix}")
+            };
+            assert_eq!((&*failed.claim, failed.state), ("acme/data", SnapshotState::Failed));
+            assert!(failed.message.as_ref().unwrap().contains(fix), "{failed:?}");
         }
     }
 
@@ -187,18 +170,18 @@ mod tests {
     fn an_unbound_pvc_needs_no_snapshot_api() {
         assert_eq!(
             plan(&[], &[claim(json!({"claim": {"status": {"phase": "Pending"}}}))], None),
-            Ok(vec![])
+            []
         );
     }
 
     #[test]
     fn a_started_snapshot_stays_and_fails_if_its_pvc_gets_another_volume() {
         let classes = [class("a", "d", "true")];
-        let mut old = plan(&[], &[claim(json!({}))], Some(&classes)).unwrap();
-        assert_eq!(plan(&old, &[], None), Ok(vec![]));
+        let mut old = plan(&[], &[claim(json!({}))], Some(&classes));
+        assert_eq!(plan(&old, &[], None), []);
         old[0].start_time = Some(chrono::Utc::now().into());
-        assert_eq!(plan(&old, &[], None).as_ref(), Ok(&old));
+        assert_eq!(plan(&old, &[], None), old);
         let moved = claim(json!({"claim": {"spec": {"volumeName": "other"}}}));
-        assert_eq!(plan(&old, &[moved], None).unwrap()[0].state, SnapshotState::Failed);
+        assert_eq!(plan(&old, &[moved], None)[0].state, SnapshotState::Failed);
     }
 }

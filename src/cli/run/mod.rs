@@ -58,7 +58,10 @@ pub fn main(args: &Args) -> Result<ExitCode> {
             return Ok(ExitCode::from(USAGE));
         }
     }
-    let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
+    // The futures of a restore are deep, and an unoptimized build needs more than the default stack.
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().thread_stack_size(8 << 20).enable_all().build();
+    let runtime = runtime.context("cannot start the async runtime")?;
     let result = runtime.block_on(run(args));
     // Do not wait for hanging tasks. The next start derives every step from live state.
     runtime.shutdown_timeout(Duration::from_millis(100));

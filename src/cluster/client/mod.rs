@@ -12,5 +12,6 @@ mod limit_algorithm;
 pub mod list;
 pub mod object_version;
 pub mod own_secret;
+pub mod owned;
 pub mod request;
 pub mod write;

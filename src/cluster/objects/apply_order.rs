@@ -3,6 +3,8 @@
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::names;
 
+/// The rank of PVCs.
+pub(crate) const CLAIMS: u8 = 6;
 /// The rank of custom resources and of other kinds without a specific rank.
 pub(crate) const CUSTOM: u8 = 10;
 /// The rank of workload revisions.
@@ -21,7 +23,7 @@ pub fn rank(key: &ObjectKey) -> u8 {
         ("", "ConfigMap" | "Secret") => 5,
         // Network policies of any API group must exist before Pods start.
         (_, kind) if kind.ends_with("NetworkPolicy") => 5,
-        ("", "PersistentVolumeClaim") => 6,
+        ("", "PersistentVolumeClaim") => CLAIMS,
         ("", "Service") => 7,
         // Standalone Pods already have their limits, and may have been admitted before the quota
         // was full.

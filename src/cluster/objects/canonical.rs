@@ -6,6 +6,7 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::cluster::objects::defaults::normalized;
 use crate::cluster::objects::disks::snapshots::{GROUP, SNAPSHOT, claim_of};
 use crate::cluster::objects::hold_record::without_hold;
 use crate::cluster::objects::key::group_of;
@@ -26,7 +27,8 @@ const CLUSTER_METADATA: [&str; 8] = [
 ];
 
 /// Annotations that the operator or a Kubernetes controller regenerates.
-const DERIVED_ANNOTATIONS: [&str; 13] = [
+const DERIVED_ANNOTATIONS: [&str; 14] = [
+    names::ANNOTATION_RESTORED_FROM,
     names::ANNOTATION_LEGAL_HOLD,
     names::ANNOTATION_REPLACES_VOLUME,
     names::ANNOTATION_PURGE,
@@ -105,10 +107,11 @@ pub fn canonical_form(mut object: Value) -> Value {
     object
 }
 
-/// Returns the paths of the fields in which two objects differ. A list is compared as one field.
+/// Returns the paths of the fields in which two objects differ. A list is compared as one field, and an
+/// unset field equals its default.
 pub fn differing_fields(old: &Value, new: &Value) -> Vec<Vec<String>> {
-    let mut found = vec![];
-    find_differing(old, new, &mut vec![], &mut found);
+    let (mut found, [old, new]) = (vec![], [old, new].map(|it| normalized(it.clone())));
+    find_differing(&old, &new, &mut vec![], &mut found);
     found
 }
 

@@ -14,6 +14,16 @@ use crate::kinds::{Time, names};
 /// The value of a reclaim, deletion or retention policy that preserves the data.
 pub const RETAIN: &str = "Retain";
 
+/// The prefix of a rollback among the holders in a record. It is followed by the Restore's UID.
+pub const ROLLBACK_HOLDER: &str = "restore:";
+/// The prefix of a deleted PVC among the holders of its volume. It is followed by the PVC's UID.
+pub const CLAIM_HOLDER: &str = "claim:";
+
+/// Whether a holder is the UID of a DeletionRequest.
+pub fn is_request(holder: &str) -> bool {
+    !holder.starts_with(ROLLBACK_HOLDER) && !holder.starts_with(CLAIM_HOLDER)
+}
+
 /// The values of fields before the hold. Fields that the hold did not change are unset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

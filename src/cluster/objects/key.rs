@@ -57,6 +57,11 @@ impl ObjectKey {
     pub fn is_pvc(&self) -> bool {
         self.is("", "PersistentVolumeClaim")
     }
+
+    /// Returns `namespace/name`, by which statuses and the catalogue refer to a PVC.
+    pub fn claim_name(&self) -> String {
+        format!("{}/{}", self.namespace.as_deref().unwrap_or_default(), self.name)
+    }
 }
 
 impl fmt::Display for ObjectKey {

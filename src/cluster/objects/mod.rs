@@ -4,6 +4,7 @@
 pub mod apply_order;
 pub mod bindings;
 pub(crate) mod canonical;
+pub mod defaults;
 pub mod digest;
 pub mod discovery;
 pub mod disks;

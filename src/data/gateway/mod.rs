@@ -102,7 +102,7 @@ impl Gateway {
         let may_append = access == Access::Append && !self.read_only;
         match (head.method, target) {
             (Method::POST | Method::DELETE, Target::File(Kind::Locks, _)) => Ok(().into_response()),
-            (Method::GET, Target::List(_)) => Ok(self.list(&repository, &name)),
+            (Method::GET, Target::List(_)) => self.list(&repository, &name).await,
             (Method::GET, _) => self.read(&repository, &name, &head.headers).await,
             (Method::HEAD, Target::Config | Target::File(..)) => {
                 let size = self.files.size(&repository, &name).await?;
@@ -133,10 +133,11 @@ impl Gateway {
         checked.map_err(|why| refuse(StatusCode::UNAUTHORIZED, why))
     }
 
-    /// Streams the list. An error of the store cuts it off, which leaves invalid JSON.
-    fn list(&self, repository: &Repository, directory: &str) -> Response {
-        let mut separator = "";
-        let files = self.files.list(repository, directory).map_ok(move |file| {
+    /// Streams the list once the store has responded. A later error cuts it off, which leaves invalid JSON.
+    async fn list(&self, repository: &Repository, directory: &str) -> Reply {
+        let (mut files, mut separator) = (self.files.list(repository, directory).fuse(), "");
+        let first = files.try_next().await?;
+        let files = stream::iter(first.map(Ok)).chain(files).map_ok(move |file| {
             let Some(name) = file.location.filename().filter(|name| is_id(name)) else {
                 return String::new();
             };
@@ -146,7 +147,7 @@ impl Gateway {
         let files = files.inspect_err(|error| tracing::error!("cannot list: {}", chain(error)));
         let text = |text: &str| stream::iter([Ok(text.to_owned())]);
         let body = Body::from_stream(text("[").chain(files).chain(text("]")));
-        ([(CONTENT_TYPE, LIST_V2)], body).into_response()
+        Ok(([(CONTENT_TYPE, LIST_V2)], body).into_response())
     }
 
     async fn read(&self, repository: &Repository, name: &str, headers: &HeaderMap) -> Reply {

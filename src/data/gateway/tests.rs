@@ -88,6 +88,19 @@ async fn a_file_is_added_listed_and_read() {
     assert_eq!(send(format!("GET /a/g/index/{pack}"), "").await.0, 404);
 }
 
+/// After a 200, restic would take the outage for a damaged repository.
+#[tokio::test]
+async fn a_list_that_the_store_fails_is_an_outage() {
+    let (directory, mut gateway) = (tempfile::tempdir().unwrap(), Fixture::new(false));
+    let index = directory.path().join("data/a/g/index");
+    std::fs::create_dir_all(&index).unwrap();
+    std::os::unix::fs::symlink(&index, index.join("loop")).unwrap();
+    let store = object_store::local::LocalFileSystem::new_with_prefix(&directory).unwrap();
+    gateway.router =
+        router(RepositoryFiles::over(Arc::new(store)), gateway.key.path().to_owned(), false);
+    assert_eq!(gateway.send("GET /a/g/index/", &ticket("a", Access::Read, 60), "").await.0, 502);
+}
+
 #[tokio::test]
 async fn no_ticket_can_delete_overwrite_or_reach_another_site() {
     let (gateway, own) = (Fixture::new(false), ticket("a", Access::Append, 60));

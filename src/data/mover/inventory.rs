@@ -10,7 +10,7 @@ use std::path::Path;
 use sha2::{Digest as _, Sha256};
 
 /// A new file system has this directory, whether or not the copied one had it.
-const LOST_AND_FOUND: &str = "lost+found";
+pub const LOST_AND_FOUND: &str = "lost+found";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
@@ -22,19 +22,36 @@ pub struct Inventory {
     changes: u128,
 }
 
+/// Visits everything below a directory, without following links.
+pub fn walk(
+    root: &Path,
+    mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut directories = vec![root.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            let (path, metadata) = (entry.path(), entry.metadata()?);
+            visit(&path, &metadata)?;
+            directories.extend(metadata.is_dir().then_some(path));
+        }
+    }
+    Ok(())
+}
+
 impl Inventory {
     pub fn of(volume: &Path) -> io::Result<Self> {
+        Self::without(volume, None)
+    }
+
+    /// Describes the volume as if it did not have one file.
+    pub fn without(volume: &Path, skipped: Option<&Path>) -> io::Result<Self> {
         let mut inventory = Self::default();
         inventory.add(volume, volume, &fs::metadata(volume)?)?;
-        let mut directories = vec![volume.to_owned()];
-        while let Some(directory) = directories.pop() {
-            for entry in fs::read_dir(directory)? {
-                let entry = entry?;
-                let (path, metadata) = (entry.path(), entry.metadata()?);
-                inventory.add(volume, &path, &metadata)?;
-                directories.extend(metadata.is_dir().then_some(path));
-            }
-        }
+        walk(volume, |path, metadata| match Some(path) == skipped {
+            true => Ok(()),
+            false => inventory.add(volume, path, metadata),
+        })?;
         Ok(inventory)
     }
 

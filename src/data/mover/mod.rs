@@ -3,36 +3,27 @@
 //!
 //! restic gets its repository, password and ticket from the environment.
 
+mod fill;
 mod inventory;
 pub(super) mod restic;
 
-use std::fs::{self, File};
-use std::io;
+use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
 
-// Movers run only on Linux, but the kubectl plugin is also built for other systems.
-#[cfg(not(target_os = "linux"))]
-use rustix::fs::fsync as syncfs;
-#[cfg(target_os = "linux")]
-use rustix::fs::syncfs;
 use serde_json::{Value, json};
 
 use self::inventory::Inventory;
-use self::restic::{Restic, WRONG_VOLUME, beside_this_program, unreadable};
+use self::restic::{Restic, VOLUME, beside_this_program, permanent, unreadable};
 use super::gateway::request::is_id;
 use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
 use crate::kinds::CopyContent;
 
-/// The directory of a volume, in a Pod and in a restic snapshot. A backup of `.` would lose the owner
-/// and the mode of the volume's root.
-pub const VOLUME: &str = "data";
-/// A regular check reads one of this many parts of the earlier data.
+/// A regular check reads one of at most this many parts of the earlier data.
 pub const PARTS: u32 = 30;
-const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+/// A new clone of a cloud disk fetches each block at its first read, so reads mostly wait.
+const READ_CONCURRENCY: &str = "--read-concurrency=4";
 
 /// Arguments of `reprieve move`.
 #[derive(Debug, clap::Args)]
@@ -53,24 +44,11 @@ pub struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Task {
     /// Copy the volume to the repository, and check the copy.
-    Backup {
-        /// Skip the files that have not changed since this restic snapshot.
-        #[arg(long, value_name = "ID")]
-        parent: Option<String>,
-        /// Read only this part of the stored data again, from 1 to 30. Default: all of it.
-        #[arg(long, value_name = "NUMBER")]
-        part: Option<u32>,
-        /// Accept that the volume changes while it is read.
-        #[arg(long)]
-        live: bool,
-    },
-    /// Fill the volume from a restic snapshot, and check it.
-    Restore {
-        id: String,
-        /// The digest that the files of the volume must have.
-        #[arg(long, value_name = "DIGEST")]
-        inventory: Option<String>,
-    },
+    Backup(BackupArgs),
+    /// Fill an empty volume from a restic snapshot, and check it.
+    Restore(fill::Args),
+    /// Read all data in the repository.
+    Check,
     /// Find the dump with this tag, and read all of it back.
     CheckDump { tag: String, name: String },
     /// Write the dump in a restic snapshot to a directory.
@@ -79,12 +57,32 @@ enum Task {
     Install { directory: PathBuf },
 }
 
+#[derive(Debug, clap::Args)]
+struct BackupArgs {
+    /// Skip the files that have not changed since this restic snapshot.
+    #[arg(long, value_name = "ID")]
+    parent: Option<String>,
+    /// Read only this part of the stored data again, from 1 to --parts. Default: all of it.
+    #[arg(long, value_name = "NUMBER")]
+    part: Option<u32>,
+    /// The number of parts.
+    #[arg(long, value_name = "NUMBER", default_value_t = PARTS)]
+    parts: u32,
+    /// Accept that the volume changes while it is read.
+    #[arg(long)]
+    live: bool,
+    /// Reuse the data that an interrupted copy has uploaded.
+    #[arg(long)]
+    resume: bool,
+}
+
 pub fn main(args: &Args) -> ExitCode {
     let program = args.restic.clone().unwrap_or_else(beside_this_program);
     let restic = Restic { program, directory: args.root.clone() };
     let result = match &args.task {
-        Task::Backup { parent, part, live } => back_up(&restic, parent.as_deref(), *part, *live),
-        Task::Restore { id, inventory } => restore(&restic, id, inventory.as_deref()),
+        Task::Backup(args) => back_up(&restic, args),
+        Task::Restore(args) => fill::run(&restic, args),
+        Task::Check => check_all(&restic),
         Task::CheckDump { tag, name } => check_dump(&restic, tag, name),
         Task::FetchDump { id, name, directory } => fetch_dump(&restic, id, name, directory),
         Task::Install { directory } => install(&restic.program, directory),
@@ -99,32 +97,39 @@ pub fn main(args: &Args) -> ExitCode {
     match report {
         Report::Failed(Failure { cause: Cause::Transient, .. }) => ExitCode::FAILURE,
         Report::Failed(_) => ExitCode::from(EXIT_PERMANENT),
-        Report::Copied(_) | Report::Done => ExitCode::SUCCESS,
+        Report::Copied(_) | Report::Salvaged(_) | Report::Done => ExitCode::SUCCESS,
     }
 }
 
-fn permanent(message: impl Into<String>) -> Failure {
-    Failure::new(Cause::Permanent, message)
-}
-
-fn back_up(
-    restic: &Restic,
-    parent: Option<&str>,
-    part: Option<u32>,
-    live: bool,
-) -> Result<Report, Failure> {
+fn back_up(restic: &Restic, args: &BackupArgs) -> Result<Report, Failure> {
+    let BackupArgs { parent, part, parts, live, resume } = args;
+    if *resume {
+        // restic indexes its uploads only every ten minutes. This command writes the missing index, and
+        // then fails, because the gateway does not let it delete the older ones.
+        let _ = restic.run(&["repair", "index"]);
+    }
     let volume = restic.directory.join(VOLUME);
     let inventory = || (!live).then(|| Inventory::of(&volume)).transpose();
     let before = inventory().map_err(|error| unreadable(&error))?;
     // Name the parent, because restic would otherwise trust a snapshot that a dump hook has added.
-    let parent = parent.map_or("--force".to_owned(), |id| format!("--parent={id}"));
-    let printed = restic.run(&["backup", "--no-scan", "--host=reprieve", &parent, VOLUME])?;
+    let parent = parent.as_ref().map_or("--force".to_owned(), |id| format!("--parent={id}"));
+    let printed = restic.run(&[
+        "backup",
+        "--no-scan",
+        "--host=reprieve",
+        READ_CONCURRENCY,
+        &parent,
+        VOLUME,
+    ])?;
     let summary = printed.iter().rfind(|it| it["message_type"] == "summary");
     let mut content = content_of(summary.map(|it| (&it["snapshot_id"], it)))?;
     // The check mostly waits for the key derivation and the store, so both can run at once.
     let (checked, after) = std::thread::scope(|threads| {
         let after = threads.spawn(inventory);
-        (check(restic, &content.id, part), after.join().expect("listing files does not panic"))
+        (
+            check(restic, &content.id, part.map(|part| (part, *parts))),
+            after.join().expect("listing files does not panic"),
+        )
     });
     checked?;
     if let Some(before) = before {
@@ -161,46 +166,15 @@ fn content_of(snapshot: Option<(&Value, &Value)>) -> Result<CopyContent, Failure
 
 /// Checks that the store has everything that a snapshot refers to, and reads all of it or one part.
 /// restic does not use the cache of the backup for this.
-fn check(restic: &Restic, id: &str, part: Option<u32>) -> Result<(), Failure> {
-    let subset = |part| format!("--read-data-subset={part}/{PARTS}");
+fn check(restic: &Restic, id: &str, part: Option<(u32, u32)>) -> Result<(), Failure> {
+    let subset = |(part, parts)| format!("--read-data-subset={part}/{parts}");
     let read = part.map_or("--read-data".to_owned(), subset);
     restic.run(&["check", "--no-lock", &read, id]).map(drop)
 }
 
-fn restore(restic: &Restic, id: &str, inventory: Option<&str>) -> Result<Report, Failure> {
-    let xattrs = ["--include-xattr=user.*", "--include-xattr=system.posix_acl_*"];
-    let options = ["restore", "--no-lock", "--sparse", "--verify", "--target=.", id];
-    let volume = restic.directory.join(VOLUME);
-    flushing(&volume, || restic.run(&[&options[..], &xattrs].concat()))?;
-    // restic ignores a failed `chown` unless it is root, and it leaves other files alone.
-    if let Some(expected) = inventory
-        && Inventory::of(&volume).map_err(|error| unreadable(&error))?.digest() != expected
-    {
-        return Err(permanent(WRONG_VOLUME));
-    }
-    Ok(Report::Done)
-}
-
-/// Runs `write`, and returns when its files are on the disk. Flushing starts meanwhile, so that little is
-/// left at the end.
-fn flushing<T>(volume: &Path, write: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
-    let failed =
-        |error: io::Error| permanent(format!("cannot write to the volume: {}", error.kind()));
-    // One descriptor sees every write error since it was opened.
-    let volume = fs::create_dir_all(volume).and_then(|()| File::open(volume)).map_err(failed)?;
-    let (writing, end) = mpsc::channel::<()>();
-    std::thread::scope(|threads| {
-        let flusher = threads.spawn(move || {
-            while end.recv_timeout(FLUSH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                syncfs(&volume)?;
-            }
-            syncfs(&volume)
-        });
-        let written = write();
-        drop(writing);
-        let flushed = flusher.join().expect("flushing does not panic");
-        written.and_then(|value| flushed.map(|()| value).map_err(|error| failed(error.into())))
-    })
+/// Reads the whole repository.
+fn check_all(restic: &Restic) -> Result<Report, Failure> {
+    restic.run(&["check", "--no-lock", "--read-data"]).map(|_| Report::Done)
 }
 
 /// A tenant's Pod wrote the dump, so only what the repository contains counts.

@@ -8,6 +8,11 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::data::report::{Cause, Failure};
+use std::collections::BTreeSet;
+
+/// The directory of a volume, in a Pod and in a restic snapshot. A backup of `.` would lose the owner
+/// and the mode of the volume's root.
+pub const VOLUME: &str = "data";
 
 const UNAVAILABLE: &str = "the gateway or the backup store is unavailable; see kubectl logs \
     deployment/reprieve-gateway -n reprieve-system";
@@ -18,7 +23,7 @@ const UNREADABLE: &str = "a file on the volume cannot be read";
 
 /// Texts in restic's errors, and what they mean. The first row that matches any line wins. An outage
 /// comes before damage, because restic also reports a file that it cannot download as damaged.
-const CAUSES: [(&[&str], Cause, &str); 8] = [
+const CAUSES: [(&[&str], Cause, &str); 9] = [
     (
         &["no space left on device", "disk quota exceeded"],
         Cause::Permanent,
@@ -37,9 +42,23 @@ const CAUSES: [(&[&str], Cause, &str); 8] = [
         "the gateway refused a file, because it is too large or the backup store changed it",
     ),
     (
-        &["(502)", "(503)", "(408)", "dial tcp", "connection reset", "client.Do"],
+        &[
+            "(502)",
+            "(503)",
+            "(408)",
+            "dial tcp",
+            "connection reset",
+            "client.Do",
+            "Decode: unexpected EOF",
+        ],
         Cause::Transient,
         UNAVAILABLE,
+    ),
+    // A bucket that is still being copied or undeleted looks like this, so it is not marked as damaged.
+    (
+        &["repository does not exist"],
+        Cause::Permanent,
+        "the repository is missing from the backup store",
     ),
     (
         &[
@@ -47,7 +66,6 @@ const CAUSES: [(&[&str], Cause, &str); 8] = [
             "repository contains errors",
             "invalid data returned",
             "wrong password",
-            "repository does not exist",
             "not found in repository",
             "> does not exist",
             "(416)",
@@ -69,6 +87,10 @@ pub fn beside_this_program() -> PathBuf {
     std::env::current_exe().unwrap_or_default().with_file_name("restic")
 }
 
+pub fn permanent(message: impl Into<String>) -> Failure {
+    Failure::new(Cause::Permanent, message)
+}
+
 pub fn unreadable(error: &std::io::Error) -> Failure {
     Failure::new(Cause::Permanent, format!("{UNREADABLE}: {}", error.kind()))
 }
@@ -77,6 +99,23 @@ impl Restic {
     /// Runs restic with `--json`, and returns the values that it prints. Only the exit code 0 counts,
     /// because restic also writes a snapshot when it could not read every file.
     pub fn run(&self, args: &[impl AsRef<OsStr>]) -> Result<Vec<Value>, Failure> {
+        self.run_and_list(args).0
+    }
+
+    /// Like [`Restic::run`], but also returns the paths that restic could not restore.
+    pub fn run_and_list(
+        &self,
+        args: &[impl AsRef<OsStr>],
+    ) -> (Result<Vec<Value>, Failure>, BTreeSet<String>) {
+        let mut failed = BTreeSet::new();
+        (self.execute(args, &mut failed), failed)
+    }
+
+    fn execute(
+        &self,
+        args: &[impl AsRef<OsStr>],
+        failed: &mut BTreeSet<String>,
+    ) -> Result<Vec<Value>, Failure> {
         let mut restic = Command::new(&self.program);
         restic.args(["--json", "--quiet"]).args(args).current_dir(&self.directory);
         // Each clone of a volume is another device, which would otherwise change every directory.
@@ -88,7 +127,11 @@ impl Restic {
             let errors = threads.spawn(|| {
                 let lines = BufReader::new(stderr).split(b'\n').map_while(Result::ok);
                 let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
-                lines.inspect(|line| eprintln!("{line}")).filter_map(|line| cause_of(&line)).min()
+                let lines = lines.inspect(|line| eprintln!("{line}"));
+                lines
+                    .inspect(|line| failed.extend(item_of(line)))
+                    .filter_map(|line| cause_of(&line))
+                    .min()
             });
             let lines = BufReader::new(stdout).split(b'\n').map_while(Result::ok);
             let values: Vec<Value> =
@@ -110,6 +153,12 @@ fn cannot_run(program: &Path, error: &std::io::Error) -> Failure {
     Failure::new(Cause::Permanent, why)
 }
 
+/// Returns the path that an error of a restore is about.
+fn item_of(line: &str) -> Option<String> {
+    let value: Value = serde_json::from_str(line).ok()?;
+    value["item"].as_str().filter(|_| value["during"] == "restore").map(str::to_owned)
+}
+
 /// Returns the row of [`CAUSES`] for a line of restic's errors.
 fn cause_of(line: &str) -> Option<usize> {
     // Decode the JSON, in which Go escapes `<` and `>`.
@@ -121,6 +170,9 @@ fn cause_of(line: &str) -> Option<usize> {
     {
         return None;
     }
-    let text = message.unwrap_or(line);
+    // A tenant's file name must not decide the cause either.
+    let text = message
+        .unwrap_or(line)
+        .replace(value["item"].as_str().filter(|it| it.len() > 1).unwrap_or("\0"), "");
     CAUSES.iter().position(|(texts, ..)| texts.iter().any(|it| text.contains(it)))
 }

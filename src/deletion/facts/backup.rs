@@ -4,7 +4,8 @@ use kube::ResourceExt;
 
 use super::entity::LiveEntity;
 use super::{ArchiveState, Shutdown, SiteFacts};
-use crate::kinds::{Backup, ConditionType, Conditions, PlanBackup, PlanEntity, Reason};
+use crate::kinds::BackupStatus;
+use crate::kinds::{Backup, PlanBackup, PlanEntity};
 
 /// Returns the newest Backup of a Site that was created for this request.
 pub fn backup_of(site: &SiteFacts) -> Option<&Backup> {
@@ -66,14 +67,7 @@ pub(crate) fn needs_new_backup(live: LiveEntity<'_>) -> bool {
 
 /// Whether a Backup failed because of its snapshots or copies. Unlike a hook, they can be tried again.
 fn lacks_data(backup: &Backup) -> bool {
-    let stalled = backup.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Stalled));
-    let reasons = [
-        Reason::SnapshotFailed,
-        Reason::SnapshotUnsupported,
-        Reason::DataIncomplete,
-        Reason::DataUnsupported,
-    ];
-    stalled.is_some_and(|it| reasons.map(Reason::as_str).contains(&it.reason.as_str()))
+    backup.status.as_ref().is_some_and(BackupStatus::lacks_data)
 }
 
 /// Converts a Backup to its record in the plan. Returns `None` unless it is verified.

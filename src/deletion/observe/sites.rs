@@ -14,6 +14,7 @@ use serde_json::json;
 use super::cache::Cache;
 use super::workloads::{CONCURRENCY, Sites, owners, read_snapshots};
 use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
@@ -187,7 +188,9 @@ pub(super) async fn read_claims(ctx: &Context, sites: &mut Sites) -> Result<()> 
 }
 
 fn disk(claim: &PersistentVolumeClaim, volumes: &HashMap<String, PersistentVolume>) -> Disk {
-    let Some(name) = volume_of(claim) else { return Disk::Unbound };
+    let Some(name) = volume_of(claim) else {
+        return ClaimData::of(&json!(claim)).map_or(Disk::Unbound, |_| Disk::Awaited);
+    };
     let bound = |volume: &&PersistentVolume| {
         let reference = volume.spec.as_ref().and_then(|s| s.claim_ref.as_ref());
         reference.is_some_and(|r| {

@@ -324,7 +324,7 @@ impl Simulator {
             let kept = site.claims.iter().all(Claim::is_retained);
             let volumes = site.claims.iter_mut().filter_map(|c| match &mut c.disk {
                 Disk::Volume(volume) => Some(&mut **volume),
-                Disk::Unbound | Disk::Lost => None,
+                Disk::Unbound | Disk::Awaited | Disk::Lost => None,
             });
             for held in site.held.iter_mut().chain(volumes) {
                 if held.precondition != edit.precondition {

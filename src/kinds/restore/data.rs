@@ -6,6 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::claims::ClaimResult;
 use crate::kinds::nullable;
 use crate::kinds::snapshots::Consistency;
 use crate::kinds::time::Time;
@@ -14,10 +15,11 @@ use crate::kinds::time::Time;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreData {
-    /// The source of the data. `Best` uses a PVC's retained volume if that is safe, then its
-    /// snapshot, then its copy in the backup store. `Snapshot` and `Store` use only that source.
-    /// `Volume` uses only the volumes that the backup names, and recreates a missing
-    /// PersistentVolume regardless of its reclaim policy. Defaults to `Best`.
+    /// The source of the data. `Best` uses the PVC's own volume if it still has the latest state and
+    /// you did not ask for an earlier one, then the backup's snapshot, then its copy in the backup
+    /// store. `Snapshot` and `Store` use only that source. `Volume` uses only existing volumes, even if
+    /// they were replaced since, and recreates a missing PersistentVolume regardless of its reclaim
+    /// policy. Defaults to `Best`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<DataSource>,
     /// Replaces StorageClass names in every `storageClassName` field of the restored objects, at
@@ -40,6 +42,15 @@ pub struct RestoreData {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub load_dumps: bool,
+    /// If true, a third-party controller gets a volume that is newer than the backup without a snapshot
+    /// or copy of it being taken first. The controller may then overwrite the newer data. Defaults to
+    /// false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub skip_safety_backup: bool,
 }
 
 /// The source of the data of restored PVCs.
@@ -60,8 +71,8 @@ pub enum DataSource {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rollback {
-    /// The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot in the backup is
-    /// rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
+    /// The PVCs to roll back, at most 32. If unset, every PVC that has a snapshot or a copy in the
+    /// backup is rolled back. Example: `[{"claim": "acme/data-db-0"}]`.
     #[serde(
         default,
         deserialize_with = "nullable::or_default",
@@ -130,8 +141,8 @@ pub struct RollbackVolume {
     /// The PersistentVolume that the PVC had in the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_volume: Option<String>,
-    /// The existing PersistentVolume that the PVC gets. If unset, it gets a new volume from the
-    /// backup's snapshot.
+    /// The PersistentVolume that the PVC gets. Unset if it gets a new volume from the backup's
+    /// snapshot, and until a volume is filled from the backup store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
     /// When that snapshot was taken.
@@ -143,6 +154,9 @@ pub struct RollbackVolume {
     /// The minimum size of a volume for that snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
+    /// The source and the time of the data that the PVC gets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<ClaimResult>,
     /// The PVC as JSON. The operator deletes the PVC and creates it again from this.
     pub manifest: String,
 }
@@ -152,7 +166,7 @@ pub struct RollbackVolume {
 pub enum RollbackStage {
     /// The plan is waiting for its confirmation.
     Planned,
-    /// The snapshots are being checked. The workloads are still running.
+    /// The snapshots are being checked, and new volumes are being filled. The workloads are still running.
     Preparing,
     /// The workloads are stopped, and the PVCs are being replaced.
     Replacing,

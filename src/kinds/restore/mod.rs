@@ -1,5 +1,6 @@
 //! The Restore kind: restores deleted Sites and Apps, lost namespaces and individual objects.
 
+pub mod claims;
 pub mod data;
 pub mod drill;
 pub mod dry_run;
@@ -12,6 +13,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use self::claims::{ClaimResult, VolumeRestore};
 use self::data::{RestoreData, Rollback, RollbackStatus};
 use self::dry_run::{DryRunReport, ReportOptions};
 use self::report::{
@@ -100,13 +102,15 @@ use crate::kinds::time::Time;
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef)").message("include and exclude require the source deletionRequestRef, backupRefs or sites"))]
 #[x_kube(validation = Rule::new("(has(self.onConflict) ? self.onConflict : 'Fail') == (has(oldSelf.onConflict) ? oldSelf.onConflict : 'Fail')").message("onConflict is immutable; create a new Restore"))]
-#[x_kube(validation = Rule::new("(has(self.data) && has(self.data.from)) == (has(oldSelf.data) && has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from == oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) == (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) && has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) && (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) == (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps)").message("data is immutable; create a new Restore"))]
+#[x_kube(validation = Rule::new("(has(self.data) && has(self.data.from)) == (has(oldSelf.data) && has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from == oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) == (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) && has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) && (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) == (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps) && (has(self.data) && has(self.data.skipSafetyBackup) && self.data.skipSafetyBackup) == (has(oldSelf.data) && has(oldSelf.data.skipSafetyBackup) && oldSelf.data.skipSafetyBackup)").message("data is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) && has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) && (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims == oldSelf.rollback.claims)").message("only rollback.confirm can be changed; create a new Restore"))]
 #[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("rollback requires exactly one Site ID or Backup as the source, and no include or exclude"))]
 #[x_kube(validation = Rule::new("(has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) && (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)").message("dryRun and revert are immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)").message("dryRun cannot be used with rollback, which shows its own plan, or with a drill"))]
 #[x_kube(validation = Rule::new("!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1").message("report requires dryRun: true and exactly one ID in source.sites"))]
 #[x_kube(validation = Rule::new("!(has(self.revert) && self.revert) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))").message("revert requires include, with a kind and a name in every entry"))]
+#[x_kube(validation = Rule::new("!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("volume requires exactly one Site ID or Backup as the source, and no rollback, include, exclude or report"))]
+#[x_kube(validation = Rule::new("has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))").message("volume is immutable; create a new Restore"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.
     #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill)").message("source is immutable; create a new Restore"))]
@@ -174,8 +178,9 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub include_purged: bool,
-    /// Restores a Site even if the data of a PVC is lost. A missing PVC is created empty, and a PVC
-    /// that has another volume is left unchanged. Defaults to false, in which case the Site fails
+    /// Restores a Site even if the data of a PVC is lost. A damaged copy gives all of its intact
+    /// files, a PVC without any source is created empty, and a PVC that has another volume is left
+    /// unchanged. Defaults to false, in which case the Site fails
     /// and its workloads are not created.
     #[serde(
         default,
@@ -203,6 +208,14 @@ pub struct RestoreSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub rollback: Option<Rollback>,
+    /// Restores the data of one PVC, or some of its paths, into a new PVC beside it. Nothing else is
+    /// changed. Immutable. Example: `{"claim": "acme/uploads", "into": "uploads-monday"}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub volume: Option<VolumeRestore>,
     /// Set to true to stop the Restore before the next object. Restored objects are kept.
     /// Incomplete Sites report this in their status, and a new Restore can resume them. This cannot
     /// be undone.
@@ -445,6 +458,11 @@ pub struct RestoreStatus {
     /// restores record hooks in the Site's `status.restoreHooks`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub drill_hooks: BTreeMap<String, RestoreHooks>,
+    /// The source and the time of the data of each PVC, at most 1000. Each restored PVC also has them in
+    /// its annotation `reprieve.dev/restored-from`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 1000))]
+    pub volumes: Vec<ClaimResult>,
     /// The result of a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<DryRunReport>,
@@ -477,10 +495,14 @@ pub struct RestoreStatus {
     pub completion_time: Option<Time>,
 }
 
-/// Returns the plugin command that restores a Site, optionally to a point in time.
-pub(crate) fn restore_site_command(id: &str, at: Option<Time>) -> String {
+/// Returns a plugin command for the Site with this ID.
+pub(crate) fn site_command(command: &str, id: &str) -> String {
     let is_plain = id.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c));
     let id = if is_plain { id.to_owned() } else { format!("'{}'", id.replace('\'', r"'\''")) };
-    let at = at.map(|at| format!(" --at {at}")).unwrap_or_default();
-    format!("kubectl reprieve restore site {id}{at}")
+    format!("kubectl reprieve {command} {id}")
+}
+
+/// Returns the plugin command that restores a Site, optionally to a point in time.
+pub(crate) fn restore_site_command(id: &str, at: Option<Time>) -> String {
+    site_command("restore site", id) + &at.map(|at| format!(" --at {at}")).unwrap_or_default()
 }

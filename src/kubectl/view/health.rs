@@ -322,7 +322,7 @@ fn signatures(facts: &Facts) -> Finding {
 }
 
 fn volume_protection(facts: &Facts) -> Finding {
-    let newest = newest_per_site(facts, Backup::is_verified);
+    let newest = newest_per_site(facts, |it| it.is_verified() && it.safety_of().is_none());
     let is_exposed = |site: &&Site| {
         let status = newest.get(&site.name_any()).and_then(|backup| backup.status.as_ref());
         status.iter().flat_map(|status| &status.volumes).any(|volume| {

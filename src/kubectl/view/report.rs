@@ -4,6 +4,7 @@ use super::advice::with_flags;
 use super::reader::Reader;
 use crate::cli::text::printable;
 use crate::kinds::format::{counted, size};
+use crate::kinds::{ClaimResult, ClaimSource};
 use crate::kinds::{DryRunReport, ObjectOutcome, ReportedBackup, ReportedObject};
 
 pub fn diff(report: &DryRunReport, reader: &Reader) -> String {
@@ -89,4 +90,26 @@ pub fn backups(report: &DryRunReport, limit: usize, reader: &Reader) -> String {
         );
     }
     text
+}
+
+/// Lists the source and the time of the data of each PVC.
+pub fn volumes(all: &[ClaimResult], reader: &Reader) -> String {
+    let row = |it: &ClaimResult| {
+        let mut time = it.time.map_or("unknown".to_owned(), |time| reader.time(time));
+        if it.source == ClaimSource::Empty {
+            time = "-".to_owned();
+        } else if it.newer {
+            time += " (newer than the backup)";
+        }
+        let lost = if it.lost_files > 0 {
+            format!(", without {} damaged", it.lost_files)
+        } else {
+            String::new()
+        };
+        vec![printable(&it.claim), format!("{:?}{lost}", it.source), time]
+    };
+    match all.is_empty() {
+        true => String::new(),
+        false => reader.table(&["PVC", "SOURCE", "DATA FROM"], all.iter().map(row).collect()),
+    }
 }

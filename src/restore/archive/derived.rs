@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::rules::Live;
 use super::transform::owner_keys;
-use crate::cluster::objects::exclusions::is_ephemeral;
+use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_ephemeral};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::store::RawEntry;
@@ -19,7 +19,7 @@ const MAX_DEPTH: usize = 8;
 /// How strongly an object is expected to be recreated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Expectation {
-    /// An old revision or a past run, which is reported but not waited for.
+    /// An old revision or a past run, which is not waited for.
     History,
     Expected,
     /// A Pod that was ready.
@@ -32,25 +32,38 @@ pub struct Derived {
     pub size: usize,
     pub owner: Option<ObjectKey>,
     pub expectation: Expectation,
+    /// Whether it is restored from the archive if its controller does not recreate it.
+    pub is_restorable: bool,
 }
 
 impl Derived {
     pub fn of(entry: &RawEntry, api_version: Arc<str>) -> Self {
         let (key, object) = (&entry.key, entry.object());
         let owner = owner_of(key, &object);
-        let is_history = entry.state == ObjectState::Finished
+        let is_over = entry.state == ObjectState::Finished
             || is_ephemeral(&object)
-            || key.is("apps", "ControllerRevision")
-            || key.is("apps", "ReplicaSet") && object["spec"]["replicas"] == 0
             || owner.is_none()
             || Live::of(entry).is_some_and(|live| live.metadata.deletion_timestamp.is_some());
+        let is_history = is_over
+            || key.is("apps", "ControllerRevision")
+            || key.is("apps", "ReplicaSet") && object["spec"]["replicas"] == 0;
+        // The addresses of the old Pods may belong to another tenant's Pods by now.
+        let is_about_pods = ["Pod", "Endpoints", "EndpointSlice", TARGET_GROUP_BINDING]
+            .contains(&key.kind.as_str())
+            || owner.as_ref().is_some_and(|owner| owner.is("", "Pod"));
         let expectation = match (is_history, key.is("", "Pod") && entry.state == ObjectState::Ready)
         {
             (true, _) => Expectation::History,
             (false, true) => Expectation::Serving,
             (false, false) => Expectation::Expected,
         };
-        Self { api_version, size: entry.object.get().len(), owner, expectation }
+        Self {
+            api_version,
+            size: entry.object.get().len(),
+            owner,
+            expectation,
+            is_restorable: !is_over && !is_about_pods,
+        }
     }
 }
 
@@ -137,6 +150,7 @@ mod tests {
             size: 1,
             owner: None,
             expectation: Expectation::Serving,
+            is_restorable: false,
         };
         let all = archived.keys().map(|key| (key.clone(), derived.clone())).collect();
         let missing = |live: &[(&str, &str)]| -> Vec<(String, bool)> {

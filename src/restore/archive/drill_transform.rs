@@ -9,7 +9,7 @@
 //! | Service | Type ClusterIP, without its addresses and node ports |
 //! | RoleBinding | Subjects in the site's namespaces move to the scratch namespaces |
 //! | `afterRestore` hooks | Run only if they set `safeInDrills` |
-//! | With data: PVC | Kept if its data is in the store. The restore fills a new volume for it |
+//! | With data: PVC | Kept if the backup has a copy or a snapshot. The restore fills a new volume for it |
 //! | With data: NetworkPolicy | Skipped, because it would weaken the drill's isolation |
 //! | With data: `drillChecks` | Run after the `afterRestore` hooks |
 //! | Kinds that `rule` does not list, and cluster-scoped objects | Skipped |
@@ -36,7 +36,8 @@ const NO_PODS: &str = "scaled to zero, so Pod startup was not tested";
 const ANNOTATIONS: &str = "created without annotations, which could trigger other controllers";
 const UNSAFE_HOOK: &str = "not run, because safeInDrills is not set";
 const INVALID_HOOK: &str = "not run, because its definition is invalid";
-const NOT_STORED: &str = "skipped, because the backup has no copy of its data in the backup store";
+const NOT_STORED: &str =
+    "skipped, because the backup has neither a copy of its data nor a snapshot";
 const NO_CHECK: &str = "restored, but not tested, because the Site had no drillChecks";
 const ISOLATION: &str = "not tested; it works only if the network plugin enforces NetworkPolicies";
 const OWNERS: &str = "created without references to owners outside the drill";
@@ -104,7 +105,7 @@ pub struct DrillTransform {
     not_proved: BTreeMap<(String, &'static str), i64>,
     /// The hooks to run. Set once the Site has been read.
     hooks: Option<DrillHooks>,
-    /// The PVCs and dumps in the store. `None` if the drill does not include data.
+    /// The PVCs and dumps that the backup has saved. `None` if the drill does not include data.
     stored: Option<BTreeSet<String>>,
     pub pods: Vec<DrillPod>,
 }

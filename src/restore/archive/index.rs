@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::claim_users::{ClaimUse, ClaimUsers};
 use super::derived::{Derived, Expectation, owner_among};
 use super::drill_pods::DrillPod;
 use super::item::{Item, digest_without_addresses};
@@ -47,6 +48,7 @@ pub struct Index {
     /// The StatefulSets, with the names of their volume claim templates.
     stateful_sets: HashMap<ObjectKey, Vec<String>>,
     pub snapshots: HashMap<ObjectKey, Vec<ObjectKey>>,
+    pub claims: HashMap<ObjectKey, ClaimUse>,
     /// Whether the objects are stored in restore order, so that one pass is enough.
     pub ordered: bool,
     /// The differences that are known before anything is created.
@@ -135,6 +137,7 @@ pub struct IndexBuilder {
     index: Index,
     rules: Vec<StatusRule>,
     revisions: Revisions,
+    claim_users: ClaimUsers,
     /// Services without a selector. Their endpoints are user data, because no controller derives
     /// them.
     without_selector: HashSet<ObjectKey>,
@@ -152,6 +155,7 @@ impl IndexBuilder {
             apps: HashMap::new(),
             stateful_sets: HashMap::new(),
             snapshots: HashMap::new(),
+            claims: HashMap::new(),
             ordered: true,
             notices: vec![],
             not_proved: vec![],
@@ -168,6 +172,7 @@ impl IndexBuilder {
             index,
             rules: vec![],
             revisions: Revisions::default(),
+            claim_users: ClaimUsers::default(),
             without_selector: HashSet::new(),
             ended: HashSet::new(),
             last_rank: 0,
@@ -176,6 +181,11 @@ impl IndexBuilder {
     }
 
     pub fn add(&mut self, entry: &RawEntry) {
+        self.claim_users.record(entry, true);
+        self.add_object(entry);
+    }
+
+    fn add_object(&mut self, entry: &RawEntry) {
         let (key, position) = (&entry.key, rank(&entry.key));
         self.index.ordered &= position >= self.last_rank;
         self.last_rank = position;
@@ -219,7 +229,8 @@ impl IndexBuilder {
 
     /// Adds an object that only an earlier backup has.
     pub fn add_earlier(&mut self, entry: &RawEntry, backup: &str, time: Time) {
-        self.add(entry);
+        self.claim_users.record(entry, false);
+        self.add_object(entry);
         if self.index.items.contains_key(&entry.key) {
             self.index.earlier_times.insert(entry.key.clone(), time);
             let why = format!(
@@ -339,7 +350,10 @@ impl IndexBuilder {
                 continue;
             };
             let (owner, expectation) = (owner_among(&key, &owners), Expectation::Expected);
-            self.index.derived.insert(key, Derived { api_version, size, owner, expectation });
+            let is_restorable = owner.as_ref().is_some_and(|owner| !owner.is("", "Pod"));
+            self.index
+                .derived
+                .insert(key, Derived { api_version, size, owner, expectation, is_restorable });
         }
     }
 
@@ -349,6 +363,16 @@ impl IndexBuilder {
         self.leave_out_derived();
         let Index { derived, items, .. } = &mut self.index;
         derived.retain(|key, _| !items.contains_key(key));
+        let index = &self.index;
+        let owner_of = |key: &ObjectKey| match index.items.get(key) {
+            Some(item) => owner_among(key, &item.owners),
+            None => index.derived.get(key)?.owner.clone(),
+        };
+        let claims = index.items.keys().filter(|key| key.is_pvc()).map(|claim| {
+            let sets = index.stateful_sets.keys().filter(|set| index.would_create(set, claim));
+            (claim.clone(), self.claim_users.of(claim, sets, owner_of))
+        });
+        self.index.claims = claims.collect();
         self.index.site.is_some().then_some(self.index)
     }
 }

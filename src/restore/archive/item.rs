@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use super::rules::{self, Live};
 use super::transform;
+use crate::cluster::objects::defaults;
 use crate::cluster::objects::digest::{digest_of, object_digest};
+use crate::cluster::objects::disks::snapshots::is_reserved_name;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::kinds::{StatusRule, names};
@@ -30,6 +32,7 @@ pub fn digest_without_owners(object: &mut Value) -> Digest {
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("ownerReferences");
     }
+    defaults::normalize(object);
     digest(&object_digest(object))
 }
 
@@ -77,13 +80,15 @@ pub struct Item {
     pub volume_name: Option<Box<str>>,
     /// The name of the data source from which a PVC was first provisioned.
     pub seed: Option<Box<str>>,
-    /// The archived UID of a VolumeSnapshot. It proves which VolumeSnapshotContents belong to this
-    /// site.
-    pub snapshot_uid: Option<Box<str>>,
+    /// The archived UID of a PVC or VolumeSnapshot. It proves which volumes and VolumeSnapshotContents
+    /// were theirs.
+    pub uid: Option<Box<str>>,
     /// Whether the status is restored.
     pub status: bool,
     /// Whether the status of a Job or custom resource shows that it had finished.
     pub ended: bool,
+    /// Whether it is an unfinished Job or Pod that runs again when it is created.
+    pub runs: bool,
     /// The number of ready Pods, for a workload that was not ready.
     pub ready_pods: i64,
     pub initial_revision: Option<Box<InitialRevision>>,
@@ -109,25 +114,37 @@ impl Item {
             id: None,
             volume_name: None,
             seed: None,
-            snapshot_uid: None,
+            uid: None,
+            runs: false,
             status: false,
             ended: false,
             ready_pods: 0,
             initial_revision: None,
         };
         item.inspect_status(entry, rules);
+        item.runs = !item.ended
+            && entry.state != ObjectState::Finished
+            && match entry.key.kind.as_str() {
+                "Pod" => {
+                    entry.key.group.is_empty()
+                        && entry.object()["spec"]["restartPolicy"] != "Always"
+                }
+                _ => rules::is_job(&entry.key),
+            };
         // Most objects are sent unchanged and need no parsing.
         let special = ["Namespace", "PersistentVolumeClaim", "VolumeSnapshot", "Site", "App"];
-        let special =
-            special.contains(&entry.key.kind.as_str()) || rules::may_be_forbidden(&entry.key, text);
+        let special = special.contains(&entry.key.kind.as_str())
+            || defaults::vary(&entry.key)
+            || rules::may_be_forbidden(&entry.key, text);
         if special || text.contains("\"ownerReferences\"") {
             let mut object = entry.object();
             item.id = app_id(&object);
             if entry.key.is_pvc() {
                 item.volume_name = object["spec"]["volumeName"].as_str().map(Box::from);
                 item.seed = object["spec"]["dataSource"]["name"].as_str().map(Box::from);
-            } else if entry.key.kind == "VolumeSnapshot" {
-                item.snapshot_uid = Live::of(entry).and_then(|live| live.metadata.uid);
+            }
+            if entry.key.is_pvc() || entry.key.kind == "VolumeSnapshot" {
+                item.uid = Live::of(entry).and_then(|live| live.metadata.uid);
             }
             rules::without_forbidden(&mut object);
             transform::mark_namespace(&mut object, site);
@@ -151,6 +168,12 @@ impl Item {
         self.ended = returns && rules::has_ended(key, &status, rules);
         let kept = rules::restorable_status(key, status);
         self.status = returns && kept.as_object().is_some_and(|status| !status.is_empty());
+    }
+
+    /// For a PVC, the volume that had its data, or the operator's snapshot that it was waiting for.
+    pub fn data_name(&self) -> Option<&str> {
+        let awaited = self.seed.as_deref().filter(|seed| is_reserved_name(&json!(seed)));
+        self.volume_name.as_deref().or(awaited)
     }
 
     /// Whether this is a Service from which a live one differs at most in its assigned addresses.

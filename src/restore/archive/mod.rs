@@ -1,5 +1,6 @@
 //! Analyzes an archive and plans how each object is restored. Pure.
 
+mod claim_users;
 pub mod claims;
 pub mod derived;
 pub mod drill_pods;

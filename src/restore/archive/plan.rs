@@ -62,6 +62,8 @@ pub struct Plan {
     pub shares_namespaces: bool,
     /// The rules for PVCs whose data is lost.
     pub claims: ClaimPolicy,
+    /// The PVCs that were taken out of the plan, because they exist and have their data.
+    pub kept_claims: Vec<ObjectKey>,
 }
 
 impl Plan {
@@ -79,6 +81,7 @@ impl Plan {
             owner_uids: HashMap::new(),
             shares_namespaces: false,
             claims: ClaimPolicy::default(),
+            kept_claims: vec![],
         }
     }
 
@@ -124,13 +127,36 @@ impl Plan {
         if include.is_empty() {
             selected.insert(self.index.site_key.clone());
         }
+        // The garbage collector has deleted what a named object owned.
+        while !include.is_empty() {
+            let is_owned = |(key, item): &(&ObjectKey, &Item)| {
+                let mut owners = item
+                    .owners
+                    .iter()
+                    .flat_map(|it| owner_keys(key.namespace.as_deref(), it))
+                    .flatten();
+                !selected.contains(*key)
+                    && !excluded(key)
+                    && !is_container(key)
+                    && !self.index.is_revision(key)
+                    && owners.any(|owner| selected.contains(&owner))
+            };
+            let owned: Vec<ObjectKey> =
+                self.index.items.iter().filter(is_owned).map(|(key, _)| key.clone()).collect();
+            if owned.is_empty() {
+                break;
+            }
+            selected.extend(owned);
+        }
         for why in messages {
             let site = self.name.clone();
             self.notices.push(failure(&site, None, Reason::Excluded, why));
         }
         // Drop notices about objects that were not selected.
         if !include.is_empty() {
-            let asked = |key: &ObjectKey| include.iter().any(|selector| matches(selector, key));
+            let asked = |key: &ObjectKey| {
+                selected.contains(key) || include.iter().any(|selector| matches(selector, key))
+            };
             let others = self.index.items.iter().filter(|(key, _)| !asked(key));
             let others: HashSet<_> = others.map(|(key, _)| self.object_label(key)).collect();
             self.notices.retain(|notice| !others.contains(&notice.object));
@@ -219,7 +245,7 @@ impl Plan {
     /// Returns the archived snapshots of a PVC, and whether each is restored.
     pub fn snapshots(&self, claim: &ObjectKey) -> Vec<Snapshot> {
         let all = self.index.snapshots.get(claim).into_iter().flatten();
-        let uid = |key| self.index.items.get(key).and_then(|item: &Item| item.snapshot_uid.clone());
+        let uid = |key| self.index.items.get(key).and_then(|item: &Item| item.uid.clone());
         all.map(|key| Snapshot {
             name: key.name.clone(),
             uid: uid(key),
@@ -306,13 +332,11 @@ pub struct DesiredObject<'a> {
     pub owners: Option<Vec<Value>>,
     /// The older Pod template that a two-phase workload starts with.
     pub template: Option<Value>,
-    /// Whether a PVC may be created without its data.
-    pub may_be_empty: bool,
 }
 
 impl<'a> DesiredObject<'a> {
     pub fn new(item: &'a Item, entry: RawEntry, site: &'a str) -> Self {
-        Self { item, entry, site, owners: None, template: None, may_be_empty: false }
+        Self { item, entry, site, owners: None, template: None }
     }
 }
 

@@ -4,6 +4,7 @@ use super::tally::Tally;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{Reason, ReportedBackup, Time};
 use crate::restore::source::selection::{SourceError, store_error};
+use crate::store::Safety;
 use crate::store::{CatalogueEntry, Store, layout};
 
 const PAGE: usize = 1000;
@@ -57,7 +58,9 @@ pub async fn list(
     first = whole.unwrap_or(first);
     for (at, entry) in all.iter().enumerate().skip(first).rev() {
         tally.backups.push(ReportedBackup {
-            loss: at.checked_sub(1).and_then(|before| loss(&all[before], entry)),
+            loss: remark(entry).or_else(|| {
+                loss(all[..at].iter().rfind(|it| it.safety != Some(Safety::Volumes))?, entry)
+            }),
             keep_until_time: entry
                 .keep_until_time
                 .max(extra.keep_until.get(&entry.location).copied()),
@@ -97,6 +100,25 @@ fn loss(before: &CatalogueEntry, after: &CatalogueEntry) -> Option<String> {
         .filter(|(claim, it)| new.volumes.get(*claim).is_some_and(|now| now != *it));
     let mut parts: Vec<String> =
         replaced.map(|(claim, _)| format!("the volume of {claim}")).collect();
+    for copy in &before.data {
+        match after.copy_of(&copy.name).map(|it| copy.content.files - it.content.files) {
+            None => parts.push(format!("the copy of {}", copy.name)),
+            Some(lost) if lost > 0 => {
+                parts.push(format!("{} of {}", counted(lost, "file"), copy.name))
+            }
+            Some(_) => {}
+        }
+    }
     parts.extend(old.lost_in(new).into_iter().map(|(count, kind)| format!("{count} {kind}")));
     (!parts.is_empty()).then(|| listed(&parts, 3))
+}
+
+/// Describes a backup that is not a complete one of a healthy Site.
+fn remark(entry: &CatalogueEntry) -> Option<String> {
+    match (entry.safety, &entry.failed[..]) {
+        (Some(Safety::Volumes), _) => Some("(safety backup of volumes only)".to_owned()),
+        (Some(Safety::Site), _) => Some("(safety backup)".to_owned()),
+        (None, []) => None,
+        (None, failed) => Some(format!("(partial) the data of {}", listed(failed, 3))),
+    }
 }

@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use super::catalogue::{entries, reported};
 use super::tally::Tally;
 use crate::cluster::objects::canonical::differing_fields;
+use crate::cluster::objects::defaults::{self, normalized};
+use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::Walk;
@@ -47,8 +49,8 @@ pub async fn compare(
     tally.backups = std::iter::once(&from).chain(&to).map(reported).collect();
     let is_selected = |key: &ObjectKey| is_selected(&context.selection, key);
     let mut digests = HashMap::new();
-    read_backup(&context.store, &from, &mut |key, digest, _| {
-        digests.extend(is_selected(key).then(|| (key.clone(), digest.to_owned())));
+    read_backup(&context.store, &from, &mut |key, digest, object| {
+        digests.extend(is_selected(key).then(|| (key.clone(), comparable(key, digest, object))));
     })
     .await?;
     let (hasher, mut changed) = (RandomState::new(), HashMap::new());
@@ -56,11 +58,11 @@ pub async fn compare(
         let outcome = match digests.remove(key) {
             None if !is_selected(key) => return,
             None => ObjectOutcome::New,
-            Some(old) if old == digest => ObjectOutcome::Unchanged,
+            Some(old) if old == comparable(key, digest, object) => ObjectOutcome::Unchanged,
             Some(_) => ObjectOutcome::Changed,
         };
         if outcome == ObjectOutcome::Changed && tally.lists(key, outcome) {
-            changed.insert(key.clone(), outline(&object(), &hasher));
+            changed.insert(key.clone(), outline(&normalized(object()), &hasher));
         }
         tally.add(key, outcome, "");
     };
@@ -76,16 +78,22 @@ pub async fn compare(
     }
     read_backup(&context.store, &from, &mut |key, _, object| {
         if let Some(new) = changed.get(key) {
-            tally.explain(key, &fields(&outline(&object(), &hasher), new));
+            tally.explain(key, &fields(&outline(&normalized(object()), &hasher), new));
         }
     })
     .await
 }
 
+/// Returns a digest that does not depend on whether defaults were written.
+fn comparable(key: &ObjectKey, digest: &str, object: &dyn Fn() -> Value) -> String {
+    if defaults::vary(key) { object_digest(&normalized(object())) } else { digest.to_owned() }
+}
+
 /// Names the fields in which two versions of an object differ.
 pub fn changed_fields(old: &Value, new: &Value) -> String {
     let hasher = RandomState::new();
-    fields(&outline(old, &hasher), &outline(new, &hasher))
+    let [old, new] = [old, new].map(|it| outline(&normalized(it.clone()), &hasher));
+    fields(&old, &new)
 }
 
 fn fields(old: &Value, new: &Value) -> String {
@@ -124,10 +132,10 @@ fn choose(
     name: Option<&str>,
     time: Option<Time>,
 ) -> Result<CatalogueEntry, SourceError> {
-    let found = all.iter().rfind(|entry| match name {
-        Some(name) => entry.backup == name,
-        None => time.is_none_or(|time| entry.time <= time),
-    });
+    let found = match name {
+        Some(name) => all.iter().rfind(|entry| entry.backup == name),
+        None => CatalogueEntry::newest(all.iter(), time),
+    };
     found.cloned().ok_or_else(|| {
         let which = name
             .map(|name| format!("named {name:?}"))

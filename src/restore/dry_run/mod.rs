@@ -22,6 +22,7 @@ use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, ReportType, Restore, RestoreFailure, RestoreStatus,
 };
 use crate::kinds::{ObjectOutcome, Reason};
+use crate::restore::new_claim;
 
 const MAX_ENTRIES: usize = 100;
 
@@ -54,6 +55,7 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
         completion_time: Some(now),
         failures,
         notices,
+        volumes: super::decide::limited(&tally.volumes),
         report: Some(tally.finish()),
         ..RestoreStatus::default()
     };
@@ -71,6 +73,17 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
             ReportType::Diff => diff::compare(context, id, sites.at_time, options, tally).await,
         };
         return done.err().map(|error| source_failure(id, error)).into_iter().collect();
+    }
+    if let Some(volume) = &spec.volume {
+        let key = new_claim::key(volume);
+        return match new_claim::preview(context, facts).await {
+            Ok(result) => {
+                tally.add(&key, ObjectOutcome::Create, &result.message);
+                tally.volumes.push(result);
+                vec![]
+            }
+            Err((reason, why)) => vec![failure("", Some(key.to_string()), reason, why)],
+        };
     }
     let scope = match source::scope(facts) {
         Ok(scope) => scope,

@@ -2,33 +2,33 @@
 
 use std::collections::HashSet;
 
-use k8s_openapi::api::core::v1::PersistentVolume;
-use kube::Api;
 use serde_json::{Value, json};
 
 use super::diff::changed_fields;
 use super::tally::Tally;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::disks::volumes::volume_mismatch;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ObjectOutcome::{Create, Refuse, Revert, Run, Skip, Unchanged};
 use crate::kinds::format::listed;
-use crate::kinds::{ObjectOutcome, OnConflict, Reason, Site, VolumeSource};
+use crate::kinds::{ClaimResult, ObjectOutcome, OnConflict, Reason, Site, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::diff::without_rejected_address;
 use crate::restore::objects::outcome::refusal;
+use crate::restore::objects::volumes::without_data;
 use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
 use crate::restore::site::app::restrict_to_app;
 use crate::restore::site::attempt::Interrupted;
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::revert::NO_PVC;
-use crate::restore::site::volumes::claim_name;
-use crate::restore::site::{namespaces, verify};
+use crate::restore::site::{namespaces, results, verify, volumes};
+use crate::restore::volume::decide::predict;
+use crate::restore::volume::facts::Stop;
 
 const RBAC: &str = "rbac.authorization.k8s.io";
+const MAX_ATTEMPTS: usize = 3;
 
 type Verdict = (ObjectOutcome, String);
 
@@ -38,6 +38,7 @@ struct Preview<'a> {
     plan: &'a Plan,
     /// The namespaces and objects that would exist by now, but only in a real restore.
     created: HashSet<ObjectKey>,
+    volumes: Vec<ClaimResult>,
 }
 
 pub async fn site(
@@ -46,8 +47,16 @@ pub async fn site(
     existing: &ExistingSites,
     tally: &mut Tally,
 ) -> Result<(), Interrupted> {
-    let live = context.live(job).await?;
-    let prepared = context.prepare(job, live.clone(), existing).await.map(drop);
+    let mut attempts = 0;
+    let (live, prepared) = loop {
+        let live = context.live(job).await?;
+        attempts += 1;
+        match context.prepare(job, live.clone(), existing).await {
+            // The Site's controller may have written its status between the read and the checked write.
+            Err(Interrupted::Waiting(Reason::Progressing, _)) if attempts < MAX_ATTEMPTS => {}
+            prepared => break (live, prepared.map(drop)),
+        }
+    };
     // The differences of an intact Site are still of interest, although nothing would be restored.
     let is_intact = live.as_ref().is_some_and(|site| namespaces::refusal(site, job).is_none())
         && matches!(&prepared, Err(Interrupted::Failed(all)) if all.iter().all(|it| it.reason == Reason::SiteLives.as_str()));
@@ -74,12 +83,20 @@ pub async fn site(
         (Some(_), true) => context.purged_apps(&plan, &seen).await?,
         _ => HashSet::new(),
     };
-    let mut preview = Preview { context, writer: &writer, plan: &plan, created: HashSet::new() };
+    let mut preview =
+        Preview { context, writer: &writer, plan: &plan, created: HashSet::new(), volumes: vec![] };
     let mut reader = context.open(job, &plan).await?;
     while let Some(entry) = reader.next().await? {
         let key = entry.key.clone();
         let Some(item) = plan.archived(&key) else { continue };
         let desired = DesiredObject::new(item, entry, &plan.name);
+        if key.is_pvc()
+            && seen.contains_key(&key)
+            && let Some((outcome, why)) = preview.existing_claim(&key).await?
+        {
+            tally.add(&key, outcome, &why);
+            continue;
+        }
         let (outcome, message) = match (seen.get(&key), writer.kind(&item.api_version, &key)) {
             (Some(seen), _) if seen.same => (Unchanged, String::new()),
             (_, Err(WriteError::Failed(_, why) | WriteError::Retry(_, why))) => (Refuse, why),
@@ -98,6 +115,15 @@ pub async fn site(
             preview.created.insert(key);
         }
     }
+    tally.volumes.append(&mut preview.volumes);
+    for (claim, ..) in context.unsaved_claims(job, &plan, Some(&seen)).await? {
+        let key = ObjectKey::new(names::GROUP, "Backup", None, &claim);
+        tally.warn(
+            &key,
+            Create,
+            "the PVC is newer than the backup, so it is saved before its controller is restored",
+        );
+    }
     for hook in site
         .iter()
         .filter(|_| job.is_site() && prepared.is_ok())
@@ -111,7 +137,7 @@ pub async fn site(
 
 impl Preview<'_> {
     async fn existing(
-        &self,
+        &mut self,
         kind: &Kind,
         desired: &DesiredObject<'_>,
     ) -> Result<Verdict, Interrupted> {
@@ -141,7 +167,7 @@ impl Preview<'_> {
     }
 
     async fn missing(
-        &self,
+        &mut self,
         kind: &Kind,
         desired: &DesiredObject<'_>,
     ) -> Result<Verdict, Interrupted> {
@@ -149,9 +175,9 @@ impl Preview<'_> {
         if self.plan.is_in_running_part(key) && (item.ended || desired.entry.derived) {
             return Ok((Skip, "it had finished, or its controller recreates it".to_owned()));
         }
-        let (outcome, mut notes) = match item.volume_name.as_deref() {
-            Some(volume) => self.data_source(key, volume).await?,
-            None => (Create, String::new()),
+        let (outcome, mut notes) = match key.is_pvc() {
+            true => self.missing_claim(desired).await?,
+            false => (Create, String::new()),
         };
         let mut note =
             |more: &str| notes = [&notes, more].join("; ").trim_start_matches("; ").to_owned();
@@ -190,31 +216,32 @@ impl Preview<'_> {
             && earlier.any(|it| message.contains(&format!("{:?}", it.name)))
     }
 
-    /// Says where the data of a PVC would come from. It does not test a snapshot or read a copy.
-    async fn data_source(&self, key: &ObjectKey, volume: &str) -> Result<Verdict, Interrupted> {
-        let live = Api::<PersistentVolume>::all(self.writer.client.clone()).get_opt(volume).await?;
-        let (claim, namespace) = (claim_name(key), key.namespace.as_deref().unwrap_or_default());
-        let Some(gone) = volume_mismatch(volume, live.as_ref(), namespace, &key.name) else {
-            return Ok((Create, format!("its volume {volume} still exists")));
+    /// Asks the decision of a real restore where the data of a missing PVC would come from.
+    async fn missing_claim(&mut self, desired: &DesiredObject<'_>) -> Result<Verdict, Interrupted> {
+        let body = desired.body(&self.context.restore);
+        let predicted = match self.writer.observe_claim(self.plan, desired, &body).await {
+            Ok(Some(facts)) => predict(&facts).map(|chosen| chosen.result).map_err(|(_, why)| why),
+            Ok(None) => Ok(without_data(desired.key())),
+            Err(WriteError::Failed(_, why) | WriteError::Retry(_, why)) => Err(why),
         };
-        let copy = match &self.writer.recorded {
-            Some(recorded) => recorded.describe_copy(&claim, volume).await,
-            None => Ok(None),
-        };
-        let has_snapshot = !self.plan.snapshots(key).is_empty();
-        Ok(match copy {
-            Err(WriteError::Failed(_, why) | WriteError::Retry(_, why)) => (Refuse, why),
-            Ok(Some(copy)) => (Create, format!("{gone}; the backup has {copy}")),
-            Ok(None) if has_snapshot => {
-                (Create, format!("{gone}; the backup has a VolumeSnapshot"))
-            }
-            Ok(None) if self.plan.claims.allows(&claim, VolumeSource::Empty, false) => {
-                (Create, format!("{gone}; it would be empty"))
-            }
-            Ok(None) => {
-                (Refuse, format!("{gone}, and the backup has no snapshot or copy of its data"))
-            }
-        })
+        self.volumes.extend(predicted.clone());
+        Ok(predicted.map_or_else(|why| (Refuse, why), |result| (Create, result.message)))
+    }
+
+    /// Returns a verdict if a real restore would fail for an existing PVC.
+    async fn existing_claim(&mut self, key: &ObjectKey) -> Result<Option<Verdict>, Interrupted> {
+        let Ok(kind) = self.writer.kind("v1", key) else { return Ok(None) };
+        let Some(live) = self.writer.read(kind, key).await? else { return Ok(None) };
+        match volumes::check(self.writer, self.plan, key, &live).await {
+            Ok(_) => self.volumes.push(results::existing(
+                key.claim_name(),
+                &live,
+                self.context.cluster.now(),
+            )),
+            Err(Stop::Failed(_, why)) => return Ok(Some((Refuse, why))),
+            Err(wait) => return Err(wait.into()),
+        }
+        Ok(None)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::ClaimResult;
 use crate::kinds::format::counted;
 use crate::kinds::{DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject};
 
@@ -21,6 +22,7 @@ pub struct Tally {
     others: Vec<ReportedObject>,
     pub backups: Vec<ReportedBackup>,
     pub older_backups: i64,
+    pub volumes: Vec<ClaimResult>,
 }
 
 impl Tally {

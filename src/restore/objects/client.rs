@@ -8,15 +8,14 @@ use kube::Client;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::fills::Fills;
 use super::outcome::{WriteError, WriteResponse};
-use super::recorded::Recorded;
-use super::reserved_volumes::ReservedVolumes;
 use super::snapshot_contents::Contents;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, Kinds, object_path};
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::{Reason, names};
+use crate::restore::volume::Provider;
+use crate::restore::volume::fills::Fills;
 
 pub struct ObjectWriter<'a> {
     pub client: &'a Client,
@@ -29,9 +28,8 @@ pub struct ObjectWriter<'a> {
     /// restore created the namespace.
     new_namespaces: Mutex<HashMap<String, bool>>,
     pub contents: Contents,
-    pub reserved: ReservedVolumes,
-    /// What the job's catalogue entries record about its volumes.
-    pub recorded: Option<Recorded<'a>>,
+    /// Gives PVCs their data.
+    pub provider: Option<Provider<'a>>,
 }
 
 impl<'a> ObjectWriter<'a> {
@@ -51,14 +49,13 @@ impl<'a> ObjectWriter<'a> {
             since,
             new_namespaces: own,
             contents,
-            reserved: ReservedVolumes::default(),
-            recorded: None,
+            provider: None,
         }
     }
 
     /// Makes the writer record the volumes that it fills, for the site's later attempts.
     pub fn with_fills(mut self, fills: &Fills) -> Self {
-        self.recorded.iter_mut().for_each(|recorded| recorded.fills = fills.clone());
+        self.provider.iter_mut().for_each(|provider| provider.fills = fills.clone());
         self
     }
 }

@@ -12,7 +12,7 @@ use crate::cluster::objects::disks::snapshots::{GROUP, SNAPSHOT};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{describe, is_conflict};
 use crate::kinds::{Reason, names};
-use crate::restore::archive::{DesiredObject, Item, Snapshot, rules, transform};
+use crate::restore::archive::{DesiredObject, Item, Plan, rules, transform};
 
 /// The special handling that a kind needs when it is created.
 #[derive(Clone, Copy)]
@@ -67,9 +67,8 @@ impl ObjectWriter<'_> {
         }
     }
 
-    /// Creates an object, or compares it with the backup if it already exists. For a PVC, `snapshots`
-    /// are its VolumeSnapshots in the archive.
-    pub async fn create(&self, desired: &DesiredObject<'_>, snapshots: &[Snapshot]) -> Written {
+    /// Creates an object, or compares it with the backup if it already exists.
+    pub async fn create(&self, desired: &DesiredObject<'_>, plan: &Plan) -> Written {
         let (key, item) = (desired.key(), desired.item);
         let kind = self.kind(&item.api_version, key)?;
         let separate_status = self.needs_status_write(kind, item);
@@ -79,7 +78,7 @@ impl ObjectWriter<'_> {
             return Ok(WriteOutcome::LeftOut(Reason::NotRunAgain, why));
         }
         let special = SpecialCase::of(key);
-        let Some(mut body) = self.prepare_body(kind, special, desired, snapshots).await? else {
+        let Some(mut body) = self.prepare_body(kind, special, desired, plan).await? else {
             let why = "not restored, because its VolumeSnapshotContent is missing, was never ready, or \
                  is not known to belong to this site";
             return Ok(WriteOutcome::LeftOut(Reason::SnapshotMissing, why.to_owned()));
@@ -98,7 +97,17 @@ impl ObjectWriter<'_> {
         }
         let PreparedBody { has_owners, unfinished, volume, mut notice, .. } = body;
         if let Some(volume) = volume {
-            return self.bind_volume(kind, desired, &volume, &created.metadata.uid).await;
+            return Ok(
+                match (
+                    self.bind_volume(kind, desired, &volume, &created.metadata.uid).await?,
+                    notice,
+                ) {
+                    (WriteOutcome::Matches(live), Some((reason, why))) => {
+                        WriteOutcome::Differs(live, reason, why)
+                    }
+                    (outcome, _) => outcome,
+                },
+            );
         }
         // A two-phase object gets its status in the second phase.
         if let Some(status) = desired.status(1).filter(|_| separate_status && !unfinished) {
@@ -124,7 +133,7 @@ impl ObjectWriter<'_> {
         kind: &Kind,
         special: Option<SpecialCase>,
         desired: &DesiredObject<'_>,
-        snapshots: &[Snapshot],
+        plan: &Plan,
     ) -> Result<Option<PreparedBody>, WriteError> {
         let (key, item) = (desired.key(), desired.item);
         let mut prepared =
@@ -146,12 +155,12 @@ impl ObjectWriter<'_> {
         let mut notice = None;
         match special {
             Some(SpecialCase::Pvc) => {
-                prepared.volume =
-                    self.find_volume(desired, snapshots, &mut body, &mut notice).await?;
-                prepared.notice = notice.map(|why| (Reason::DiskMissing, why));
+                // Boxed, because this large future would otherwise be part of that of every object.
+                let claim = Box::pin(self.prepare_claim(plan, desired, &mut body)).await?;
+                (prepared.volume, prepared.notice) = (claim.volume, claim.notice);
             }
             Some(SpecialCase::VolumeSnapshot) => {
-                let uid = item.snapshot_uid.as_deref();
+                let uid = item.uid.as_deref();
                 if !self.bind_snapshot(key, uid, &mut body, &mut notice).await? {
                     return Ok(None);
                 }

@@ -5,17 +5,12 @@ pub mod client;
 mod create;
 pub mod diff;
 mod existing;
-pub mod fills;
 pub mod outcome;
 pub mod owners;
 pub mod pending_claims;
-pub mod recorded;
-mod replacement;
-mod reserved_volumes;
 pub mod revisions;
 pub mod snapshot_contents;
 pub mod snapshots;
-mod stored;
 pub mod two_phase;
 pub mod volumes;
 
@@ -24,8 +19,6 @@ pub use diff::is_unfinished;
 pub use diff::{Cause, Difference, check_unchanged, created_by_us, differences, is_default_object};
 pub use outcome::{LiveObject, WriteError, WriteOutcome, Written};
 pub use owners::OwnerPatch;
-pub use recorded::Recorded;
-pub use reserved_volumes::ReservedVolumes;
 pub use snapshot_contents::Contents;
 pub use volumes::{awaited_volume, describe_replaced_volume};
 

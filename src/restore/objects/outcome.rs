@@ -10,6 +10,7 @@ use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
 use crate::kinds::{Reason, names};
 use crate::restore::archive::{Item, app_id};
+use crate::restore::volume::facts::Stop;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveObject {
@@ -133,6 +134,15 @@ impl From<kube::Error> for WriteError {
 impl From<Error> for WriteError {
     fn from(error: Error) -> Self {
         Self::Retry(Reason::Progressing, error.to_string())
+    }
+}
+
+impl From<Stop> for WriteError {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Wait(reason, why) => Self::Retry(reason, why),
+            Stop::Failed(reason, why) => Self::Failed(reason, why),
+        }
     }
 }
 

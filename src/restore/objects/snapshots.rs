@@ -22,17 +22,17 @@ use crate::cluster::objects::disks::snapshots::{
 };
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::Time;
 use crate::kinds::{Reason, names};
 use crate::restore::archive::Snapshot;
+use crate::restore::volume::facts::Unusable;
+use chrono::DateTime;
 
 /// The maximum age of a cached list in which a content is found. The list grows with the number of
 /// sites, and every site needs it.
 const MAX_AGE: Duration = Duration::from_secs(10);
 /// The maximum age of a cached list before a content counts as missing.
 const MAX_AGE_ON_MISS: Duration = Duration::from_secs(1);
-
-/// The notice for a PVC without any data source.
-const EMPTY: &str = "The PVC gets a new, empty volume";
 
 /// Whether a Site with this ID may use a content. A content retained for another ID may belong to a
 /// different tenant that had the same names.
@@ -83,27 +83,6 @@ fn rebindable_content(content: &Content) -> Value {
     json!({ "apiVersion": API_VERSION, "kind": CONTENT, "metadata": metadata, "spec": spec })
 }
 
-/// Removes the snapshot or PVC from which a lost volume was first provisioned. That source may be
-/// gone, and it lacks all later writes. Returns a notice about the volume that the PVC gets
-/// instead.
-pub(super) fn without_source(claim: &mut Value) -> String {
-    let Some(spec) = claim["spec"].as_object_mut() else { return EMPTY.to_owned() };
-    for field in ["dataSource", "dataSourceRef"] {
-        let kind = spec.get(field).and_then(|source| source["kind"].as_str());
-        if matches!(kind, Some(SNAPSHOT | "PersistentVolumeClaim")) {
-            spec.remove(field);
-        }
-    }
-    match spec.get("dataSourceRef") {
-        Some(source) => format!(
-            "The PVC gets a new volume, populated from its original data source {} {}",
-            source["kind"].as_str().unwrap_or_default(),
-            source["name"].as_str().unwrap_or_default()
-        ),
-        None => EMPTY.to_owned(),
-    }
-}
-
 fn join_names(snapshots: &[Snapshot]) -> String {
     snapshots.iter().map(|s| s.name.as_str()).collect::<Vec<_>>().join(", ")
 }
@@ -149,17 +128,15 @@ impl ObjectWriter<'_> {
         Ok(best)
     }
 
-    /// Points a PVC whose volume is gone to its newest usable snapshot. `gone` describes what
-    /// happened to the volume. Returns the notice, or why there is no snapshot.
-    pub async fn use_snapshot(
+    /// Finds the newest usable one among the archived VolumeSnapshots of a PVC, with its time. Returns `None`
+    /// if there are none.
+    pub async fn archived_snapshot(
         &self,
         key: &ObjectKey,
-        gone: &str,
         snapshots: &[Snapshot],
-        body: &mut Value,
-    ) -> Result<Result<String, String>, WriteError> {
+    ) -> Result<Option<Result<(String, Option<Time>), Unusable>>, WriteError> {
         if snapshots.is_empty() {
-            return Ok(Err(format!("{gone}. The backup has no snapshot of the volume")));
+            return Ok(None);
         }
         let mut best = None;
         let mut served = false;
@@ -173,39 +150,25 @@ impl ObjectWriter<'_> {
                 break;
             }
         }
-        if !served {
-            let why = format!(
-                "{gone}, and this cluster does not serve {API_VERSION}, which is needed to use \
-                 its snapshots ({}). The PVC and the workloads were not created, so that no empty \
-                 volume replaces it. Install the snapshot CRDs and controller, then create a new \
-                 Restore",
-                join_names(snapshots)
-            );
-            return Err(WriteError::Failed(Reason::KindMissing, why));
-        }
-        let Some((time, snapshot)) = best else {
-            return Ok(Err(format!(
-                "{gone}, and none of its snapshots ({}) has a VolumeSnapshotContent that is ready \
-                 and known to belong to this site",
-                join_names(snapshots)
-            )));
-        };
-        if let Some(spec) = body["spec"].as_object_mut() {
-            spec.remove("dataSourceRef");
-            spec.insert(
-                "dataSource".to_owned(),
-                json!({ "apiGroup": GROUP, "kind": SNAPSHOT, "name": snapshot.name }),
-            );
-        }
-        let taken = match chrono::DateTime::from_timestamp_nanos(time) {
-            _ if time == 0 => String::new(),
-            at => format!(" taken at {}", at.format("%FT%TZ")),
-        };
-        Ok(Ok(format!(
-            "{gone}. The PVC gets a new volume from snapshot {}{taken}; data written after the \
-             snapshot is not included",
-            snapshot.name
-        )))
+        let names = join_names(snapshots);
+        Ok(Some(match best {
+            Some((time, snapshot)) => Ok((
+                snapshot.name.clone(),
+                (time > 0).then(|| DateTime::from_timestamp_nanos(time).into()),
+            )),
+            None if served => Err(Unusable::Absent(format!(
+                "none of its snapshots ({names}) has a VolumeSnapshotContent that is ready and known to \
+                 belong to this site"
+            ))),
+            None => Err(Unusable::Blocked(
+                Reason::KindMissing,
+                format!(
+                    "its volume cannot be used, and this cluster does not serve {API_VERSION}, which is needed to use its \
+                 snapshots ({names}). The PVC and the workloads were not created, so that no empty volume \
+                 replaces it. Install the snapshot CRDs and controller, then create a new Restore"
+                ),
+            )),
+        }))
     }
 
     async fn live_snapshot(&self, key: &ObjectKey) -> Result<Option<Value>, WriteError> {

@@ -23,74 +23,58 @@ fn of_snapshot(snapshot: &str, name: &str, source: &str, time: i64) -> Content {
     }))
 }
 
-/// Returns the spec and notice for a PVC whose volume is gone, or why it is not created.
-async fn restore_pvc(
+async fn find(
     contents: Option<Vec<Content>>,
     snapshots: &[&str],
-) -> Result<(Value, String), (Reason, String)> {
+) -> Option<Result<(String, Option<Time>), Unusable>> {
     let client = Server::default().client();
     let kinds = discover(&client).await.unwrap();
     let mut writer = ObjectWriter::new(&client, &kinds, "r", "s-1", "");
     writer.contents = Contents::known(contents);
     let key: ObjectKey = "PersistentVolumeClaim/a/data".parse().unwrap();
-    let mut body = json!({"spec": {"dataSourceRef": {"kind": "Database", "name": "x"}}});
     let snapshots: Vec<Snapshot> = snapshots
         .iter()
         .map(|name| Snapshot { name: (*name).to_owned(), uid: None, is_restored: true })
         .collect();
-    match writer.use_snapshot(&key, "volume pv-1 is gone", &snapshots, &mut body).await {
-        Ok(Ok(notice) | Err(notice)) => Ok((body["spec"].take(), notice)),
-        Err(WriteError::Failed(reason, why)) => Err((reason, why)),
-        Err(other) => panic!("{other:?}"),
-    }
+    writer.archived_snapshot(&key, &snapshots).await.unwrap()
 }
 
 #[tokio::test]
 async fn restores_a_pvc_from_its_newest_usable_snapshot() {
-    let unchanged = json!({"dataSourceRef": {"kind": "Database", "name": "x"}});
-    let source =
-        |name: &str| json!({"dataSource": {"apiGroup": GROUP, "kind": SNAPSHOT, "name": name}});
     let mut not_ready = content("c", "volumeHandle", 5);
     not_ready.ready = false;
     let ready = content("c", "volumeHandle", 1_763_632_800_000_000_000);
     let newer = of_snapshot("t", "n", "volumeHandle", 1_763_632_900_000_000_000);
     let others = of_snapshot("x", "n", "volumeHandle", i64::MAX);
-    let empty = "(s)";
     let rows = [
-        ("no snapshot was taken", vec![], vec![], unchanged.clone(), "snapshot"),
-        ("content is missing", vec![], vec!["s"], unchanged.clone(), empty),
-        ("content was never ready", vec![not_ready.clone()], vec!["s"], unchanged.clone(), empty),
-        ("content of another PVC", vec![others.clone()], vec!["s"], unchanged, empty),
-        ("ready", vec![not_ready, ready.clone()], vec!["s"], source("s"), "2025-11-20T10:00:00Z"),
+        ("content is missing", vec![], vec!["s"], None),
+        ("content was never ready", vec![not_ready.clone()], vec!["s"], None),
+        ("content of another PVC", vec![others.clone()], vec!["s"], None),
+        ("ready", vec![not_ready, ready.clone()], vec!["s"], Some("s 2025-11-20T10:00:00Z")),
         (
             "newest of two",
             vec![newer, ready, others],
             vec!["s", "t"],
-            source("t"),
-            "2025-11-20T10:01:40Z",
+            Some("t 2025-11-20T10:01:40Z"),
         ),
     ];
-    for (what, contents, snapshots, expected, fact) in rows {
-        let (spec, notice) = restore_pvc(Some(contents), &snapshots).await.unwrap();
-        assert_eq!(spec, expected, "{what}");
-        assert!(notice.contains("pv-1"), "{what}: {notice}");
-        assert!(notice.contains(fact), "{what}: {notice}");
+    for (what, contents, snapshots, expected) in rows {
+        match find(Some(contents), &snapshots).await.unwrap() {
+            Ok((name, time)) => {
+                assert_eq!(Some(&*format!("{name} {}", time.unwrap())), expected, "{what}")
+            }
+            Err(Unusable::Absent(why)) => {
+                assert!(expected.is_none() && why.contains("(s)"), "{what}: {why}")
+            }
+            Err(other) => panic!("{what}: {other:?}"),
+        }
     }
-    let (reason, why) = restore_pvc(None, &["s", "t"]).await.unwrap_err();
+    let Some(Err(Unusable::Blocked(reason, why))) = find(None, &["s", "t"]).await else {
+        panic!("not blocked")
+    };
     assert_eq!(reason, Reason::KindMissing);
     assert!(why.contains("snapshot.storage.k8s.io/v1") && why.contains("(s, t)"), "{why}");
-    assert!(restore_pvc(None, &[]).await.is_ok(), "a PVC without snapshots needs no snapshot API");
-}
-
-#[test]
-fn drops_the_original_snapshot_source_of_a_lost_volume() {
-    let of = |kind: &str| json!({"kind": kind, "name": "seed"});
-    let mut claim = json!({"spec": {"dataSource": of(SNAPSHOT), "dataSourceRef": of(SNAPSHOT)}});
-    assert!(without_source(&mut claim).contains("empty"));
-    assert_eq!(claim["spec"], json!({}));
-    let mut filled = json!({"spec": {"dataSourceRef": of("Database")}});
-    assert!(without_source(&mut filled).contains("Database seed"));
-    assert_eq!(filled["spec"]["dataSourceRef"]["name"], "seed");
+    assert_eq!(find(None, &[]).await, None, "a PVC without snapshots needs no snapshot API");
 }
 
 #[test]

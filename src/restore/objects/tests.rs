@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::outcome::is_transient;
 use super::*;
 use crate::cluster::objects::discovery::discover;
-use crate::restore::archive::DesiredObject;
-use crate::restore::fixtures::{Server, entry, item};
+use crate::restore::archive::{DesiredObject, Plan};
+use crate::restore::fixtures::{Server, entry, indexing, item};
 
 fn object(kind: &str, name: &str, rest: Value) -> Value {
     let mut object = json!({
@@ -47,7 +47,9 @@ async fn restore_over_in(
     }
     let entry = entry(archived);
     let item = item(&entry);
-    let outcome = match writer.create(&DesiredObject::new(&item, entry, "acme"), &[]).await {
+    let site = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": "acme"}});
+    let plan = Plan::new("acme", indexing(&[site]).finish().unwrap().into());
+    let outcome = match writer.create(&DesiredObject::new(&item, entry, "acme"), &plan).await {
         Ok(WriteOutcome::Matches(_)) => "there",
         Ok(WriteOutcome::Conflict(..)) => "conflict",
         other => panic!("{other:?}"),

@@ -6,6 +6,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts};
+use crate::cluster::EventRecord;
 use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permission, request_as};
 use crate::cluster::client::request;
 use crate::cluster::{
@@ -13,12 +14,18 @@ use crate::cluster::{
     patch_if_unchanged, patch_site_status, set_finalizer,
 };
 use crate::hold::write::apply_edit;
+use crate::kinds::Reason;
 use crate::kinds::{Restore, Site, names};
+use crate::restore::backups::{self, default_location};
+use crate::restore::site::context::RestoreContext;
 use crate::restore::site::status::unmark;
 use crate::snapshots::cleanup;
 
-pub async fn perform(ctx: &Context, facts: &Facts, effect: &Effect) -> Result<()> {
-    let client = &ctx.client;
+/// The backup after a rollback is kept this long if the Site has no schedule.
+const KEEP_SECONDS: i64 = 7 * 86_400;
+
+pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -> Result<()> {
+    let (ctx, client) = (&context.cluster, &context.cluster.client);
     let sites: Api<Site> = Api::all(client.clone());
     match (effect, &facts.site) {
         (Effect::AddFinalizer, _) => {
@@ -44,7 +51,49 @@ pub async fn perform(ctx: &Context, facts: &Facts, effect: &Effect) -> Result<()
             patch_site_status(client, &site.name_any(), &site.uid().unwrap_or_default(), status)
                 .await
         }
-        (Effect::MarkSite | Effect::UnmarkSite | Effect::ClearMissing(_), None) => Ok(()),
+        (Effect::RecordReplaced(volumes), Some(site)) => {
+            let recorded = async {
+                let Some(default) = default_location(&context.store, &site.spec.id).await? else {
+                    return Ok(());
+                };
+                context.store.record_replaced(&default, volumes, ctx.now()).await
+            };
+            // The workloads must start even while the store is unavailable.
+            if let Err(error) = recorded.await {
+                let note = format!(
+                    "cannot record the replaced volumes, so a new cluster might attach them: {error}"
+                );
+                ctx.record_event(
+                    &facts.restore,
+                    &EventRecord::warning(Reason::StoreUnavailable, note),
+                )
+                .await;
+            }
+            Ok(())
+        }
+        (Effect::BackUp { is_from_backup }, Some(site)) => {
+            let default = default_location(&context.store, &site.spec.id).await.ok().flatten();
+            let is_safety =
+                *is_from_backup && default.as_ref() == facts.plan().map(|plan| &plan.location);
+            let keep = site.spec.backup.as_ref().map_or(KEEP_SECONDS, |backup| backup.keep_seconds);
+            let backup =
+                backups::new(site, "after", &context.uid, ctx.now().plus_seconds(keep), is_safety);
+            create_if_absent(&Api::all(client.clone()), &backup).await.map(drop)
+        }
+        (
+            Effect::MarkSite
+            | Effect::UnmarkSite
+            | Effect::ClearMissing(_)
+            | Effect::RecordReplaced(_)
+            | Effect::BackUp { .. },
+            None,
+        ) => Ok(()),
+        (Effect::Annotate { namespace, claim, annotations }, _) => {
+            let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
+            patch_if_unchanged(&api, claim, json!({ "metadata": { "annotations": annotations } }))
+                .await
+                .map(drop)
+        }
         (Effect::Edit(edit), _) => apply_edit(ctx, edit).await,
         (Effect::DeleteClaim { namespace, claim, dry_run }, _) => {
             delete_as_site(ctx, namespace, "persistentvolumeclaims", claim, *dry_run).await
@@ -65,7 +114,12 @@ pub async fn perform(ctx: &Context, facts: &Facts, effect: &Effect) -> Result<()
                 .await
                 .map(drop)
         }
-        (Effect::CleanUp, _) => cleanup::after(ctx, &facts.owner()).await,
+        (Effect::CleanUp, _) => {
+            if context.movers.is_some() {
+                crate::data::cleanup::after(ctx, &facts.owner()).await;
+            }
+            cleanup::after(ctx, &facts.owner()).await
+        }
     }
 }
 

@@ -6,20 +6,23 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 
-use super::facts::{Effect, Facts, HOLDER_PREFIX, Unavailable};
+use super::facts::{Effect, Facts, Staged, awaits_fill_in_place, original};
 use super::plan::{check_site, check_volume, plan};
 use super::replace::{self, Step};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::hold::read::version_of;
+use crate::hold::volumes::release;
 use crate::hold::workload::HeldObject;
-use crate::kinds::format::{duration, listed};
+use crate::kinds::ClaimSource;
+use crate::kinds::format::{counted, duration, listed};
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
     RollbackStatus, RollbackVolume, SiteCounts, Time, names,
 };
 use crate::restore::decide::set_final_conditions;
-use crate::snapshots::staging::Availability;
+use crate::restore::source::single::Unavailable;
+use crate::restore::volume::claim::Binding;
 
 /// The longest time in one stage, except for `Reverting`.
 pub const STAGE_TIMEOUT_SECONDS: i64 = 3600;
@@ -135,11 +138,37 @@ impl Decider<'_> {
         plan.volumes.iter().find_map(|RollbackVolume { claim, volume, .. }| {
             let why = match (volume, self.facts.staged.get(claim)) {
                 (Some(name), _) => check_volume(self.facts, claim, name).err()?,
-                (None, Some(Availability::Missing(why))) => why.clone(),
+                (None, Some(Staged::Missing(why))) => why.clone(),
                 _ => return None,
             };
             Some(format!("PVC {claim}: {why}"))
         })
+    }
+
+    fn awaited(&self) -> Option<(Reason, String)> {
+        self.facts.staged.iter().find_map(|(claim, staged)| match staged {
+            Staged::Waiting(reason, why) => Some((*reason, format!("PVC {claim}: {why}"))),
+            _ => None,
+        })
+    }
+
+    /// Adds the data that is ready to the plan. It may come from the fallback that the plan has named.
+    fn with_provided(&self, plan: &RollbackStatus) -> RollbackStatus {
+        let mut plan = plan.clone();
+        for planned in &mut plan.volumes {
+            let Some(Staged::Ready(Some(provided))) = self.facts.staged.get(&planned.claim) else {
+                continue;
+            };
+            planned.data = Some(provided.result.clone());
+            match &provided.binding {
+                Binding::Volume(name) | Binding::Released(name) => {
+                    planned.volume = Some(name.clone())
+                }
+                Binding::Snapshot(_, bytes) => planned.bytes = *bytes,
+                Binding::Empty => {}
+            }
+        }
+        plan
     }
 
     /// Checks everything that can be checked while the workloads are still running.
@@ -151,17 +180,20 @@ impl Decider<'_> {
         {
             return self.refuse(&why);
         }
-        if let Some(Availability::Unknown(why)) =
-            facts.staged.values().find(|it| **it != Availability::Ready)
-        {
-            return self.running(Some(plan.clone()), Reason::WaitingForSnapshots, why);
+        if let Some((reason, why)) = self.awaited() {
+            return self.running(Some(plan.clone()), reason, &why);
         }
+        let plan = &self.with_provided(plan);
         let may_delete = facts.claims.iter().map(|(claim, live)| Effect::DeleteClaim {
             namespace: split_claim(claim).0.to_owned(),
             claim: version_of(&live["metadata"]),
             dry_run: true,
         });
-        let effects = may_delete.chain([Effect::AddFinalizer, Effect::MarkSite]).collect();
+        // The mark of a restore that has stopped must stay, so that the next one continues it.
+        let mark = site
+            .is_ok_and(|it| !it.annotations().contains_key(names::ANNOTATION_RESTORE))
+            .then_some(Effect::MarkSite);
+        let effects = may_delete.chain([Effect::AddFinalizer]).chain(mark).collect();
         let message = match plan.workloads.as_slice() {
             [] => "replacing the PVCs".to_owned(),
             all => format!("stopping {} to replace the PVCs", listed(all, MAX_NAMED)),
@@ -188,23 +220,41 @@ impl Decider<'_> {
         {
             let message = format!("reverting the rollback: {why}");
             let plan = RollbackStatus { revert_cause: Some(why), ..plan.clone() };
-            return self.enter(&plan, RollbackStage::Reverting, &message);
-        }
-        let step = |planned: &RollbackVolume| {
-            let goal = if reverts {
-                replace::original(planned)
-            } else {
-                replace::rolled_back(facts, planned)
+            // No mover may still be writing when the workloads start again.
+            let effects = plan.volumes.iter().any(awaits_fill_in_place).then_some(Effect::CleanUp);
+            return Decision {
+                effects: effects.into_iter().collect(),
+                ..self.enter(&plan, RollbackStage::Reverting, &message)
             };
+        }
+        let provided = self.with_provided(plan);
+        if !reverts && provided != *plan {
+            return self.enter(
+                &provided,
+                RollbackStage::Replacing,
+                "a volume was filled from the backup store",
+            );
+        }
+        let is_filling = !reverts && plan.volumes.iter().any(awaits_fill_in_place);
+        let step = |planned: &RollbackVolume| {
+            if is_filling && awaits_fill_in_place(planned) {
+                let stopping = format!("waiting for the Pods of PVC {} to stop", planned.claim);
+                return Step::Wait(self.awaited().map_or(stopping, |(_, why)| why));
+            }
+            let goal =
+                if reverts { original(planned) } else { replace::rolled_back(facts, planned) };
             replace::step(facts, plan, &planned.claim, &goal)
         };
         let steps: Vec<Step> = plan.volumes.iter().map(step).collect();
         if steps.iter().all(|step| *step == Step::Done) {
-            return self.enter(
-                plan,
-                RollbackStage::Starting,
-                "every PVC has its volume; starting the workloads",
-            );
+            let kept: Vec<String> =
+                plan.volumes.iter().filter_map(|it| it.kept_volume.clone()).collect();
+            let effects = (!reverts && !kept.is_empty()).then_some(Effect::RecordReplaced(kept));
+            let message = "every PVC has its volume; starting the workloads";
+            return Decision {
+                effects: effects.into_iter().collect(),
+                ..self.enter(plan, RollbackStage::Starting, message)
+            };
         }
         let stop = |held: &HeldObject| {
             held.keep(&holder, &plan.site).or_else(|| Some(held.stop(&holder)?.0))
@@ -218,6 +268,7 @@ impl Decider<'_> {
         // No PVC is deleted while a workload runs or a Pod uses another PVC of the plan, so that an
         // application never sees old and new volumes together.
         let is_quiet = effects.is_empty()
+            && !is_filling
             && plan.volumes.iter().zip(&steps).all(|(it, step)| {
                 !matches!(step, Step::Wait(_)) || facts.users.is_unused(&it.claim)
             });
@@ -225,9 +276,13 @@ impl Decider<'_> {
             Step::Write(effects) => effects,
             _ => vec![],
         });
-        effects.extend(
-            writes.filter(|effect| is_quiet || !matches!(effect, Effect::DeleteClaim { .. })),
-        );
+        // Volumes are retained first, because a terminating PVC is gone as soon as its Pods stop.
+        let writes =
+            writes.filter(|effect| is_quiet || !matches!(effect, Effect::DeleteClaim { .. }));
+        let (retained, others): (Vec<_>, Vec<_>) =
+            writes.partition(|effect| matches!(effect, Effect::Edit(_)));
+        effects.splice(..0, retained);
+        effects.extend(others);
         let message = waiting.unwrap_or_else(|| "replacing the PVCs".to_owned());
         let requeue = if effects.is_empty() { POLL_INTERVAL } else { POLL_INTERVAL / 10 };
         Decision {
@@ -243,21 +298,29 @@ impl Decider<'_> {
         // A volume that is in use again no longer needs to be kept for any rollback.
         let bound =
             facts.claims.values().filter(|it| it["metadata"]["deletionTimestamp"].is_null());
-        let volumes = bound.filter_map(|claim| facts.volume_of(claim)).filter_map(|volume| {
-            let held = replace::held_volume(plan, volume);
-            held.release(
-                held.original_state()?.requests.iter().find(|it| it.starts_with(HOLDER_PREFIX))?,
-            )
-        });
-        let mut effects: Vec<Effect> =
-            workloads.chain(volumes).map(|(edit, _)| Effect::Edit(edit)).collect();
-        if effects.is_empty() && self.marks_site() {
-            if plan.revert_cause.is_none() {
-                effects.push(Effect::ClearMissing(
-                    plan.volumes.iter().map(|it| it.claim.clone()).collect(),
-                ));
+        let volumes =
+            bound.filter_map(|claim| facts.volume_of(claim)).filter(|it| release(it).is_some());
+        // Kubernetes would delete a volume that is still `Released` as soon as it has its policy back.
+        let (unbound, volumes): (Vec<_>, Vec<_>) =
+            volumes.partition(|it| it["status"]["phase"] == "Released");
+        let edits = workloads.map(|(edit, _)| edit).chain(volumes.into_iter().filter_map(release));
+        let mut effects: Vec<Effect> = edits.map(Effect::Edit).collect();
+        if effects.is_empty() && !unbound.is_empty() && self.stop_cause().is_none() {
+            return self.running(
+                Some(plan.clone()),
+                Reason::RollingBack,
+                "waiting for the volumes to be bound",
+            );
+        }
+        if effects.is_empty() {
+            let claims: Vec<String> = plan.volumes.iter().map(|it| it.claim.clone()).collect();
+            let mut missing =
+                facts.site.iter().flat_map(|site| &site.status).flat_map(|it| &it.missing_volumes);
+            if plan.revert_cause.is_none() && missing.any(|it| claims.contains(&it.claim)) {
+                effects.push(Effect::ClearMissing(claims));
+            } else if self.marks_site() {
+                effects.push(Effect::UnmarkSite);
             }
-            effects.push(Effect::UnmarkSite);
         }
         if !effects.is_empty() {
             let running =
@@ -282,12 +345,24 @@ impl Decider<'_> {
                 facts.restore.name_any()
             ),
         };
+        let lost = match plan
+            .volumes
+            .iter()
+            .filter_map(|it| it.data.as_ref())
+            .map(|it| it.lost_files)
+            .sum()
+        {
+            0 => String::new(),
+            count => {
+                format!(" without {} (see status.volumes)", counted::<i64>(count, "damaged file"))
+            }
+        };
         match (self.not_ready(plan), self.stop_cause()) {
             (None, _) => {
                 let claims: Vec<String> = plan.volumes.iter().map(|it| it.claim.clone()).collect();
                 self.end(
                     Reason::RolledBack,
-                    format!("rolled back {}{undo}", listed(&claims, MAX_NAMED)),
+                    format!("rolled back {}{lost}{undo}", listed(&claims, MAX_NAMED)),
                 )
             }
             (Some(why), None) => self.running(Some(plan.clone()), Reason::WaitingForReady, &why),
@@ -329,13 +404,25 @@ impl Decider<'_> {
         let sites = Some(SiteCounts { total: 1, ..sites });
         RestoreStatus {
             observed_generation: restore.metadata.generation,
+            volumes: plan
+                .iter()
+                .flat_map(|plan| &plan.volumes)
+                .filter_map(|it| it.data.clone())
+                .collect(),
             rollback: plan,
             sites,
             ..old
         }
     }
 
-    fn running(&self, plan: Option<RollbackStatus>, reason: Reason, message: &str) -> Decision {
+    fn running(&self, mut plan: Option<RollbackStatus>, reason: Reason, message: &str) -> Decision {
+        // A mover has its own deadline, so its work counts as progress.
+        let is_filling = |it: &Staged| matches!(it, Staged::Waiting(Reason::FillingVolumes, _));
+        if let Some(plan) = plan.as_mut().filter(|_| self.facts.staged.values().any(is_filling))
+            && self.now.seconds_since(plan.stage_time) >= STAGE_TIMEOUT_SECONDS / 10
+        {
+            plan.stage_time = self.now;
+        }
         let started = plan.as_ref().is_some_and(|plan| plan.stage != RollbackStage::Planned);
         let sites = SiteCounts {
             restoring: started.into(),
@@ -397,12 +484,20 @@ impl Decider<'_> {
             generation,
             self.now,
         );
-        let effects = self
-            .marks_site()
-            .then_some(Effect::UnmarkSite)
-            .into_iter()
-            .chain([Effect::CleanUp])
-            .collect();
+        // Until the next backup, the catalogue would name only the volumes that were replaced.
+        let replaced = self
+            .facts
+            .plan()
+            .filter(|it| it.stage == RollbackStage::Starting && it.revert_cause.is_none());
+        let back_up = replaced.map(|plan| {
+            let mut all = plan.volumes.iter().filter_map(|it| it.data.as_ref());
+            Effect::BackUp { is_from_backup: all.all(|it| it.source != ClaimSource::Volume) }
+        });
+        if replaced.is_none() {
+            status.volumes.clear();
+        }
+        let unmark = self.marks_site().then_some(Effect::UnmarkSite);
+        let effects = unmark.into_iter().chain(back_up).chain([Effect::CleanUp]).collect();
         let event = Some(EventRecord { warning: !succeeded, reason, note: message });
         Decision { status, effects, event, requeue: Duration::ZERO }
     }

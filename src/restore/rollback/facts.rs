@@ -8,14 +8,13 @@ use serde_json::Value;
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
+use crate::cluster::objects::hold_record::ROLLBACK_HOLDER;
 use crate::hold::workload::{Edit, HeldObject};
+use crate::kinds::{Reason, RollbackVolume};
 use crate::kinds::{Restore, RollbackStatus, Site};
+use crate::restore::source::single::{Source, Unavailable};
+use crate::restore::volume::{self, claim::Provided};
 use crate::snapshots::objects::Owner;
-use crate::snapshots::staging::Availability;
-use crate::store::CatalogueEntry;
-
-/// The prefix that distinguishes a rollback from a DeletionRequest in a hold record.
-pub const HOLDER_PREFIX: &str = "restore:";
 
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -23,33 +22,43 @@ pub struct Facts {
     /// Read only until the rollback is confirmed.
     pub source: Option<Result<Source, Unavailable>>,
     pub site: Option<Site>,
+    /// The namespaces that the Site owns. Read only for planning.
+    pub owned: Vec<String>,
     /// The existing PVCs of the rollback, by `namespace/name`.
     pub claims: BTreeMap<String, Value>,
     /// The existing PersistentVolumes that these PVCs have, had or get, by name.
     pub volumes: BTreeMap<String, Value>,
-    /// The provisioner of each StorageClass. Read only for planning.
-    pub provisioners: BTreeMap<String, String>,
+    /// What is known about the data of each PVC. Read only for planning.
+    pub data: BTreeMap<String, volume::facts::Facts>,
     /// The workloads in the namespaces of the PVCs.
     pub workloads: Vec<Workload>,
     pub users: ClaimUsers,
-    /// The state of the snapshot for each PVC that still needs one.
-    pub staged: BTreeMap<String, Availability>,
+    /// The state of the data for each PVC that does not get an existing volume.
+    pub staged: BTreeMap<String, Staged>,
     /// Why PVCs cannot be provisioned or mounted. Read only while the workloads start.
     pub warnings: Vec<String>,
 }
 
-/// The backup to roll back to.
-#[derive(Clone, Debug)]
-pub struct Source {
-    pub entry: CatalogueEntry,
-    /// The names of its volumes, by PVC.
-    pub volumes: BTreeMap<String, String>,
+/// The state of the snapshot or copy that a PVC gets.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Staged {
+    /// Holds the data if it has just been provided.
+    Ready(Option<Provided>),
+    Waiting(Reason, String),
+    Missing(String),
 }
 
-#[derive(Clone, Debug)]
-pub enum Unavailable {
-    ForNow(String),
-    Refused(String),
+/// Whether the PVC's own volume is still to be filled, which must wait until its Pods have stopped.
+pub fn awaits_fill_in_place(planned: &RollbackVolume) -> bool {
+    let target = planned.data.as_ref().and_then(|it| it.volume.as_deref());
+    planned.volume.is_none()
+        && target.is_some()
+        && original(planned)["spec"]["volumeName"].as_str() == target
+}
+
+/// Returns the PVC as it was before the rollback.
+pub fn original(planned: &RollbackVolume) -> Value {
+    serde_json::from_str(&planned.manifest).unwrap_or_default()
 }
 
 #[derive(Clone, Debug)]
@@ -83,7 +92,7 @@ impl Facts {
 
     /// The ID of this rollback in hold records.
     pub fn holder(&self) -> String {
-        format!("{HOLDER_PREFIX}{}", self.owner().uid)
+        format!("{ROLLBACK_HOLDER}{}", self.owner().uid)
     }
 
     /// Returns the volume that is bound to this very PVC.
@@ -119,6 +128,18 @@ pub enum Effect {
     },
     /// Remove these PVCs from the Site's missing volumes.
     ClearMissing(Vec<String>),
-    /// Delete the VolumeSnapshots that no PVC is waiting for.
+    /// Set these annotations on a PVC that already has the right volume.
+    Annotate {
+        namespace: String,
+        claim: ObjectVersion,
+        annotations: Value,
+    },
+    /// Note in the store that these volumes no longer have the Site's data.
+    RecordReplaced(Vec<String>),
+    /// Back up the Site. `is_from_backup` is false if a PVC got an existing volume.
+    BackUp {
+        is_from_backup: bool,
+    },
+    /// Delete the movers' objects, and the VolumeSnapshots that no PVC is waiting for.
     CleanUp,
 }

@@ -18,23 +18,24 @@ use std::time::Duration;
 use kube::Api;
 use kube::runtime::controller::Action;
 
+use super::site::context::RestoreContext;
 use super::source;
-use crate::cluster::{Context, Result, set_finalizer, write_status};
+use crate::cluster::{Result, set_finalizer, write_status};
 use crate::kinds::Restore;
-use crate::store::Store;
 
 const ERROR_RETRY: Duration = Duration::from_secs(2);
 
-pub async fn reconcile(ctx: &Context, store: &Store, source: source::Facts) -> Result<Action> {
+pub async fn reconcile(context: &RestoreContext, source: source::Facts) -> Result<Action> {
+    let ctx = &context.cluster;
     let api: Api<Restore> = Api::all(ctx.client.clone());
     if source.restore.has_ended() {
         set_finalizer(&api, &source.restore, false).await?;
         return Ok(Action::await_change());
     }
-    let facts = observe::observe(ctx, store, source).await?;
+    let facts = observe::observe(context, source).await?;
     let mut decision = decide::decide(&facts, ctx.now());
     for effect in std::mem::take(&mut decision.effects) {
-        match act::perform(ctx, &facts, &effect).await {
+        match act::perform(context, &facts, &effect).await {
             Ok(()) => {}
             Err(error) if error.is_conflict() => {
                 return Ok(Action::requeue(Duration::from_millis(100)));

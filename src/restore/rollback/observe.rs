@@ -1,37 +1,37 @@
-//! Reads the live state for a rollback. While it is preparing, this also stages its snapshots.
+//! Reads the live state for a rollback. While it is preparing, this also stages its snapshots and
+//! fills its volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::ListParams;
-use kube::{Api, ResourceExt};
+use kube::Api;
 use serde_json::Value;
 
-use super::facts::{Facts, Source, Unavailable, Workload};
-use super::plan::requested;
+use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original};
+use super::plan::{manifest_of, requested, with_mapped_class};
 use crate::cluster::client::request;
 use crate::cluster::objects::disks::users::{ClaimUsers, claims_in};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::readiness::readiness;
-use crate::cluster::{Context, During, Error, Result};
+use crate::cluster::owned_namespaces;
+use crate::cluster::{During, Error, Result};
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
-use crate::kinds::{RollbackStage, RollbackStatus, Site};
-use crate::restore::job::SitePhase;
-use crate::restore::source::{self, selection::SourceError};
+use crate::kinds::{DataSource, RollbackStage, RollbackStatus, RollbackVolume, Site};
+use crate::restore::site::context::RestoreContext;
+use crate::restore::source;
+use crate::restore::source::single::{self, Source, Unavailable};
+use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
-use crate::snapshots::staging::{Availability, stage};
-use crate::store::{Store, StoreError};
 
 /// A PVC, and the volumes that it may get.
 type Wanted = (String, [Option<String>; 2]);
 
-pub async fn observe(ctx: &Context, store: &Store, from: source::Facts) -> Result<Facts> {
+pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Facts> {
     let started = from.restore.status.as_ref().and_then(|status| status.rollback.clone());
     let started = started.filter(|plan| plan.stage != RollbackStage::Planned);
     let source = match started {
-        None => Some(read_source(store, &from).await),
+        None => Some(single::read(&context.store, &from).await),
         Some(_) => None,
     };
     let (site, wanted): (_, Vec<Wanted>) = match (&started, &source) {
@@ -50,7 +50,7 @@ pub async fn observe(ctx: &Context, store: &Store, from: source::Facts) -> Resul
         }
         _ => (None, vec![]),
     };
-    let client = &ctx.client;
+    let client = &context.cluster.client;
     let namespaces: BTreeSet<String> =
         wanted.iter().map(|(claim, _)| split_claim(claim).0.to_owned()).collect();
     let workloads = list_workloads(client, &namespaces, workload).await;
@@ -64,14 +64,18 @@ pub async fn observe(ctx: &Context, store: &Store, from: source::Facts) -> Resul
                 .during(format!("read Site {name}"))?,
             None => None,
         },
+        owned: vec![],
         claims: BTreeMap::new(),
         volumes: BTreeMap::new(),
-        provisioners: BTreeMap::new(),
+        data: BTreeMap::new(),
         workloads: workloads.map_err(|error| Error::other("list the Site's workloads", error))?,
         users: ClaimUsers::read(client, &namespaces).await?,
         staged: BTreeMap::new(),
         warnings: vec![],
     };
+    if let Some(site) = facts.site.as_ref().filter(|_| started.is_none()) {
+        facts.owned = owned_namespaces(client, site).await?;
+    }
     for (claim, volumes) in wanted {
         let (namespace, name) = split_claim(&claim);
         let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
@@ -92,15 +96,15 @@ pub async fn observe(ctx: &Context, store: &Store, from: source::Facts) -> Resul
         }
         facts.claims.extend(live.map(|live| (claim, live)));
     }
-    match &started {
-        Some(plan) => facts.staged = read_snapshots(ctx, store, &facts, plan).await?,
-        None => {
-            let classes =
-                Api::<StorageClass>::all(client.clone()).list(&ListParams::default()).await;
-            let classes = classes.during("list StorageClasses")?;
-            facts.provisioners =
-                classes.into_iter().map(|it| (it.name_any(), it.provisioner)).collect();
-        }
+    match (&started, facts.source.clone()) {
+        (Some(plan), _) => facts.staged = stage(context, &facts, plan).await?,
+        (None, Some(Ok(source))) => match read_data(context, &facts, &source).await {
+            Ok(data) => facts.data = data,
+            Err(Stop::Wait(_, why) | Stop::Failed(_, why)) => {
+                facts.source = Some(Err(Unavailable::ForNow(why)))
+            }
+        },
+        (None, _) => {}
     }
     Ok(facts)
 }
@@ -111,64 +115,93 @@ fn workload(held: HeldObject, live: &Value) -> Workload {
     Workload { held, claims, waiting_for: readiness(live).waiting_for().map(str::to_owned) }
 }
 
-fn unavailable(error: StoreError) -> Unavailable {
-    match error.is_transient() {
-        true => Unavailable::ForNow(error.to_string()),
-        false => Unavailable::Refused(error.to_string()),
+fn wanted(operation: Operation, claim: &str, volume: Option<String>) -> volume::Wanted {
+    let (claim, target) = (claim.to_owned(), claim.to_owned());
+    volume::Wanted {
+        operation,
+        claim,
+        target,
+        volume,
+        was_bound: true,
+        ..volume::Wanted::default()
     }
 }
 
-async fn read_source(store: &Store, from: &source::Facts) -> Result<Source, Unavailable> {
-    let scope = source::scope(from).map_err(|error| match error {
-        SourceError::Refused(_, why) => Unavailable::Refused(why),
-        SourceError::Waiting(_, why) => Unavailable::ForNow(why),
-    })?;
-    let Some(job) = scope.jobs.first() else {
-        let failure = scope.failed.iter().find_map(|report| match &report.phase {
-            SitePhase::Failed(failures) => failures.first(),
-            _ => None,
-        });
-        return Err(Unavailable::Refused(failure.map(|it| it.message.clone()).unwrap_or_default()));
-    };
-    let entry = store.entry_of(&job.backup.location).await.map_err(unavailable)?;
-    let entry = entry
-        .ok_or_else(|| Unavailable::Refused(format!("backup {} has expired", job.backup.name)))?;
-    let volumes = store.volumes_of(&entry).await.map_err(unavailable)?;
-    let name = |(claim, volume): (String, Value)| {
-        Some((claim, volume["metadata"]["name"].as_str()?.to_owned()))
-    };
-    Ok(Source { entry, volumes: volumes.into_iter().filter_map(name).collect() })
+async fn read_data(
+    context: &RestoreContext,
+    facts: &Facts,
+    source: &Source,
+) -> Result<BTreeMap<String, volume::Facts>, Stop> {
+    let (mut all, entry) = (BTreeMap::new(), &source.entry);
+    let provider = context.provider_of(&entry.site.id, vec![&entry.location]);
+    for it in requested(&facts.restore, source) {
+        let Some(live) = facts.claims.get(&it.claim) else { continue };
+        // The volume of a terminating PVC is the one to rescue, even if the backup names an earlier one.
+        let is_rescue = context.options.from == DataSource::Volume
+            && !live["metadata"]["deletionTimestamp"].is_null();
+        let current = facts.volume_of(live).and_then(|it| it["metadata"]["name"].as_str());
+        let own = current.filter(|_| is_rescue).map(str::to_owned);
+        let own = own.or(source.volumes.get(&it.claim).cloned());
+        let mut wanted = wanted(Operation::Rollback, &it.claim, it.volume.clone().or(own.clone()));
+        wanted.was_bound = wanted.volume == own;
+        let manifest = with_mapped_class(&facts.restore, manifest_of(live));
+        let mut data = provider.observe(wanted, Some(live), &manifest).await?;
+        if it.volume.is_some() {
+            data.options.from = DataSource::Volume;
+        }
+        all.insert(it.claim, data);
+    }
+    Ok(all)
 }
 
-async fn read_snapshots(
-    ctx: &Context,
-    store: &Store,
+/// Advances the snapshots and copies that the plan needs in its stage.
+async fn stage(
+    context: &RestoreContext,
     facts: &Facts,
     plan: &RollbackStatus,
-) -> Result<BTreeMap<String, Availability>> {
-    let (owner, mut all) = (facts.owner(), BTreeMap::new());
-    for claim in plan.volumes.iter().filter(|it| it.volume.is_none()).map(|it| &it.claim) {
-        let found = match plan.stage {
-            RollbackStage::Preparing => match store.entry_of(&plan.location).await {
-                Err(error) => Availability::Unknown(error.to_string()),
-                Ok(entry) => match entry
-                    .as_ref()
-                    .and_then(|it| it.storage.as_ref()?.snapshot_of(claim))
-                {
-                    Some(snapshot) => stage(&ctx.client, &owner, snapshot).await?,
-                    None => Availability::Missing(format!("backup {} has expired", plan.backup)),
-                },
-            },
-            RollbackStage::Replacing => {
-                let name = owner.snapshot_name(claim);
-                let live = api::snapshot(&ctx.client, split_claim(claim).0, &name)
+) -> Result<BTreeMap<String, Staged>> {
+    let (provider, mut all) =
+        (context.provider_of(&plan.site_id, vec![&plan.location]), BTreeMap::new());
+    let provide = async |planned: &RollbackVolume, is_stopped: bool| {
+        let wanted = wanted(
+            Operation::ConfirmedRollback { is_stopped },
+            &planned.claim,
+            planned.backup_volume.clone(),
+        );
+        let manifest = with_mapped_class(&facts.restore, original(planned));
+        let provided = async {
+            let data =
+                provider.observe(wanted, facts.claims.get(&planned.claim), &manifest).await?;
+            provider.provide(data, &manifest).await
+        };
+        match provided.await {
+            Ok(provided) => Staged::Ready(Some(provided)),
+            Err(Stop::Wait(reason, why)) => Staged::Waiting(reason, why),
+            Err(Stop::Failed(_, why)) => Staged::Missing(why),
+        }
+    };
+    let is_cancelled =
+        facts.restore.spec.cancel || facts.restore.metadata.deletion_timestamp.is_some();
+    for planned in plan.volumes.iter().filter(|it| it.volume.is_none() && !is_cancelled) {
+        let claim = &planned.claim;
+        let is_stopped = facts.users.is_unused(claim)
+            && facts
+                .workloads
+                .iter()
+                .all(|it| !it.uses(claim) || it.held.stop(&facts.holder()).is_none());
+        let found = match (plan.stage, awaits_fill_in_place(planned)) {
+            (RollbackStage::Preparing, false) => provide(planned, false).await,
+            (RollbackStage::Replacing, true) if is_stopped => provide(planned, true).await,
+            (RollbackStage::Replacing, false) => {
+                let name = facts.owner().snapshot_name(claim);
+                let live = api::snapshot(&context.cluster.client, split_claim(claim).0, &name)
                     .await?
                     .unwrap_or_default();
                 match live["status"]["readyToUse"] == true
                     && live["metadata"]["deletionTimestamp"].is_null()
                 {
-                    true => Availability::Ready,
-                    false => Availability::Missing(format!(
+                    true => Staged::Ready(None),
+                    false => Staged::Missing(format!(
                         "VolumeSnapshot {name} was deleted or is not ready"
                     )),
                 }

@@ -5,18 +5,21 @@ use std::collections::BTreeSet;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use super::facts::{Facts, Source};
+use super::facts::Facts;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::volumes::split_claim;
-use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
+use crate::cluster::objects::hold_record::RETAIN;
 use crate::hold::workload::HeldKind;
+use crate::kinds::RESTORE_STOPPED;
 use crate::kinds::{
     DataSource, Restore, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume, Site, Time,
     names,
 };
 use crate::restore::archive::storage_classes;
-use crate::snapshots::objects::class_problem;
+use crate::restore::source::single::Source;
+use crate::restore::volume::decide::predict;
+use crate::restore::volume::facts::Source as From;
 
 /// The limit of `spec.rollback.claims`, which an undo must fit into.
 const MAX_CLAIMS: usize = 32;
@@ -33,14 +36,16 @@ pub fn requested(restore: &Restore, source: &Source) -> Vec<RollbackClaim> {
     let named = restore.spec.rollback.iter().flat_map(|rollback| rollback.claims.clone());
     let mut all: Vec<RollbackClaim> = named.collect();
     if all.is_empty() {
-        let snapshots = source.entry.storage.iter().flat_map(|storage| &storage.snapshots);
-        let claims: Vec<&String> = match data_source(restore) {
-            DataSource::Volume => source.volumes.keys().collect(),
-            _ => snapshots.map(|snapshot| &snapshot.claim).collect(),
+        let saved = |claim: &&String| {
+            let entry = &source.entry;
+            entry.copy_of(claim).is_some()
+                || entry.storage.as_ref().is_some_and(|it| it.snapshot_of(claim).is_some())
         };
-        all.extend(
-            claims.into_iter().map(|claim| RollbackClaim { claim: claim.clone(), volume: None }),
-        );
+        let claims = source
+            .volumes
+            .keys()
+            .filter(|it| data_source(restore) == DataSource::Volume || saved(it));
+        all.extend(claims.map(|claim| RollbackClaim { claim: claim.clone(), volume: None }));
     }
     all
 }
@@ -61,8 +66,13 @@ pub fn check_site<'a>(facts: &'a Facts, name: &str, id: &str) -> Result<&'a Site
     if site.metadata.deletion_timestamp.is_some() {
         return Err(format!("Site {name} is being deleted"));
     }
+    // A restore that has stopped at a PVC with other data can continue only after a rollback.
+    let restore = site.status.as_ref().and_then(|status| status.restore.as_ref());
+    let has_stopped = |name: &String| {
+        restore.is_some_and(|it| it.stage == RESTORE_STOPPED && it.restore_ref.name == *name)
+    };
     match site.annotations().get(names::ANNOTATION_RESTORE) {
-        Some(other) if *other != facts.restore.name_any() => {
+        Some(other) if *other != facts.restore.name_any() && !has_stopped(other) => {
             Err(format!("Restore {other} is working on Site {name}; wait until it has ended"))
         }
         _ => Ok(site),
@@ -75,8 +85,8 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
     let claims = requested(&facts.restore, source);
     if claims.is_empty() {
         return Err(format!(
-            "backup {} has no snapshots; set spec.data.snapshots on the Site for future backups, or \
-             name a PVC whose earlier volume is retained",
+            "backup {} has no snapshots and no copies; set spec.data.snapshots or spec.data.store on the Site for \
+             future backups, or name a PVC whose earlier volume is retained",
             entry.backup
         ));
     }
@@ -92,8 +102,17 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
         volumes.push(plan_volume(facts, site, source, claim).map_err(about)?);
         workloads.extend(stoppable_workloads(facts, &claim.claim).map_err(about)?);
     }
-    let changes: Vec<_> =
-        volumes.iter().map(|it| (&it.claim, &it.kept_volume, &it.volume)).collect();
+    let changes: Vec<_> = volumes
+        .iter()
+        .map(|it| {
+            (
+                &it.claim,
+                &it.kept_volume,
+                &it.volume,
+                it.data.as_ref().map(|data| (data.source, &data.volume)),
+            )
+        })
+        .collect();
     let statement = json!([facts.restore.uid(), site.uid(), entry.location, changes, workloads]);
     Ok(RollbackStatus {
         stage: RollbackStage::Planned,
@@ -115,12 +134,11 @@ fn plan_volume(
     source: &Source,
     wanted: &RollbackClaim,
 ) -> Result<RollbackVolume, String> {
-    let (claim, backup) = (&wanted.claim, &source.entry.backup);
-    let mut owned = site.status.iter().flat_map(|status| &status.namespaces);
-    if !owned.any(|namespace| namespace.name == split_claim(claim).0) {
+    let claim = &wanted.claim;
+    if !facts.owned.iter().any(|namespace| namespace == split_claim(claim).0) {
         return Err(format!("it is not in a namespace of Site {}", site.name_any()));
     }
-    let Some(live) = facts.claims.get(claim) else {
+    let Some((live, data)) = facts.claims.get(claim).zip(facts.data.get(claim)) else {
         return Err("it does not exist; bring it back with kubectl reprieve restore".to_owned());
     };
     let manifest = manifest_of(live);
@@ -135,60 +153,21 @@ fn plan_volume(
             "its volume is being deleted and cannot be kept; copy the data first".to_owned()
         );
     }
-    let mut planned = RollbackVolume {
+    let chosen = predict(data).map_err(|(_, why)| why)?;
+    let current = current.and_then(|volume| volume["metadata"]["name"].as_str()).map(str::to_owned);
+    let snapshot = data.backup.snapshot.as_ref().filter(|_| chosen.source == From::Snapshot);
+    let copy = data.backup.copy.as_ref().filter(|_| matches!(chosen.source, From::Store(_)));
+    Ok(RollbackVolume {
         claim: claim.clone(),
-        kept_volume: current
-            .and_then(|volume| volume["metadata"]["name"].as_str())
-            .map(str::to_owned),
+        kept_volume: current.filter(|it| Some(it) != chosen.result.volume.as_ref()),
         backup_volume: source.volumes.get(claim).cloned(),
-        volume: None,
-        snapshot_time: None,
-        consistency: None,
-        bytes: None,
+        volume: chosen.result.volume.clone().filter(|_| chosen.source == From::Original),
+        snapshot_time: snapshot.and_then(|it| it.time),
+        consistency: snapshot.and_then(|it| it.consistency).or(copy.and_then(|it| it.consistency)),
+        bytes: snapshot.and_then(|it| it.bytes),
+        data: Some(chosen.result),
         manifest: manifest.to_string(),
-    };
-    let from = data_source(&facts.restore);
-    if from == DataSource::Store {
-        return Err("a rollback cannot use the backup store; see docs/volume-data.md".to_owned());
-    }
-    let snapshot = source.entry.storage.as_ref().and_then(|storage| storage.snapshot_of(claim));
-    if let Some(snapshot) =
-        snapshot.filter(|_| wanted.volume.is_none() && from != DataSource::Volume)
-    {
-        let mapped = with_mapped_class(&facts.restore, manifest);
-        let class = mapped["spec"]["storageClassName"].as_str().unwrap_or_default();
-        if let Some(why) = class_problem(
-            class,
-            facts.provisioners.get(class).map(String::as_str),
-            &snapshot.driver,
-        ) {
-            return Err(why);
-        }
-        (planned.snapshot_time, planned.consistency) = (snapshot.time, snapshot.consistency);
-        return Ok(RollbackVolume { bytes: snapshot.bytes, ..planned });
-    }
-    let earlier = planned
-        .backup_volume
-        .clone()
-        .filter(|it| from != DataSource::Snapshot && Some(it) != planned.kept_volume.as_ref());
-    let Some(name) = wanted.volume.clone().or(earlier) else {
-        return Err(format!(
-            "backup {backup} has neither a snapshot nor another volume for it; choose another backup"
-        ));
-    };
-    if Some(&name) == planned.kept_volume.as_ref() {
-        return Err(format!("it already has the volume {name}"));
-    }
-    let volume = check_volume(facts, claim, &name)?;
-    // Another tenant may have had the same names.
-    let kept_for = OriginalState::of(volume).and_then(|record| record.site_id);
-    if !kept_for.map_or(planned.backup_volume.as_ref() == Some(&name), |id| id == site.spec.id) {
-        return Err(format!(
-            "the volume {name} is not known to belong to the Site with ID {}",
-            site.spec.id
-        ));
-    }
-    Ok(RollbackVolume { volume: Some(name), ..planned })
+    })
 }
 
 /// Returns a volume that can be bound to this PVC again.
@@ -203,7 +182,10 @@ pub fn check_volume<'a>(facts: &'a Facts, claim: &str, name: &str) -> Result<&'a
         return Err(format!("the volume {name} does not name this PVC in its spec.claimRef"));
     }
     let is_bound = facts.claims.values().any(|it| it["metadata"]["uid"] == reference["uid"]);
-    if volume["spec"]["persistentVolumeReclaimPolicy"] != RETAIN && !is_bound {
+    if volume["spec"]["persistentVolumeReclaimPolicy"] != RETAIN
+        && !is_bound
+        && !reference["uid"].is_null()
+    {
         return Err(format!(
             "the volume {name} is being reclaimed; set its reclaim policy to {RETAIN}"
         ));
@@ -212,7 +194,7 @@ pub fn check_volume<'a>(facts: &'a Facts, claim: &str, name: &str) -> Result<&'a
 }
 
 /// Returns a PVC as it would have to be created again.
-fn manifest_of(live: &Value) -> Value {
+pub fn manifest_of(live: &Value) -> Value {
     let (mut manifest, metadata) = (canonical_form(live.clone()), &live["metadata"]);
     if let Some(finalizers) = manifest["metadata"]["finalizers"].as_array_mut() {
         finalizers.retain(|it| it != IN_USE_FINALIZER);

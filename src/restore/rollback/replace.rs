@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::facts::{Effect, Facts};
+use super::facts::{Effect, Facts, original};
 use super::plan::with_mapped_class;
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
-use crate::hold::read::{parse_workload, version_of};
-use crate::hold::workload::{HeldKind, HeldObject};
+use crate::hold::read::version_of;
+use crate::hold::volumes::held;
+use crate::kinds::ClaimSource;
 use crate::kinds::{RollbackStatus, RollbackVolume, names};
 use crate::snapshots::objects::provision_from;
 
@@ -29,9 +30,15 @@ pub fn rolled_back(facts: &Facts, planned: &RollbackVolume) -> Value {
         replaced.retain(|it| *it != volume);
         replaced.push(volume);
     }
-    replaced.retain(|it| Some(*it) != planned.volume.as_deref());
+    // A volume that was filled in place has the name of the one whose data it holds.
+    let is_filled = planned.data.as_ref().is_some_and(|it| it.source == ClaimSource::Store);
+    replaced.retain(|it| is_filled || Some(*it) != planned.volume.as_deref());
     let replaced = replaced[replaced.len().saturating_sub(MAX_REPLACED)..].join(",");
     claim["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] = json!(replaced);
+    if let Some(data) = &planned.data {
+        claim["metadata"]["annotations"][names::ANNOTATION_RESTORED_FROM] =
+            json!(data.annotation(&facts.owner().uid));
+    }
     match &planned.volume {
         Some(name) => {
             let spec =
@@ -49,16 +56,6 @@ pub fn rolled_back(facts: &Facts, planned: &RollbackVolume) -> Value {
         }
     }
     claim
-}
-
-/// Returns the PVC as it was before the rollback.
-pub fn original(planned: &RollbackVolume) -> Value {
-    serde_json::from_str(&planned.manifest).unwrap_or_default()
-}
-
-pub fn held_volume(plan: &RollbackStatus, volume: &Value) -> HeldObject {
-    let held = parse_workload(HeldKind::Volume, "PersistentVolume", volume);
-    HeldObject { site_id: Some(plan.site_id.clone()), ..held }
 }
 
 /// Whether a live PVC has, or will get, the data that `goal` describes.
@@ -86,6 +83,16 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
             (reference["namespace"] == namespace && reference["name"] == version.name)
                 && reference["uid"] != version.uid
         };
+        let mut annotations = json!({});
+        for name in [names::ANNOTATION_REPLACES_VOLUME, names::ANNOTATION_RESTORED_FROM] {
+            let [has, wanted] = [live, goal].map(|it| &it["metadata"]["annotations"][name]);
+            if wanted.is_string() && has != wanted {
+                annotations[name] = wanted.clone();
+            }
+        }
+        if annotations != json!({}) {
+            return write(Effect::Annotate { namespace, claim: version, annotations });
+        }
         return volume.filter(is_released).map_or(Step::Done, |volume| {
             write(Effect::Bind {
                 volume: version_of(&volume["metadata"]),
@@ -93,7 +100,7 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
             })
         });
     }
-    let volume = facts.volume_of(live).map(|volume| held_volume(plan, volume));
+    let volume = facts.volume_of(live).map(|volume| held(volume, &plan.site_id));
     if let Some(edit) = volume.and_then(|volume| volume.keep(&facts.holder(), &plan.site)) {
         return write(Effect::Edit(edit));
     }

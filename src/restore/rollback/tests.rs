@@ -7,15 +7,17 @@ use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
-use super::facts::{Effect, Facts, Source, Workload};
+use super::facts::{Effect, Facts, Staged, Workload};
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::merge;
 use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::HeldKind;
-use crate::kinds::{ConditionType, Conditions, Restore, RollbackStage, Time};
-use crate::snapshots::staging::Availability;
+use crate::kinds::{ConditionType, Conditions, DataSource, Restore, RollbackStage, Time};
+use crate::restore::source::single::Source;
+use crate::restore::volume::facts as volume;
 use crate::store::fixtures::catalogued;
-use crate::store::{CataloguedSnapshot, Identity, Storage, Volumes};
+use crate::store::{CatalogueEntry, CataloguedSnapshot, Identity, Storage, Volumes};
 
 const CLAIMS: [&str; 2] = ["acme/data-db-0", "acme/wal-db-0"];
 
@@ -28,7 +30,7 @@ struct World {
     /// `data` says what a volume contains: `current`, `backup` or `empty`.
     volumes: BTreeMap<String, Value>,
     pod: Option<ClaimUser>,
-    snapshots: Availability,
+    snapshots: Staged,
     uids: u32,
 }
 
@@ -54,7 +56,7 @@ impl World {
             claims: BTreeMap::new(),
             volumes: BTreeMap::new(),
             pod: None,
-            snapshots: Availability::Ready,
+            snapshots: Staged::Ready(None),
             uids: 0,
         };
         world.run_controllers();
@@ -111,12 +113,32 @@ impl World {
         });
     }
 
+    fn data_of(&self, claim: &str, entry: &CatalogueEntry) -> volume::Facts {
+        let mut named = self.restore.spec.rollback.iter().flat_map(|it| &it.claims);
+        let named = named.find(|it| it.claim == claim).and_then(|it| it.volume.clone());
+        let wanted = volume::Wanted {
+            operation: volume::Operation::Rollback,
+            claim: claim.to_owned(),
+            target: claim.to_owned(),
+            volume: named.clone(),
+            ..volume::Wanted::default()
+        };
+        let class = self.claims[claim]["spec"]["storageClassName"].as_str();
+        let mut facts = volume::Facts::new(wanted, std::slice::from_ref(entry), "s", self.now);
+        facts.options.from = if named.is_some() { DataSource::Volume } else { DataSource::Best };
+        facts.volume = named.map(|name| Volume::of(&self.volumes[&name]));
+        facts.cluster.class = class.map(str::to_owned);
+        facts.cluster.provisioner = (class == Some("c")).then(|| "d".to_owned());
+        facts
+    }
+
     fn facts(&self) -> Facts {
         let site = Identity { name: "acme".into(), uid: "su".into(), id: "s".into() };
         let mut entry = catalogued(site, "b", self.now, "location");
         let snapshot = |claim: &str| CataloguedSnapshot {
             claim: claim.into(),
             driver: "d".into(),
+            backup_uid: Some("b".into()),
             ..CataloguedSnapshot::default()
         };
         let (volumes, snapshots) = (Volumes::Clear(BTreeMap::new()), CLAIMS.map(snapshot).into());
@@ -129,11 +151,15 @@ impl World {
         let held = parse_workload(HeldKind::StatefulSet, "StatefulSet", &self.set);
         Facts {
             restore: self.restore.clone(),
-            source: Some(Ok(Source { entry, volumes: BTreeMap::new() })),
+            data: self.claims.keys().map(|it| (it.clone(), self.data_of(it, &entry))).collect(),
+            source: Some(Ok(Source {
+                entry,
+                volumes: CLAIMS.map(|it| (it.to_owned(), "gone".to_owned())).into(),
+            })),
             site: serde_json::from_value(self.site.clone()).unwrap(),
             claims: self.claims.clone(),
             volumes: self.volumes.clone(),
-            provisioners: [("c".to_owned(), "d".to_owned())].into(),
+            owned: vec!["acme".to_owned()],
             workloads: vec![Workload {
                 held,
                 claims: vec![],
@@ -242,7 +268,7 @@ proptest! {
                 Event::Restart => {}
                 Event::Cancel => world.restore.spec.cancel = true,
                 Event::Timeout => world.now = world.now.plus_seconds(STAGE_TIMEOUT_SECONDS),
-                Event::SnapshotLost => world.snapshots = Availability::Missing("gone".to_owned()),
+                Event::SnapshotLost => world.snapshots = Staged::Missing("gone".to_owned()),
             }
             prop_assert_eq!(world.volumes.values().filter(|it| it["data"] == "current").count(), 2);
         }
@@ -273,7 +299,7 @@ fn a_confirmation_holds_only_for_the_plan_that_was_shown() {
 fn refuses_what_it_cannot_do_safely() {
     type Change = fn(&mut World);
     fn ask_for(world: &mut World, claim: &str, record: &str) {
-        let reference = json!({"namespace": "acme", "name": claim});
+        let reference = json!({"namespace": "acme", "name": claim, "uid": "earlier"});
         let metadata =
             json!({"name": "old", "uid": "old", "annotations": {"reprieve.dev/former": record}});
         let spec = json!({"claimRef": reference, "persistentVolumeReclaimPolicy": "Retain"});

@@ -180,8 +180,11 @@ impl Scheduler<'_> {
             site.durations = site.attempt.durations.map(|it| it.with_slot_time(site.slot_time));
             let created = site.attempt.created.take();
             site.refused = created.map(|created| created.refused).unwrap_or_default();
-            site.attempt =
-                AttemptProgress { fills: site.attempt.fills.clone(), ..AttemptProgress::default() };
+            site.attempt = AttemptProgress {
+                fills: site.attempt.fills.clone(),
+                volumes: std::mem::take(&mut site.attempt.volumes),
+                ..AttemptProgress::default()
+            };
         }
         // Even a failed attempt may have created objects.
         if let Some(prepared) = &mut site.prepared {

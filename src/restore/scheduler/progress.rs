@@ -65,7 +65,14 @@ impl SiteProgress {
             None => SitePhase::Queued,
         };
         let (done, total) = self.objects();
-        SiteReport { name: name.to_owned(), phase, total, done, notices: self.notices.clone() }
+        SiteReport {
+            name: name.to_owned(),
+            phase,
+            total,
+            done,
+            notices: self.notices.clone(),
+            volumes: self.attempt.volumes.clone(),
+        }
     }
 
     pub fn objects(&self) -> (i64, i64) {

@@ -21,6 +21,7 @@ use crate::kinds::{App, Reason, Site, VerifiedSite, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::{ObjectWriter, WriteError, awaited_volume, created_by_us, owners};
+use crate::restore::volume::facts::Stop;
 use crate::store::{CataloguedApp, RawEntry};
 
 const NOT_IN_ARCHIVE: &str = "the App is not in the archive";
@@ -125,11 +126,12 @@ impl RestoreContext {
         finish_two_phase(self, &writer, job, plan, created, progress.wait_expired).await?;
         let mut verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
         let failures =
-            [created.refused.clone(), recreated::check(&writer, plan, created).await?].concat();
+            [created.refused.clone(), recreated::check(self, &writer, job, plan, created).await?]
+                .concat();
         if !failures.is_empty() {
             return Err(Interrupted::Failed(failures));
         }
-        self.settle_volumes(job, plan, &self.volumes(plan).await?).await?;
+        self.settle_volumes(job, plan, &self.volumes(job, plan).await?).await?;
         verified.uid = live.uid().unwrap_or_default();
         verified.namespaces.clear();
         Ok(verified)
@@ -252,15 +254,17 @@ async fn skip_existing_pvcs(writer: &ObjectWriter<'_>, plan: &mut Plan) -> Resul
             let why = format!("the previous {key} is still being deleted");
             return Err(Interrupted::Waiting(Reason::StillTerminating, why));
         }
-        match volumes::check(plan, &key, &live, writer.since) {
+        match volumes::check(writer, plan, &key, &live).await {
             Ok(why) => {
                 plan.notices.extend(why.map(|why| plan.notice(&key, Reason::DiskMissing, why)))
             }
-            Err(why) => {
-                return Err(Interrupted::Failed(vec![plan.notice(&key, Reason::DiskMissing, why)]));
+            Err(Stop::Failed(reason, why)) => {
+                return Err(Interrupted::Failed(vec![plan.notice(&key, reason, why)]));
             }
+            Err(wait) => return Err(wait.into()),
         }
         plan.leave_out(&key);
+        plan.kept_claims.push(key);
     }
     Ok(())
 }

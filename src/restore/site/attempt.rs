@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
+use crate::kinds::ClaimResult;
 use crate::kinds::{Reason, RestoreFailure, Time, VerifiedSite};
 use crate::restore::archive::{Index, Plan};
 use crate::restore::estimate::Sample;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::LiveObject;
-use crate::restore::objects::fills::Fills;
+use crate::restore::volume::facts::Stop;
+use crate::restore::volume::fills::Fills;
 use crate::store::StoreError;
 
 /// The outcome of one attempt. A verified site matches its backup, and its workloads are ready.
@@ -58,6 +60,14 @@ impl From<Error> for Interrupted {
     }
 }
 
+impl From<Stop> for Interrupted {
+    fn from(stop: Stop) -> Self {
+        // Reading the facts never fails for good.
+        let (Stop::Wait(reason, why) | Stop::Failed(reason, why)) = stop;
+        Self::Waiting(reason, why)
+    }
+}
+
 impl From<CollectError> for Interrupted {
     fn from(error: CollectError) -> Self {
         Self::waiting(Reason::Progressing, error)
@@ -81,6 +91,8 @@ pub struct AttemptProgress {
     pub verified: Option<(VerifiedSite, Vec<RestoreFailure>)>,
     pub hooks_started: Option<Instant>,
     pub fills: Fills,
+    /// The data of the PVCs, once the site has ended.
+    pub volumes: Vec<ClaimResult>,
 }
 
 impl AttemptProgress {

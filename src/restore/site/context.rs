@@ -14,15 +14,21 @@ use super::namespaces::{self, NamespaceStates};
 use super::reader::{self, JobReader};
 use super::stage::Stages;
 use crate::cluster::objects::discovery::Kinds;
+use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result, request_verification};
 use crate::data::Movers;
 use crate::kinds::{OnConflict, Reason, Restore, RestoreData, Site, Time, names};
+use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
 use crate::restore::job::{Earlier, Job, JobScope, failure};
-use crate::restore::objects::{Contents, ObjectWriter, Recorded, ReservedVolumes};
+use crate::restore::objects::{Contents, ObjectWriter};
+use crate::restore::volume::Provider;
+use crate::restore::volume::facts::Options;
+use crate::restore::volume::fills::Fills;
 use crate::snapshots::objects::Owner;
 use crate::store::{CataloguedData, RawEntry, Store};
+use tokio::sync::OnceCell;
 
 /// How long API discovery results are reused within a Restore.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
@@ -50,7 +56,8 @@ pub struct RestoreContext {
     pub revert: bool,
     pub accept_data_loss: bool,
     pub run_hooks: bool,
-    pub reserved: ReservedVolumes,
+    pub volumes: VolumeIndex,
+    pub options: Options,
     /// When each cluster-scoped object that a site names was looked up, and whether it existed.
     pub references: Arc<Mutex<HashMap<ObjectKey, (Instant, bool)>>>,
     pub data: RestoreData,
@@ -265,11 +272,34 @@ impl RestoreContext {
         let (client, restore) = (&self.cluster.client, &self.restore);
         let mut writer = ObjectWriter::new(client, kinds, restore, &job.site.id, since);
         writer.contents = self.contents.clone();
-        writer.reserved = self.reserved.clone();
-        let owner = Owner::restore(restore, &self.uid);
-        let (ctx, movers) = (&self.cluster, self.movers.as_ref());
-        writer.recorded = Some(Recorded::new(ctx, &self.store, job, owner, &self.data, movers));
+        writer.provider = Some(self.provider(job));
         writer
+    }
+
+    pub fn provider<'a>(&'a self, job: &'a Job) -> Provider<'a> {
+        let backups = [&job.backup].into_iter().chain(job.earlier.iter().map(|it| &it.backup));
+        let provider =
+            self.provider_of(&job.site.id, backups.map(|it| it.location.as_str()).collect());
+        Provider { drill: DrillTransform::of(job, &self.uid), ..provider }
+    }
+
+    /// `locations` are the archives of the Site's backups, newest first.
+    pub fn provider_of<'a>(&'a self, site_id: &'a str, locations: Vec<&'a str>) -> Provider<'a> {
+        Provider {
+            ctx: &self.cluster,
+            store: &self.store,
+            movers: self.movers.as_ref(),
+            index: &self.volumes,
+            owner: Owner::restore(&self.restore, &self.uid),
+            site_id,
+            options: self.options.clone(),
+            data: &self.data,
+            locations,
+            drill: None,
+            fills: Fills::alone(),
+            recording: Default::default(),
+            entries: OnceCell::new(),
+        }
     }
 
     pub async fn live(&self, job: &Job) -> Result<Option<Site>, Interrupted> {

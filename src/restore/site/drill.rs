@@ -106,7 +106,8 @@ impl RestoreContext {
         let verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
         admit_pods(&writer, plan).await?;
         // Every Service in a drill gets new addresses and every PVC a new volume, so these notices are noise.
-        let noise = [Reason::Reassigned, Reason::DiskMissing].map(Reason::as_str);
+        let noise =
+            [Reason::Reassigned, Reason::DiskMissing, Reason::RunsAgain].map(Reason::as_str);
         plan.notices.retain(|notice| !noise.contains(&notice.reason.as_str()));
         progress.measure(verified.objects, verifying.elapsed(), false);
         let milliseconds = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);

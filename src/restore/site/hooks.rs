@@ -66,14 +66,14 @@ impl RestoreContext {
             let has_missing =
                 live.status.as_ref().is_some_and(|status| !status.missing_volumes.is_empty());
             if self.accept_data_loss || has_missing {
-                self.settle_volumes(job, plan, &self.volumes(plan).await?).await?;
+                self.settle_volumes(job, plan, &self.volumes(job, plan).await?).await?;
             }
             return Ok(verified);
         }
         let recorded = live.status.as_ref().and_then(|status| status.restore_hooks.clone());
         let mut recorded = self.hook_records(recorded, &verified);
         if recorded.hooks.is_empty() {
-            recorded.volumes = self.volumes(plan).await?;
+            recorded.volumes = self.volumes(job, plan).await?;
         }
         let name = live.name_any();
         let namespace = live.namespace_names().into_iter().next().unwrap_or_default();

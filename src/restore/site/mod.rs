@@ -6,6 +6,7 @@ pub mod context;
 pub mod create;
 pub mod drill;
 pub mod hooks;
+pub mod leftovers;
 pub mod namespaces;
 pub mod newer_apps;
 pub mod prepare;
@@ -13,7 +14,9 @@ pub mod read_back;
 pub mod reader;
 pub mod readiness;
 pub mod recreated;
+pub mod results;
 pub mod revert;
+pub mod safety;
 pub mod stage;
 pub mod status;
 pub mod verify;
@@ -85,8 +88,20 @@ impl RestoreContext {
                 || failures.iter().any(|it| it.reason == Reason::DiskMissing.as_str()))
         {
             let recorded =
-                async { self.record_volumes(job, &plan, &self.volumes(&plan).await?).await };
+                async { self.record_volumes(job, &plan, &self.volumes(job, &plan).await?).await };
             attempt = recorded.await.and(attempt);
+        }
+        if !matches!(attempt, Err(Interrupted::Waiting(..))) {
+            match self.results(job, &plan).await {
+                Ok((results, terminating)) => {
+                    progress.volumes = results;
+                    if attempt.as_ref().is_ok_and(|it| it.left_out == 0) && !terminating.is_empty()
+                    {
+                        attempt = Err(Interrupted::Failed(terminating));
+                    }
+                }
+                Err(waiting) => attempt = attempt.and(Err(waiting)),
+            }
         }
         (attempt, plan.notices)
     }
@@ -124,7 +139,7 @@ impl RestoreContext {
             // The operator restarted, possibly before it reported the objects that were not
             // recreated.
             let writer = self.writer(job, &kinds, "");
-            let missing = recreated::check(&writer, plan, &Created::default()).await?;
+            let missing = recreated::check(self, &writer, job, plan, &Created::default()).await?;
             plan.notices.extend(missing);
             progress.verified = Some((verified.clone(), plan.notices.clone()));
             return self.after_restore(job, live, verified, plan, progress).await;
@@ -207,7 +222,7 @@ impl RestoreContext {
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();
         let before = plan.notices.clone();
-        match recreated::check(&writer, plan, &outcome).await {
+        match recreated::check(self, &writer, job, plan, &outcome).await {
             Ok(failures) => {
                 verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
                 progress

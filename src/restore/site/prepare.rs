@@ -12,6 +12,7 @@ use super::verify;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, EntityRef, Pages, Result, lookup};
 use crate::kinds::format::listed;
+use crate::kinds::site_command;
 use crate::kinds::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::estimate::work_of;
@@ -306,7 +307,11 @@ impl RestoreContext {
         plan: &Plan,
         changed: &[String],
     ) -> Result<Option<VerifiedSite>, Interrupted> {
-        let volumes = self.volumes(plan).await?;
+        let (claims, terminating) = self.results(job, plan).await?;
+        if !terminating.is_empty() {
+            return Err(Interrupted::Failed(terminating));
+        }
+        let volumes = self.volumes(job, plan).await?;
         let lacking: Vec<_> =
             volumes.iter().filter(|it| plan.claims.lacks_data(&it.claim, it.source)).collect();
         if !lacking.is_empty()
@@ -331,9 +336,16 @@ impl RestoreContext {
                     listed(changed, 5)
                 ),
             };
+            let data = match claims.is_empty() {
+                true => String::new(),
+                false => format!(
+                    "; to get the data of its PVCs back, run `{}`, or see `kubectl reprieve restore-volume --help`",
+                    site_command("rollback", &job.site.id),
+                ),
+            };
             let why = format!(
                 "the Site already has all its namespaces and every object of backup {}; nothing \
-                 was changed{changed}",
+                 was changed{changed}{data}",
                 job.backup.name
             );
             return Err(Interrupted::failed(job, Reason::SiteLives, why));

@@ -10,6 +10,7 @@ use crate::restore::archive::drill_pods::DrillPod;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::storage_classes;
 use crate::restore::job::{DrillHooks, Earlier, Job};
+use crate::store::CatalogueEntry;
 use crate::store::{
     ArchiveReader, CataloguedData, Expected, Identity, RawEntry, Store, StoreError,
 };
@@ -60,8 +61,10 @@ impl<'a> JobReader<'a> {
     ) -> Result<Self, Interrupted> {
         let mut drill = DrillTransform::of(job, restore_uid);
         if let Some(drill) = drill.as_mut().filter(|_| data.from == Some(DataSource::Store)) {
+            let entry = store.entry_of(&job.backup.location).await;
+            let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;
             drill.include_data(
-                stored_data(store, job).await?.into_iter().map(|it| it.name).collect(),
+                entry.iter().flat_map(CatalogueEntry::saved).map(str::to_owned).collect(),
             );
         }
         let archive = open(store, &job.site, &job.backup).await;

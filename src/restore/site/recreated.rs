@@ -6,6 +6,8 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::attempt::{Created, Interrupted};
+use super::context::RestoreContext;
+use super::leftovers;
 use super::read_back::{Read, read_back};
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::listed;
@@ -14,7 +16,8 @@ use crate::restore::archive::derived::{
     Expectation, Rooted, Shortfall, owner_of, root_of, shortfalls,
 };
 use crate::restore::archive::index::notice;
-use crate::restore::archive::plan::Plan;
+use crate::restore::archive::plan::{Plan, matches};
+use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;
 
 /// How long to wait for controllers after the last object was created.
@@ -22,10 +25,12 @@ pub const GRACE: Duration = Duration::from_secs(30);
 /// The maximum number of objects that one notice names.
 const MAX_NAMED: usize = 50;
 
-/// Adds a notice for every derived object that was not recreated. Returns failures for Pods that
+/// Restores the derived objects that were not recreated, or else adds a notice for them. Returns failures for Pods that
 /// were serving, if their custom controller has created none.
 pub async fn check(
+    context: &RestoreContext,
     writer: &ObjectWriter<'_>,
+    job: &Job,
     plan: &mut Plan,
     created: &Created,
 ) -> Result<Vec<RestoreFailure>, Interrupted> {
@@ -42,19 +47,51 @@ pub async fn check(
         let why = format!("{}: its controller has not recreated it yet", due.missing[0]);
         return Err(Interrupted::Waiting(Reason::WaitingForReady, why));
     }
+    // After a restart, it is not known which owners this restore has created.
+    let is_restorable = |key: &&ObjectKey| {
+        created.at.is_some()
+            && plan.index.derived[*key].is_restorable
+            && !context.selection.exclude.iter().any(|selector| matches(selector, key))
+    };
+    let wanted = found.iter().flat_map(|it| &it.missing).filter(is_restorable).collect();
+    let restored = Box::pin(leftovers::restore(context, writer, job, plan, &wanted)).await?;
     let mut failures = vec![];
     for Shortfall { root, missing, expectation, has_some } in found {
-        let names: Vec<String> = missing.iter().map(|key| key.name.clone()).collect();
+        let (restored, missing): (Vec<_>, Vec<_>) =
+            missing.into_iter().partition(|key| restored.contains(key));
+        let names = |keys: &[ObjectKey]| {
+            listed(&keys.iter().map(|key| key.name.clone()).collect::<Vec<_>>(), MAX_NAMED)
+        };
         let owner = root.as_ref().map(|root| format!(" of {root}")).unwrap_or_default();
+        // The rollout history of a built-in workload is never recreated, so that is no news.
+        if let Some(first) = restored
+            .first()
+            .filter(|_| root.as_ref().is_none_or(|root| !matches!(&*root.group, "apps" | "batch")))
+        {
+            let message = format!(
+                "restored from the backup, because no controller recreated them: {} {}{owner}",
+                first.kind,
+                names(&restored)
+            );
+            plan.notices.push(notice(
+                &plan.name,
+                first,
+                &plan.index.derived[first].api_version,
+                Reason::Restored,
+                message,
+            ));
+        }
+        if missing.is_empty() {
+            continue;
+        }
         let cause = match expectation {
-            Expectation::History => "old revisions and past runs are not restored",
+            Expectation::History => {
+                "past runs, Pods and objects without their owner are not restored"
+            }
             _ => "check that the controller is running",
         };
-        let message = format!(
-            "not recreated: {} {}{owner}; {cause}",
-            missing[0].kind,
-            listed(&names, MAX_NAMED)
-        );
+        let message =
+            format!("not recreated: {} {}{owner}; {cause}", missing[0].kind, names(&missing));
         let api_version = &plan.index.derived[&missing[0]].api_version;
         let entry = notice(&plan.name, &missing[0], api_version, Reason::NotRecreated, message);
         // Built-in workloads are checked by their readiness instead.

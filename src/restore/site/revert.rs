@@ -13,17 +13,14 @@ use crate::cluster::create_if_absent;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{
-    Backup, BackupPurpose, BackupSpec, ConditionType, Conditions, Reason, RestoreFailure, Site,
-    SiteRef,
-};
+use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site};
 use crate::restore::archive::{DesiredObject, Plan};
+use crate::restore::backups::{self, SAFETY_SECONDS};
 use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::outcome::{is_transient, refusal};
 use crate::store::{Expected, Identity};
 
-const KEEP_SECONDS: i64 = 30 * 86_400;
 pub const NO_PVC: &str =
     "a PVC cannot be reverted; to get its data back, use kubectl reprieve rollback";
 
@@ -53,7 +50,16 @@ impl RestoreContext {
         // Try all objects first, so that one refusal changes none.
         let (differing, missing) = self.overwrite_all(writer, job, plan, None).await?;
         let api: Api<Backup> = Api::all(self.cluster.client.clone());
-        let (before, after) = (self.backup(site, "before"), self.backup(site, "after"));
+        let backup = |when, is_safety| {
+            backups::new(
+                site,
+                when,
+                &self.uid,
+                self.created.plus_seconds(SAFETY_SECONDS),
+                is_safety,
+            )
+        };
+        let before = backup("before", true);
         let name = before.name_any();
         let Some(before) = api.get_opt(&name).await? else {
             if !differing.is_empty() {
@@ -75,8 +81,10 @@ impl RestoreContext {
         };
         let saved = self.saved(job, site, &before).await?;
         let (reverted, _) = self.overwrite_all(writer, job, plan, Some(&saved)).await?;
-        // Otherwise the newest backup would have the unwanted versions.
-        create_if_absent(&api, &after).await?;
+        let default = backups::default_location(&self.store, &job.site.id).await;
+        let default = default.map_err(|error| Interrupted::unreadable(job, &error))?;
+        create_if_absent(&api, &backup("after", default.as_ref() == Some(&job.backup.location)))
+            .await?;
         let why = format!(
             "overwritten from backup {}; Backup {name} has the previous version",
             job.backup.name
@@ -91,15 +99,6 @@ impl RestoreContext {
         plan: &Plan,
     ) -> Result<bool, Interrupted> {
         Ok(find_existing(writer, plan).await?.values().any(|seen| seen.is_ours))
-    }
-
-    /// The name is deterministic, so a restarted operator finds the Backup again.
-    fn backup(&self, site: &Site, when: &str) -> Backup {
-        let name = format!("{}-{when}-{}", site.name_any(), self.uid.get(..8).unwrap_or(&self.uid));
-        let site_ref =
-            SiteRef { name: site.name_any(), uid: site.uid(), id: Some(site.spec.id.clone()) };
-        let keep_until_time = Some(self.created.plus_seconds(KEEP_SECONDS));
-        Backup::new(&name, BackupSpec { site_ref, purpose: BackupPurpose::Manual, keep_until_time })
     }
 
     async fn saved(&self, job: &Job, site: &Site, backup: &Backup) -> Result<Saved, Interrupted> {

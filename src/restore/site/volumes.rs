@@ -10,21 +10,25 @@ use super::context::RestoreContext;
 use crate::cluster::client::request;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{is_not_found, patch_site_status};
+use crate::hold::volumes as held;
+use crate::hold::write::apply_edit;
 use crate::kinds::{
     ClaimContent, Reason, RestoreFailure, RestoredVolume, Site, VolumeSource, names,
 };
-use crate::restore::archive::claims::{ClaimPolicy, advice, describe, source_of};
+use crate::restore::archive::Item;
+use crate::restore::archive::claims::ClaimPolicy;
 use crate::restore::archive::index::notice;
 use crate::restore::archive::plan::Plan;
 use crate::restore::job::Job;
+use crate::restore::objects::volumes::wanted;
 use crate::restore::objects::{ObjectWriter, WriteError, WriteOutcome, Written, created_by_us};
+use crate::restore::volume::Provider;
+use crate::restore::volume::decide::present;
+use crate::restore::volume::facts::{Facts, Stop, Wanted};
+use crate::restore::volume::wording::{other_data, other_data_advice};
 
 /// The maximum number of missing volumes that a Site lists.
 const MAX_LISTED: usize = 100;
-
-pub fn claim_name(key: &ObjectKey) -> String {
-    format!("{}/{}", key.namespace.as_deref().unwrap_or_default(), key.name)
-}
 
 fn claim_key(claim: &str) -> ObjectKey {
     let (namespace, name) = claim.split_once('/').unwrap_or_default();
@@ -44,33 +48,69 @@ fn is_in_use(plan: &Plan, key: &ObjectKey) -> bool {
     plan.is_in_running_part(key) || plan.shares_namespaces
 }
 
-/// Finds where the data of a live PVC comes from. `since` is the start of this Restore.
-fn source(plan: &Plan, key: &ObjectKey, live: &Value, old: &str, since: &str) -> VolumeSource {
+/// Reads the facts about a PVC that may exist. `since` is the start of this Restore.
+async fn observe(
+    provider: &Provider<'_>,
+    plan: &Plan,
+    key: &ObjectKey,
+    live: Option<&Value>,
+    since: &str,
+) -> Result<Facts, Stop> {
     // An unfinished earlier Restore may have created the PVC.
     let since =
-        if is_in_use(plan, key) && !plan.claims.was_empty(&claim_name(key)) { since } else { "" };
-    let seed = plan.item(key).and_then(|item| item.seed.as_deref());
-    source_of(live, old, seed, created_by_us(live, since))
+        if is_in_use(plan, key) && !plan.claims.was_empty(&key.claim_name()) { since } else { "" };
+    let mut facts =
+        provider.observe_existing(Wanted { controller: None, ..wanted(plan, key) }, live).await?;
+    facts
+        .live
+        .iter_mut()
+        .for_each(|it| it.is_ours = live.is_some_and(|live| created_by_us(live, since)));
+    Ok(facts)
 }
 
-/// Checks a live PVC against the plan. Returns `None` if it has its original volume, and a notice
-/// if the restore may continue with another one.
-pub fn check(
+/// Retains the volume of a PVC that is being deleted, and describes it. Such a PVC is never restored,
+/// because it is gone as soon as its Pods stop.
+pub async fn terminating(
+    provider: &Provider<'_>,
+    site: &str,
+    key: &ObjectKey,
+    live: &Value,
+) -> Result<Option<String>, Stop> {
+    if live["metadata"]["deletionTimestamp"].is_null() {
+        return Ok(None);
+    }
+    let Some(volume) = held::bound_to(provider.ctx, live).await? else {
+        return Ok(Some("the PVC is being deleted; restore again when it is gone".to_owned()));
+    };
+    if let Some(edit) = held::retain(&volume, site, provider.site_id) {
+        apply_edit(provider.ctx, &edit).await?;
+    }
+    let name = volume["metadata"]["name"].as_str().unwrap_or_default();
+    Ok(Some(held::describe_terminating(&key.claim_name(), name, provider.site_id)))
+}
+
+/// Checks a live PVC against the plan. Returns `None` if it has its original volume, and a notice if the
+/// restore may continue with another one.
+pub async fn check(
+    writer: &ObjectWriter<'_>,
     plan: &Plan,
     key: &ObjectKey,
     live: &Value,
-    since: &str,
-) -> Result<Option<String>, String> {
-    let Some(old) = plan.item(key).and_then(|item| item.volume_name.as_deref()) else {
+) -> Result<Option<String>, Stop> {
+    if let Some(why) = terminating(writer.provider(), &plan.index.site_key.name, key, live).await? {
+        return Err(Stop::Failed(Reason::ClaimTerminating, why));
+    }
+    if plan.item(key).and_then(Item::data_name).is_none() {
         return Ok(None);
-    };
-    let (claim, source) = (claim_name(key), source(plan, key, live, old, since));
-    match source {
+    }
+    let facts = observe(writer.provider(), plan, key, Some(live), writer.since).await?;
+    match present(&facts) {
         VolumeSource::Original => Ok(None),
-        _ if plan.claims.allows(&claim, source, is_in_use(plan, key)) => {
-            Ok(Some(describe(live, old)))
+        source if plan.claims.allows(&key.claim_name(), source, is_in_use(plan, key)) => {
+            let restored = facts.live.as_ref().and_then(|live| live.restored.clone());
+            Ok(Some(restored.map_or_else(|| other_data(&facts), |result| result.message)))
         }
-        _ => Err(format!("{}. {}", describe(live, old), advice(&claim, old))),
+        _ => Err(Stop::Failed(Reason::DiskMissing, other_data_advice(&facts))),
     }
 }
 
@@ -83,8 +123,7 @@ pub async fn check_existing(
 ) -> Written {
     let live =
         writer.read(writer.kind("v1", key)?, key).await?.ok_or_else(WriteError::just_deleted)?;
-    let checked = check(plan, key, &live, writer.since);
-    let Some(why) = checked.map_err(|why| WriteError::Failed(Reason::DiskMissing, why))? else {
+    let Some(why) = check(writer, plan, key, &live).await? else {
         return Ok(outcome);
     };
     Ok(match outcome {
@@ -103,7 +142,7 @@ impl RestoreContext {
         ClaimPolicy::new(site, runs_all && job.is_site(), self.accept_data_loss)
     }
 
-    async fn read_claim(&self, claim: &str) -> Result<Option<Value>, Interrupted> {
+    pub(super) async fn read_claim(&self, claim: &str) -> Result<Option<Value>, Interrupted> {
         let ObjectKey { namespace, name, .. } = claim_key(claim);
         let namespace = namespace.unwrap_or_default();
         let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
@@ -112,19 +151,41 @@ impl RestoreContext {
 
     /// Reads where the data of each PVC in the plan comes from. A PVC that does not exist counts as
     /// `Empty`.
-    pub async fn volumes(&self, plan: &Plan) -> Result<Vec<RestoredVolume>, Interrupted> {
-        let (mut all, since) = (vec![], self.created.to_string());
+    pub async fn volumes(
+        &self,
+        job: &Job,
+        plan: &Plan,
+    ) -> Result<Vec<RestoredVolume>, Interrupted> {
+        let (mut all, since, provider) = (vec![], self.created.to_string(), self.provider(job));
         for (key, item) in plan.items() {
-            let Some(old) = item.volume_name.as_deref() else { continue };
-            let claim = claim_name(key);
-            let source = self
-                .read_claim(&claim)
-                .await?
-                .map_or(VolumeSource::Empty, |live| source(plan, key, &live, old, &since));
-            all.push(RestoredVolume { claim, volume: old.to_owned(), source });
+            let Some(old) = item.data_name() else { continue };
+            let live = self.read_claim(&key.claim_name()).await?;
+            let source = present(&observe(&provider, plan, key, live.as_ref(), &since).await?);
+            all.push(RestoredVolume { claim: key.claim_name(), volume: old.to_owned(), source });
         }
         all.sort_by(|a, b| a.claim.cmp(&b.claim));
         Ok(all)
+    }
+
+    /// Reads the facts about a PVC that should have the data of the volume in `it`.
+    async fn observe_recorded(
+        &self,
+        job: &Job,
+        it: &RestoredVolume,
+        seed: Option<&str>,
+    ) -> Result<Facts, Interrupted> {
+        let (claim, volume) = (it.claim.clone(), Some(it.volume.clone()));
+        let wanted = Wanted {
+            target: claim.clone(),
+            claim,
+            volume,
+            seed: seed.map(str::to_owned),
+            ..Wanted::default()
+        };
+        Ok(self
+            .provider(job)
+            .observe_existing(wanted, self.read_claim(&it.claim).await?.as_ref())
+            .await?)
     }
 
     /// Returns the failure for a PVC that exists without its data.
@@ -133,8 +194,7 @@ impl RestoreContext {
         job: &Job,
         it: &RestoredVolume,
     ) -> Result<RestoreFailure, Interrupted> {
-        let live = self.read_claim(&it.claim).await?.unwrap_or_default();
-        let why = format!("{}. {}", describe(&live, &it.volume), advice(&it.claim, &it.volume));
+        let why = other_data_advice(&self.observe_recorded(job, it, None).await?);
         Ok(notice(&job.name, &claim_key(&it.claim), "v1", Reason::DiskMissing, why))
     }
 
@@ -151,16 +211,12 @@ impl RestoreContext {
             let key = claim_key(&it.claim);
             let item = plan.item(&key);
             if !plan.is_in_running_part(&key)
-                || item.is_some_and(|item| {
-                    item.volume_name.as_ref().is_some_and(|volume| **volume == it.volume)
-                })
+                || item.is_some_and(|item| item.data_name() == Some(&it.volume))
             {
                 continue;
             }
             let seed = item.and_then(|item| item.seed.as_deref());
-            let live = self.read_claim(&it.claim).await?;
-            let source =
-                live.map_or(VolumeSource::Empty, |live| source_of(&live, &it.volume, seed, false));
+            let source = present(&self.observe_recorded(job, it, seed).await?);
             if plan.claims.lacks_data(&it.claim, source) {
                 failures.push(self.lacks_data(job, it).await?);
             }

@@ -26,14 +26,24 @@ pub async fn improve_choice(
     for chosen in &mut choice.chosen {
         let is_candidate =
             |it: &&CatalogueEntry| it.site.id == chosen.site.id && it.time <= chosen.time;
+        let is_regular =
+            |it: &&CatalogueEntry| it.safety.is_none() || it.location == chosen.backup.location;
         let newest_first: Vec<&CatalogueEntry> =
-            listing.entries.iter().rev().filter(is_candidate).collect();
+            listing.entries.iter().rev().filter(is_candidate).filter(is_regular).collect();
         if let Some(include) = &restore.spec.include {
             if !has_time {
-                find_objects(store, include, &newest_first, chosen)
+                // An object may have existed only while the Site was being repaired.
+                let safety = listing
+                    .entries
+                    .iter()
+                    .rev()
+                    .filter(|it| it.site.id == chosen.site.id && !is_regular(it));
+                let all: Vec<_> = newest_first.iter().copied().chain(safety).collect();
+                find_objects(store, include, &all, chosen)
                     .await
                     .map_err(|error| store_error(&error))?;
             }
+            choice.notices.extend(more_of_kind(include, &newest_first, chosen));
             continue;
         }
         if !has_time {
@@ -80,6 +90,39 @@ fn notice(chosen: &Chosen, fuller: &str, time: Time, why: &str) -> RestoreFailur
         restore_site_command(&chosen.site.id, Some(time))
     );
     id_failure(&chosen.site.name, &chosen.site.id, Reason::FullerBackup, message)
+}
+
+/// Names the newest earlier backup that has more objects of a kind that the Restore selects as a whole.
+fn more_of_kind(
+    include: &[ObjectSelector],
+    newest_first: &[&CatalogueEntry],
+    chosen: &Chosen,
+) -> Option<RestoreFailure> {
+    let used =
+        newest_first.iter().find(|it| it.location == chosen.backup.location)?.summary.as_ref()?;
+    let is_selected = |kind: &str| {
+        let (kind, group) = kind.split_once('.').unwrap_or((kind, ""));
+        let of_kind = include.iter().filter(|it| it.kind.is_some() && it.name.is_none());
+        of_kind
+            .map(|it| ObjectSelector { namespace: None, ..it.clone() })
+            .any(|it| it.selects(group, kind, None, ""))
+    };
+    newest_first.iter().filter(|it| it.time < chosen.time).find_map(|entry| {
+        let (more, kind) = entry
+            .summary
+            .as_ref()?
+            .lost_in(used)
+            .into_iter()
+            .find(|(_, kind)| is_selected(kind))?;
+        let mut found = notice(
+            chosen,
+            &entry.backup,
+            entry.time,
+            &format!("it has {more} more of the kind {kind}"),
+        );
+        found.message += &format!(" --object {kind}");
+        Some(found)
+    })
 }
 
 fn earlier(entry: &CatalogueEntry) -> Earlier {

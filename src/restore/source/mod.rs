@@ -4,6 +4,7 @@
 pub mod catalogue;
 mod fuller;
 pub mod selection;
+pub mod single;
 
 use super::job::Earlier;
 use crate::cluster::EventRecord;
@@ -88,6 +89,7 @@ fn failed(failure: RestoreFailure) -> SiteReport {
         total: 0,
         done: 0,
         notices: vec![],
+        volumes: vec![],
     }
 }
 
@@ -178,7 +180,7 @@ fn job_of_backup(name: &str, backup: Option<&Backup>) -> Result<Job, RestoreFail
     };
     let of = backup.spec.site_ref.name.as_str();
     let status = backup.status.clone().unwrap_or_default();
-    if !backup.is_verified() {
+    if !backup.is_verified() && !backup.is_partial() {
         let condition = status.conditions.get(ConditionType::Succeeded);
         let why = condition.map_or("it has not run yet", |condition| condition.message.as_str());
         let message = format!(

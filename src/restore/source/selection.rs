@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
+use crate::kinds::format::listed;
 use crate::kinds::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
 use crate::restore::job::{Earlier, failure};
+use crate::store::Safety;
 use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Purge, StoreError, layout};
 
 const MAX_NAMED: usize = 50;
@@ -89,11 +91,10 @@ fn newest<'a>(
     entries: &[&'a CatalogueEntry],
     at: Option<Time>,
 ) -> Result<&'a CatalogueEntry, String> {
-    let fits = |entry: &&&CatalogueEntry| at.is_none_or(|at| entry.time <= at);
     let oldest = entries.first().map_or_else(String::new, |oldest| {
         format!("the oldest backup is from {} ({})", oldest.time, oldest.backup)
     });
-    entries.iter().rev().find(fits).copied().ok_or(oldest)
+    CatalogueEntry::newest(entries.iter().copied(), at).ok_or(oldest)
 }
 
 /// Chooses backups for the sites with these IDs. `actual` describes the IDs that belong to other
@@ -259,6 +260,37 @@ fn unknown(id: &str, actual: &HashMap<String, String>, wanted: &str) -> (Reason,
     }
 }
 
+/// Reports that the chosen backup is partial, or that a newer safety backup was passed over.
+fn remarks(
+    chosen: &CatalogueEntry,
+    all: &[&CatalogueEntry],
+    at: Option<Time>,
+) -> Vec<RestoreFailure> {
+    let notice = |reason, message| id_failure(&chosen.site.name, &chosen.site.id, reason, message);
+    let partial = (!chosen.failed.is_empty()).then(|| {
+        let message = format!(
+            "backup {} is partial, because it could not save the data of {}; that data is older or missing",
+            chosen.backup,
+            listed(&chosen.failed, 5)
+        );
+        notice(Reason::PartialBackup, message)
+    });
+    let is_passed = |it: &&&CatalogueEntry| {
+        it.safety == Some(Safety::Site)
+            && it.time > chosen.time
+            && at.is_none_or(|at| it.time <= at)
+    };
+    let passed = all.iter().rfind(is_passed).map(|it| {
+        let message = format!(
+            "this Restore uses backup {}. The newer backup {} was taken during a repair, and may have damage. \
+             To use it anyway, add --at {}",
+            chosen.backup, it.backup, it.time
+        );
+        notice(Reason::FromEarlierBackup, message)
+    });
+    partial.into_iter().chain(passed).collect()
+}
+
 type AppOf<'a> = &'a dyn Fn(&CatalogueEntry) -> Option<&'a CataloguedApp>;
 
 impl Choice {
@@ -288,6 +320,7 @@ impl Choice {
                     let site = &entry.site.name;
                     self.notices.push(id_failure(site, id, Reason::AmbiguousId, message));
                 }
+                self.notices.extend(remarks(entry, entries, at));
                 self.chosen.push(chosen);
             }
             Err(oldest) => {

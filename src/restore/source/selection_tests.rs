@@ -36,6 +36,8 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         summary: None,
         storage: None,
         data: vec![],
+        failed: vec![],
+        safety: None,
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -40,6 +40,10 @@ pub struct Binaries {
 }
 
 impl Binaries {
+    pub(super) fn in_directory(folder: PathBuf) -> Self {
+        Self { folder }
+    }
+
     /// Returns the path of a binary.
     pub fn path(&self, program: Program) -> PathBuf {
         self.folder.join(program.name())

@@ -20,6 +20,8 @@ pub struct Rows {
     pub roles: Table<()>,
     /// The maximum backup age of each policy.
     pub policies: Table<Option<i64>>,
+    /// The PVCs that are being deleted, by `namespace/name`.
+    pub terminating: Table<()>,
     ids: HashMap<String, BTreeSet<EntityRef>>,
     claims: HashMap<String, BTreeSet<String>>,
     apps_in: HashMap<String, BTreeSet<String>>,
@@ -125,6 +127,12 @@ impl Rows {
         requeue.sites.extend(self.namespaces.get(namespace).and_then(|n| n.site.clone()));
         self.apps_of(namespace, &mut requeue);
         requeue
+    }
+
+    pub fn claim_changed(&self, claim: &str) -> Requeue {
+        let namespace = self.namespaces.get(claim.split('/').next().unwrap_or_default());
+        let site = namespace.filter(|it| !it.terminating).and_then(|it| it.site.clone());
+        Requeue { sites: site.into_iter().collect(), ..Requeue::default() }
     }
 
     pub fn policy_changed(&self, policy: &str) -> Requeue {

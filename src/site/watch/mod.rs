@@ -1,4 +1,4 @@
-//! Watches Sites, Apps, namespaces, ServiceAccounts, their RBAC objects and DeletionPolicies.
+//! Watches Sites, Apps, namespaces, PVCs, ServiceAccounts, their RBAC objects and DeletionPolicies.
 //!
 //! The results are cached in [`Rows`], which every reconcile reads and which determines what to
 //! requeue. A stale cache only causes an extra reconcile, because writes are confirmed with live
@@ -30,6 +30,7 @@ use self::rows::{AppRow, BindingRow, NamespaceRow, SiteRow};
 use self::table::{Change, Table, WatchEvent};
 use crate::cluster::{Context, Shutdown, events};
 use crate::kinds::{App, DeletionPolicy, Site, names};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 /// Debounce delay: a Site waits for more App changes, and an App for more rollout steps.
 const DEBOUNCE: Duration = Duration::from_secs(1);
@@ -114,6 +115,13 @@ impl Fleet {
             |a| Some((a.namespace()?, a.uid()?)),
             |rows| &mut rows.accounts,
             |rows, change| rows.account_changed(&change.key),
+        );
+        self.spawn(
+            events::<PartialObjectMeta<PersistentVolumeClaim>>(Api::all(all()), None),
+            down,
+            |claim| claim.metadata.deletion_timestamp.as_ref().map(|_| (key(claim), ())),
+            |rows| &mut rows.terminating,
+            |rows, change| rows.claim_changed(&change.key),
         );
         self.spawn(
             events::<RoleBinding>(Api::all(all()), own.clone()),

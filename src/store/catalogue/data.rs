@@ -11,7 +11,7 @@ use crate::kinds::{Consistency, CopyContent, Time};
 pub struct CataloguedData {
     /// The PVC as `namespace/name`, or the file name of a dump.
     pub name: String,
-    /// The PersistentVolume that was copied. Unset for a dump.
+    /// The PersistentVolume that was copied, or the VolumeSnapshot of a pending PVC. Unset for a dump.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
     pub generation: String,
@@ -28,10 +28,14 @@ pub struct CataloguedData {
     pub placement: Placement,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepositorySize {
     pub files: u64,
     pub bytes: u64,
+    /// The SHA-256 of the list of those files, which is stored in the repository's directory `lists`.
+    /// Unset in entries from older versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub list: Option<String>,
 }
 
 /// Where the Pod of a PVC may run. A new volume must be usable there.

@@ -20,10 +20,14 @@ pub const SNAPSHOT_FORMAT: &str = "reprieve.dev/catalogue/v3";
 /// The format of an entry with data in the store. A version that does not know this format would
 /// restore the PVCs without it.
 pub const DATA_FORMAT: &str = "reprieve.dev/catalogue/v4";
+/// The format of a partial backup, and of a safety backup of volumes. A version that does not know this
+/// format would take it for a complete backup, and let the last complete one expire.
+pub const PARTIAL_FORMAT: &str = "reprieve.dev/catalogue/v5";
 /// The formats that this version can read.
-pub const SUPPORTED_FORMATS: [&str; 4] = [FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT, DATA_FORMAT];
+pub const SUPPORTED_FORMATS: [&str; 5] =
+    [FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT, DATA_FORMAT, PARTIAL_FORMAT];
 
-/// Describes a verified backup without relying on the cluster.
+/// Describes a backup without relying on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CatalogueEntry {
@@ -67,6 +71,21 @@ pub struct CatalogueEntry {
     /// The PVCs and dumps whose data is in the store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<CataloguedData>,
+    /// The PVCs and dumps whose snapshot or copy has failed, which makes this a partial backup. `data`
+    /// and `storage` have those of an earlier backup for them, if there is one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub safety: Option<Safety>,
+}
+
+/// What a safety backup saves. It is never the default source of a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Safety {
+    /// The whole Site, before or during a repair.
+    Site,
+    /// Some volumes, in the middle of a restore. The archive lacks the objects that came later.
+    Volumes,
 }
 
 /// The part of a backup's content by which a later backup notices a loss.
@@ -75,17 +94,39 @@ pub struct CatalogueEntry {
 pub struct Summary {
     /// The number of objects of each `Kind.group`.
     pub kinds: BTreeMap<String, u64>,
-    /// The volume of each bound PVC, by `namespace/name`.
+    /// The volume or data source of each PVC that has data, by `namespace/name`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, String>,
     /// The location of a recent backup with more objects. It reveals a loss that is spread over
     /// several backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peak: Option<String>,
+    /// The UID of the PersistentVolume of each bound PVC. Empty in entries from older versions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_uids: BTreeMap<String, String>,
+    /// For a copy that has shrunk, the recent backup in which it was larger.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub copy_peaks: BTreeMap<String, CopyPeak>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyPeak {
+    pub location: String,
+    pub time: Time,
+    pub files: i64,
+    pub bytes: i64,
 }
 
 /// Kinds whose objects come and go in normal operation.
-const TRANSIENT: [&str; 3] = ["Pod", "Job.batch", "VolumeSnapshot.snapshot.storage.k8s.io"];
+const TRANSIENT: [&str; 7] = [
+    "Pod",
+    "Job.batch",
+    "VolumeSnapshot.snapshot.storage.k8s.io",
+    "Lease.coordination.k8s.io",
+    "CertificateRequest.cert-manager.io",
+    "Order.acme.cert-manager.io",
+    "Challenge.acme.cert-manager.io",
+];
 
 impl Summary {
     /// Returns the kinds whose objects are expected to last, each with its number of objects.
@@ -167,6 +208,35 @@ impl CatalogueEntry {
             objects: self.objects.try_into().unwrap_or(i64::MAX),
             keep_until_time: self.keep_until_time,
         }
+    }
+
+    /// Returns the backup to use among these, which are sorted by time. It is the newest one up to `at`.
+    /// A safety backup is used only if `at` is its exact time, or if there is no other.
+    pub fn newest<'a>(
+        entries: impl DoubleEndedIterator<Item = &'a Self> + Clone,
+        at: Option<Time>,
+    ) -> Option<&'a Self> {
+        let mut early = entries.rev().filter(|it| at.is_none_or(|at| it.time <= at));
+        let wanted = early.clone().find(|it| it.safety.is_none() || at == Some(it.time));
+        wanted.or_else(|| early.find(|it| it.safety == Some(Safety::Site)))
+    }
+
+    /// Returns the PVCs and dumps of which this backup has a copy or its own snapshot. A PVC can occur twice.
+    pub fn saved(&self) -> impl Iterator<Item = &str> {
+        self.data
+            .iter()
+            .map(|it| it.name.as_str())
+            .chain(self.own_snapshots().map(|it| it.claim.as_str()))
+    }
+
+    /// Returns the copy of a PVC or dump in the store.
+    pub fn copy_of(&self, name: &str) -> Option<&CataloguedData> {
+        self.data.iter().find(|it| it.name == name)
+    }
+
+    /// Returns the snapshot that this backup took of a PVC, or has from an earlier one.
+    pub fn own_snapshot_of(&self, claim: &str) -> Option<&CataloguedSnapshot> {
+        self.own_snapshots().find(|it| it.claim == claim)
     }
 
     /// The location of the archive that contains the objects.

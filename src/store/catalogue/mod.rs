@@ -15,8 +15,9 @@ use futures::TryStreamExt;
 use object_store::path::Path;
 use serde_json::Value;
 
+use self::entry::Safety;
 use self::entry::{CatalogueEntry, SUPPORTED_FORMATS};
-pub use self::entry::{DATA_FORMAT, FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT};
+pub use self::entry::{DATA_FORMAT, FORMAT, PARTIAL_FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT};
 use crate::store::archive::format::Signature;
 use crate::store::backend::Store;
 use crate::store::error::{Damage, StoreError};
@@ -87,13 +88,21 @@ impl Store {
     }
 
     /// Returns the newest backup for each combination of site ID and name, and an error for each
-    /// rejected entry.
+    /// rejected entry. A safety backup is returned only if there is no other.
     pub async fn newest_backups(&self) -> Result<Listing, StoreError> {
         let mut newest: HashMap<(String, String), CatalogueEntry> = HashMap::new();
         let mut take = |entry: CatalogueEntry| {
             let of = (entry.site.id.clone(), entry.site.name.clone());
             let old = newest.get(&of);
-            if old.is_none_or(|old| (old.time, &old.location) < (entry.time, &entry.location)) {
+            let order = |it: &CatalogueEntry| {
+                (
+                    it.safety.is_none(),
+                    it.safety != Some(Safety::Volumes),
+                    it.time,
+                    it.location.clone(),
+                )
+            };
+            if old.is_none_or(|old| order(old) < order(&entry)) {
                 newest.insert(of, entry);
             }
         };

@@ -1,5 +1,6 @@
 //! Documents that keep an archive for longer than its catalogue entry specifies: a raised
-//! `keepUntilTime`, or a hold. They are in the store, so they survive the loss of the cluster.
+//! `keepUntilTime`, or a hold. A third one names the volumes that a rollback has replaced since. They
+//! are in the store, so they survive the loss of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,7 @@ const FORMAT: &str = "reprieve.dev/retention/v1";
 const ROOT: &str = "retention";
 const KEEP: &str = ".keep.json";
 const HOLD: &str = ".hold.json";
+const REPLACED: &str = ".replaced.json";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -38,6 +40,13 @@ impl Hold {
         let (format, site_id, location) = (FORMAT.into(), site_id.into(), location.into());
         Self { format, site_id, location, backup }
     }
+}
+
+/// When a rollback replaced each PersistentVolume. A new cluster must not attach those again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replaced {
+    format: String,
+    pub volumes: BTreeMap<String, Time>,
 }
 
 /// The retention documents of some archives.
@@ -74,6 +83,31 @@ impl Store {
 
     pub async fn hold(&self, hold: &Hold) -> Result<(), StoreError> {
         self.overwrite_document(&document_path(&hold.location, HOLD), hold).await
+    }
+
+    /// Records replaced volumes beside an archive, with which the record expires.
+    pub async fn record_replaced(
+        &self,
+        archive: &str,
+        volumes: &[String],
+        now: Time,
+    ) -> Result<(), StoreError> {
+        let path = document_path(archive, REPLACED);
+        let mut all = self.document::<Replaced>(&path).await?.unwrap_or_default().volumes;
+        all.extend(volumes.iter().map(|volume| (volume.clone(), now)));
+        self.overwrite_document(&path, &Replaced { format: FORMAT.to_owned(), volumes: all }).await
+    }
+
+    /// Returns when a rollback or restore last replaced this volume of the site with this ID.
+    pub async fn replaced_at(&self, id: &str, volume: &str) -> Result<Option<Time>, StoreError> {
+        let mut last = None;
+        for file in self.list(&mirrored(&layout::site_directory(id))).await? {
+            if file.location.as_ref().ends_with(REPLACED) {
+                let record = self.document::<Replaced>(file.location.as_ref()).await?;
+                last = last.max(record.and_then(|it| it.volumes.get(volume).copied()));
+            }
+        }
+        Ok(last)
     }
 
     pub async fn release(&self, archive: &str) -> Result<(), StoreError> {
@@ -117,6 +151,7 @@ impl Store {
     /// Deletes the documents of an archive that has expired.
     pub(super) async fn delete_retention(&self, archive: &str) -> Result<(), StoreError> {
         self.delete_if_exists(&Path::from(document_path(archive, KEEP))).await?;
+        self.delete_if_exists(&Path::from(document_path(archive, REPLACED))).await?;
         self.release(archive).await
     }
 }

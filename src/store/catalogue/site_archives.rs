@@ -30,10 +30,7 @@ pub struct ArchiveFile {
 impl ArchiveFile {
     /// Returns the part of the location that all attempts of one Backup share: its name and UID.
     pub fn backup(&self) -> Option<&str> {
-        let base = self.location.strip_suffix(ARCHIVE_SUFFIX)?;
-        let (backup, attempt) = base.rsplit_once('.')?;
-        // Older archives have a UID but no attempt suffix.
-        (backup.contains('.') && !attempt.contains('/')).then_some(backup)
+        layout::backup_of(&self.location)
     }
 }
 

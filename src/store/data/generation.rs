@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::kinds::Time;
 use crate::store::backend::Store;
-use crate::store::catalogue::data::RepositorySize;
 use crate::store::error::StoreError;
 use crate::store::layout::{self, DATA, DATA_KEYS};
 
@@ -76,7 +75,7 @@ impl DataKey {
     }
 }
 
-/// A generation with a mark takes no more backups.
+/// A generation that is damaged or retired takes no more backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mark {
     /// A check has found damage.
@@ -84,15 +83,19 @@ pub enum Mark {
     /// The generation may be deleted once no backup needs it. Without this mark it is kept, because
     /// its catalogue entries may only have been lost.
     Retired,
+    /// No backup refers to the generation yet, because its first copy timed out. The next backup
+    /// continues that copy.
+    Interrupted,
 }
 
 impl Mark {
-    const ALL: [Self; 2] = [Self::Damaged, Self::Retired];
+    const ALL: [Self; 3] = [Self::Damaged, Self::Interrupted, Self::Retired];
 
     fn suffix(self) -> &'static str {
         match self {
             Self::Damaged => "damaged",
             Self::Retired => "retired",
+            Self::Interrupted => "interrupted",
         }
     }
 }
@@ -160,17 +163,6 @@ impl Store {
         Ok(self.get(&path).await?.is_some())
     }
 
-    pub async fn repository_size(
-        &self,
-        repository: &Repository,
-    ) -> Result<RepositorySize, StoreError> {
-        let files = self.objects.list(Some(&Path::from(repository.directory())));
-        let total = files.try_fold(RepositorySize::default(), async |total, file| {
-            Ok(RepositorySize { files: total.files + 1, bytes: total.bytes + file.size })
-        });
-        total.await.map_err(|error| self.unreadable(error))
-    }
-
     pub async fn mark_generation(
         &self,
         repository: &Repository,
@@ -190,10 +182,22 @@ impl Store {
             result.map_err(|error| self.unwritable(error))?;
         }
         for mark in Mark::ALL {
-            let path = Path::from(repository.beside_key(mark.suffix()));
-            if self.get(&path).await?.is_some() {
-                self.delete_if_exists(&path).await?;
-            }
+            self.unmark_generation(repository, mark).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn has_mark(&self, repository: &Repository, mark: Mark) -> Result<bool, StoreError> {
+        Ok(self.get(&Path::from(repository.beside_key(mark.suffix()))).await?.is_some())
+    }
+
+    pub async fn unmark_generation(
+        &self,
+        repository: &Repository,
+        mark: Mark,
+    ) -> Result<(), StoreError> {
+        if self.has_mark(repository, mark).await? {
+            self.delete_if_exists(&Path::from(repository.beside_key(mark.suffix()))).await?;
         }
         Ok(())
     }

@@ -1,14 +1,79 @@
 //! Checks, without a mover, that the data of a catalogue entry is still in the store. It finds missing
 //! keys and files. Only a mover's check finds a changed byte, and then marks the generation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::TryStreamExt as _;
+use object_store::path::Path;
 
 use super::generation::{Mark, Repository};
+use crate::cluster::objects::digest::digest_of;
 use crate::store::backend::Store;
-use crate::store::catalogue::data::CataloguedData;
+use crate::store::catalogue::data::{CataloguedData, RepositorySize};
 use crate::store::error::StoreError;
 
+/// The directory of the file lists in a repository. restic ignores it.
+const LISTS: &str = "lists";
+
+/// The size of each file of a repository, by relative path.
+type Files = BTreeMap<String, u64>;
+
+fn line((name, size): (&String, &u64)) -> String {
+    format!("{name} {size}\n")
+}
+
+fn hash(list: &[u8]) -> String {
+    digest_of(list).trim_start_matches("sha256:").to_owned()
+}
+
+fn list_path(repository: &Repository, hash: &str) -> Path {
+    Path::from(format!("{}/{LISTS}/{hash}", repository.directory()))
+}
+
 impl Store {
+    async fn files_of(&self, repository: &Repository) -> Result<Files, StoreError> {
+        let directory = format!("{}/", repository.directory());
+        let files = self.objects.list(Some(&Path::from(directory.as_str()))).map_ok(|file| {
+            (file.location.as_ref().trim_start_matches(&directory).to_owned(), file.size)
+        });
+        let mut files: Files = files.try_collect().await.map_err(|error| self.unreadable(error))?;
+        files.retain(|name, _| !name.starts_with(LISTS));
+        Ok(files)
+    }
+
+    /// Records which files a repository has now. Totals alone would let later uploads hide a missing one.
+    pub async fn record_files(
+        &self,
+        repository: &Repository,
+    ) -> Result<RepositorySize, StoreError> {
+        let files = self.files_of(repository).await?;
+        let list: String = files.iter().map(line).collect();
+        let name = hash(list.as_bytes());
+        self.create(&list_path(repository, &name), list.into()).await?;
+        Ok(RepositorySize {
+            files: files.len() as u64,
+            bytes: files.values().sum(),
+            list: Some(name),
+        })
+    }
+
+    /// Whether a repository still has all files that it had. Without a valid list, it compares totals.
+    async fn has_files(
+        &self,
+        repository: &Repository,
+        now: &Files,
+        before: &RepositorySize,
+    ) -> Result<bool, StoreError> {
+        if (now.len() as u64) < before.files || now.values().sum::<u64>() < before.bytes {
+            return Ok(false);
+        }
+        let Some(name) = &before.list else { return Ok(true) };
+        let list = self.get(&list_path(repository, name)).await?.filter(|it| hash(it) == *name);
+        let list = String::from_utf8_lossy(list.as_deref().unwrap_or_default());
+        let now: BTreeSet<String> = now.iter().map(line).collect();
+        Ok(list.split_inclusive('\n').all(|file| now.contains(file)))
+    }
+
     /// Returns why some of this data cannot be restored.
     pub async fn data_damage(
         &self,
@@ -18,7 +83,7 @@ impl Store {
         if data.is_empty() {
             return Ok(None);
         }
-        let (generations, mut sizes) = (self.generations(Some(site_id)).await?, BTreeMap::new());
+        let (generations, mut files) = (self.generations(Some(site_id)).await?, BTreeMap::new());
         for stored in data {
             let repository = Repository::new(site_id, &stored.generation);
             let kind = if stored.volume.is_some() { "PVC" } else { "dump" };
@@ -31,7 +96,7 @@ impl Store {
             {
                 return found(format!("a check has found damage in {directory}"));
             }
-            if !sizes.contains_key(&repository) {
+            if !files.contains_key(&repository) {
                 match self.data_key(&repository).await {
                     Ok(Some(_)) => {}
                     Ok(None) => {
@@ -40,11 +105,9 @@ impl Store {
                     Err(error) if error.is_transient() => return Err(error),
                     Err(error) => return found(error.to_string()),
                 }
-                sizes.insert(repository.clone(), self.repository_size(&repository).await?);
+                files.insert(repository.clone(), self.files_of(&repository).await?);
             }
-            let size = sizes[&repository];
-            if size.files < stored.repository.files
-                || size.bytes < stored.repository.bytes
+            if !self.has_files(&repository, &files[&repository], &stored.repository).await?
                 || !self.has_restic_snapshot(&repository, &stored.content.id).await?
             {
                 return found(format!("files are missing from {directory}"));
@@ -60,6 +123,17 @@ mod tests {
     use object_store::path::Path;
 
     use crate::store::fixtures::{memory, site, stored_data};
+
+    #[tokio::test]
+    async fn a_later_upload_does_not_hide_a_missing_pack() {
+        let store = memory();
+        let data = [stored_data(&store).await];
+        let later = Path::from("data/site-1/g1/data/later");
+        store.objects.put(&later, vec![0; 4096].into()).await.unwrap();
+        assert_eq!(store.data_damage(&site().id, &data).await.unwrap(), None);
+        store.objects.delete(&Path::from("data/site-1/g1/data/pack")).await.unwrap();
+        assert!(store.data_damage(&site().id, &data).await.unwrap().is_some());
+    }
 
     #[tokio::test]
     async fn finds_each_missing_file_and_a_mark() {

@@ -414,7 +414,12 @@ async fn restore_app(stage: &TestCluster, before: &Snapshot) {
     expect("value changed after the first backup", "Yg==", &secret["data"]["key"], &secret);
     // The static volumes name a StorageClass that does not exist.
     for notice in live["status"]["notices"].as_array().into_iter().flatten() {
-        assert_eq!(notice["reason"], "ReferenceMissing", "{notice}");
+        // This PVC comes from the first backup, after which its Pod kept running.
+        let is_older = notice["object"] == "v1 PersistentVolumeClaim acme/data-run-0";
+        assert!(
+            notice["reason"] == "ReferenceMissing" || is_older && notice["reason"] == "VolumeNewer",
+            "{notice}"
+        );
     }
     let foreign = ["ConfigMap/acme/foreign", "Secret/acme/run"];
     before.without(&foreign).expect_equal(&now.without(&foreign), "after restoring the App");

@@ -88,7 +88,7 @@ pub fn base(kind: &str) -> Value {
             "includePurged": false,
             "acceptDataLoss": false,
             "runHooks": true,
-            "data": {"from": "Best", "storageClasses": {"gp2": "standard"}, "loadDumps": true},
+            "data": {"from": "Best", "storageClasses": {"gp2": "standard"}, "loadDumps": true, "skipSafetyBackup": true},
             "cancel": false,
         }),
         "RestoreDrill" => json!({
@@ -159,6 +159,7 @@ pub fn full(kind: &str) -> Value {
         object["spec"]["exclude"] = json!([selector()]);
         object["spec"]["rollback"] =
             json!({"claims": [{"claim": "acme/data", "volume": "pv-1"}], "confirm": "sha256:0"});
+        object["spec"]["volume"] = json!({"claim": "acme/data", "into": "monday", "paths": ["a"]});
     }
     if kind == "DeletionRequest" {
         (object["spec"]["action"], object["spec"]["namespaces"]) =
@@ -198,6 +199,12 @@ pub struct Case {
 /// Returns the changes that turn the base Restore into the one that has this `spec.rollback`.
 pub fn rollback(spec: &Value) -> Value {
     json!({"/metadata/name": "rollback", "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/rollback": spec})
+}
+
+/// Returns the changes that turn the base Restore into the one that restores a volume into this PVC.
+pub fn volume(into: &str) -> Value {
+    let spec = json!({"claim": "acme/data", "into": into, "paths": ["a"]});
+    json!({"/metadata/name": "volume", "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/volume": spec})
 }
 
 pub fn rules() -> Vec<Case> {
@@ -544,6 +551,14 @@ pub fn rules() -> Vec<Case> {
             &["rollback.confirm"],
             rollback(&json!({"confirm": "sha256:0"})),
             rollback(&json!({"claims": [{"claim": "acme/data"}]})),
+        ),
+        update("Restore", ".spec", &["volume is immutable"], volume("monday"), volume("tuesday")),
+        create(
+            "Restore",
+            ".spec",
+            &["volume requires"],
+            json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/volume": {"claim": "acme/data", "into": "new"}}),
+            json!({"/spec/source": {"store": "All"}, "/spec/volume": {"claim": "acme/data", "into": "new"}}),
         ),
         create(
             "Restore",

@@ -81,7 +81,7 @@ async fn backups_report_each_problem_and_leak_nothing() {
     assert_eq!(hooks_run(&stage, "hooked"), ["lock", "unlock"]);
     let mut expected = handles(&backup);
 
-    step("a driver with two classes or none fails the backup before its hooks");
+    step("a driver with two classes or none gives only a partial backup");
     let default = "snapshot.storage.kubernetes.io/is-default-class";
     let class = json!({
         "apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshotClass", "driver": DRIVER,
@@ -101,7 +101,7 @@ async fn backups_report_each_problem_and_leak_nothing() {
         "Verified",
         &["False SnapshotUnsupported", "acme/files", DRIVER, "create one"],
     );
-    assert!(hooks_run(&stage, "two").is_empty() && hooks_run(&stage, "none").is_empty());
+    assert_eq!(hooks_run(&stage, "none"), ["lock", "unlock"]);
     admin.create(&class).expect_ok();
 
     step("a quota error is reported and retried, and stops no other Site");
@@ -233,7 +233,7 @@ async fn restores_never_create_an_empty_volume() {
     let fixes = [
         "1 of 3 sites verified",
         text(&acme["handle"]),
-        "try an older backup",
+        "--accept-data-loss",
         "--storage-class=large=NEW",
     ];
     restorer.expect_run(&["restore", "site", "site-acme", "site-bolt", "site-cork"], 3, &fixes);

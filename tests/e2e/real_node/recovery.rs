@@ -76,9 +76,12 @@ async fn rows_come_back_after_a_deleted_pvc() {
     step("the StatefulSet of acme replaces its deleted PVC with an empty one");
     let old = acme.volume();
     stage.admin.kubectl("delete pvc data-db-0 -n acme --wait=false").expect_ok();
+    stage.admin.wait_until(&format!("pv {}", old.0), "to be retained", |live| {
+        live["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+    });
     stage.admin.kubectl("delete pod db-0 -n acme").expect_ok();
-    eventually("the deletion of the volume", || !stage.stored("volumes").contains(&old.1));
     acme.wait_until_up();
+    assert!(acme.volume() != old && stage.stored("volumes").contains(&old.1));
     acme.sql("select from orders").expect_error(&["does not exist"]);
     expect_condition(&stage.back_up("acme", "acme-2"), "LossDetected", &["VolumeLost"]);
     let advice = "kubectl reprieve rollback";

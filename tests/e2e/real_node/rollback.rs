@@ -94,7 +94,11 @@ async fn rows_come_back_after_drop_table() {
     acme.expect_rows(&before_backup, &after_backup);
     assert!(acme.volume() != damaged && stage.stored("volumes").contains(&damaged.1));
     admin.kubectl(&format!("delete pv {}", damaged.0)).expect_denied(&["reprieve-kept-volumes"]);
-    stage.expect_only_snapshots(&handles(&backup));
+    let after =
+        admin.wait_until("backups -l reprieve.dev/safety-backup=true", "verified", |list| {
+            condition(&list["items"][0], "Verified").starts_with("True")
+        });
+    stage.expect_only_snapshots(&(&handles(&backup) | &handles(&after["items"][0])));
     let after_rollback = acme.wait_for_writes();
     assert_eq!(condition(&stage.back_up("acme", "after"), "LossDetected"), "absent");
 

@@ -1,7 +1,10 @@
 //! The storage behind PVCs: PersistentVolumes and their CSI snapshots.
 
+pub mod data;
+pub mod index;
 pub(crate) mod snapshot_lists;
 pub mod snapshots;
 pub mod users;
+pub mod volume;
 pub(crate) mod volumes;
 pub mod warnings;

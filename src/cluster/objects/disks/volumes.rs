@@ -40,11 +40,6 @@ pub fn split_claim(claim: &str) -> (&str, &str) {
     claim.split_once('/').unwrap_or_default()
 }
 
-/// Whether a PVC declares that its current volume replaces this one.
-pub fn replaces(claim: &Value, volume: &str) -> bool {
-    replaced_volumes(claim).any(|replaced| replaced == volume)
-}
-
 /// Returns the volumes that the current volume of a PVC replaces.
 pub fn replaced_volumes(claim: &Value) -> impl Iterator<Item = &str> {
     let listed = claim["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME].as_str();

@@ -8,14 +8,13 @@ use super::inputs::Inputs;
 use super::pool::Pool;
 use super::results::Results;
 use super::write::write_object;
-use crate::cluster::objects::apply_order::{APPS, REVISIONS, rank, stage};
+use crate::cluster::objects::apply_order::{APPS, CLAIMS, REVISIONS, rank, stage};
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{Reason, VolumeSource};
+use crate::kinds::Reason;
 use crate::restore::archive::{DesiredObject, Item};
 use crate::restore::memory_budget;
 use crate::restore::objects::revisions::{self, Orphans};
 use crate::restore::site::attempt::Interrupted;
-use crate::restore::site::volumes::claim_name;
 use crate::store::RawEntry;
 
 /// How many copies of an object in flight are in memory: archive entry, request and response.
@@ -28,6 +27,8 @@ struct ObjectPass<'a, 'r> {
     /// The Pod templates that two-phase workloads start with, by ControllerRevision.
     templates: HashMap<ObjectKey, Value>,
     orphans: Orphans,
+    /// Whether the volumes that are newer than the backup are saved.
+    are_saved: bool,
 }
 
 pub async fn run<'a>(inputs: Inputs<'a>, results: &mut Results<'a>) -> Result<(), Interrupted> {
@@ -38,6 +39,7 @@ pub async fn run<'a>(inputs: Inputs<'a>, results: &mut Results<'a>) -> Result<()
         results,
         templates: HashMap::new(),
         orphans: Orphans::default(),
+        are_saved: false,
     };
     if plan.index.ordered {
         pass.read_archive(None).await?;
@@ -49,6 +51,7 @@ pub async fn run<'a>(inputs: Inputs<'a>, results: &mut Results<'a>) -> Result<()
         }
     }
     pass.results.check_halted()?;
+    pass.save_newer_volumes().await?;
     for (_, entry) in plan.late() {
         pass.start_write(entry.clone()).await;
     }
@@ -99,11 +102,22 @@ impl ObjectPass<'_, '_> {
     async fn wait_for_earlier_stages(&mut self, stage: u8) -> Result<(), Interrupted> {
         self.pool.drain(self.results).await?;
         self.results.check_halted()?;
+        if stage > CLAIMS {
+            self.save_newer_volumes().await?;
+        }
         if stage >= APPS {
             self.results.check_deferred()?;
         }
         if stage > REVISIONS {
             self.orphans.wait_until_observed(self.inputs.writer).await;
+        }
+        Ok(())
+    }
+
+    async fn save_newer_volumes(&mut self) -> Result<(), Interrupted> {
+        let Inputs { context, job, plan, seen, .. } = self.inputs;
+        if !std::mem::replace(&mut self.are_saved, true) {
+            self.results.add_notices(Box::pin(context.save_newer_volumes(job, plan, seen)).await?);
         }
         Ok(())
     }
@@ -125,8 +139,6 @@ impl ObjectPass<'_, '_> {
         self.orphans.record(&entry);
         let mut desired = DesiredObject::new(item, entry, &plan.name);
         desired.owners = self.results.owners.references(&key, item);
-        desired.may_be_empty =
-            key.is_pvc() && plan.claims.allows(&claim_name(&key), VolumeSource::Empty, false);
         let first = item.initial_revision.as_ref();
         desired.template = first.and_then(|first| self.templates.get(&first.revision).cloned());
         self.pool.push(async move {

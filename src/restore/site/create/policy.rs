@@ -88,7 +88,9 @@ impl Policy<'_> {
     }
 
     fn permanent_error(&self, key: &ObjectKey, reason: Reason, why: String) -> Verdict {
-        if key.is_pvc() && matches!(reason, Reason::KindMissing | Reason::DiskMissing) {
+        if key.is_pvc()
+            && matches!(reason, Reason::KindMissing | Reason::DiskMissing | Reason::NoSafetyBackup)
+        {
             Verdict::Halt(reason, why)
         } else if self.is_site && !is_namespace(key) && !self.halted {
             Verdict::Refused(reason, why)

@@ -14,6 +14,7 @@ use crate::restore::archive::transform::{self, owner_keys};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::objects::{LiveObject, Written};
 use crate::restore::site::attempt::{Created, Interrupted};
+use crate::restore::site::leftovers::RUNS_AGAIN;
 
 /// The current UIDs of owners, and the objects that the owner pass must complete.
 pub struct Owners {
@@ -107,7 +108,10 @@ impl<'a> Results<'a> {
             Verdict::Restored(live) => {
                 // For a running site, the user wants to know which objects were missing.
                 let was_missing = seen.is_some_and(|seen| !seen.contains_key(&key));
-                if was_missing && plan.is_in_running_part(&key) && !self.in_owner_pass {
+                let is_new = seen.is_none_or(|seen| seen.get(&key).is_none_or(|it| it.is_ours));
+                if is_new && !self.in_owner_pass && plan.item(&key).is_some_and(|item| item.runs) {
+                    self.add_notice(&key, Reason::RunsAgain, RUNS_AGAIN.to_owned());
+                } else if was_missing && plan.is_in_running_part(&key) && !self.in_owner_pass {
                     let why = "was missing and has been restored".to_owned();
                     self.add_notice(&key, Reason::Restored, why);
                 }
@@ -154,6 +158,10 @@ impl<'a> Results<'a> {
     pub fn refuse(&mut self, key: &ObjectKey, reason: Reason, why: String) {
         self.created.left_out.insert(key.clone());
         self.created.refused.push(self.inputs.plan.notice(key, reason, why));
+    }
+
+    pub fn add_notices(&mut self, notices: impl IntoIterator<Item = RestoreFailure>) {
+        self.created.notices.extend(notices);
     }
 
     fn add_notice(&mut self, key: &ObjectKey, reason: Reason, why: String) {
@@ -214,9 +222,9 @@ impl<'a> Results<'a> {
             )
         } else if key.is_pvc() {
             format!(
-                "{why}. To restore the PVC from the backup, delete it and the StatefulSet, \
-                 Deployment or Pod that uses it, then create a new Restore, which restores both. \
-                 To keep it, create a Restore with onConflict: Skip"
+                "{why}. To get the data of the backup and keep the current volume, run `kubectl reprieve \
+                 rollback`. To keep the PVC as it is, create a Restore with onConflict: Skip. Deleting \
+                 the PVC can destroy its volume"
             )
         } else {
             format!(

@@ -7,8 +7,8 @@ use crate::restore::objects::{
 use crate::restore::site::attempt::Seen;
 use crate::restore::site::volumes;
 
-/// Creates an object, or compares the existing one with the backup. For an existing PVC that differs,
-/// also checks that it has its data.
+/// Creates an object, or compares the existing one with the backup. For a PVC, also checks
+/// that it has its data.
 pub async fn write_object(
     writer: &ObjectWriter<'_>,
     plan: &Plan,
@@ -19,10 +19,11 @@ pub async fn write_object(
         None => create_missing(writer, plan, desired).await?,
         Some(seen) => compare_seen(writer, plan, desired, seen).await?,
     };
-    let differs =
-        seen.is_some_and(|seen| !seen.same) || matches!(outcome, WriteOutcome::Conflict(..));
-    if desired.item.volume_name.is_some() && differs {
-        return volumes::check_existing(writer, plan, desired.key(), outcome).await;
+    // An equal PVC may still have another disk behind the name of its volume.
+    let is_ours =
+        seen.is_none() && matches!(outcome, WriteOutcome::Differs(..) | WriteOutcome::LeftOut(..));
+    if desired.key().is_pvc() && !is_ours && writer.provider().drill.is_none() {
+        return Box::pin(volumes::check_existing(writer, plan, desired.key(), outcome)).await;
     }
     Ok(outcome)
 }
@@ -34,7 +35,7 @@ async fn create_missing(
 ) -> Written {
     let key = desired.key();
     let kind = writer.kind(&desired.item.api_version, key)?;
-    let outcome = writer.create(desired, &plan.snapshots(key)).await?;
+    let outcome = writer.create(desired, plan).await?;
     let WriteOutcome::Matches(live) = outcome else { return Ok(outcome) };
     // If owner references are still to come, the owner pass adds `managedFields` in the same patch.
     let awaits_owners = live.lacks_owners && !desired.item.owners.is_empty();
@@ -61,7 +62,7 @@ async fn compare_seen(
     }
     // This part of the site kept running, so a difference is reported but is not a conflict.
     let Some(live) = writer.read(kind, key).await? else {
-        return writer.create(desired, &plan.snapshots(key)).await;
+        return writer.create(desired, plan).await;
     };
     if awaited_volume(&live)
         .is_some_and(|volume| desired.item.volume_name.as_deref() == Some(volume))

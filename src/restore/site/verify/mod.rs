@@ -129,8 +129,10 @@ pub async fn verify(
         // Skip notices that were already reported during creation.
         let is_reported = |notice: &RestoreFailure| {
             let same = |n: &RestoreFailure| {
-                let is_reported =
-                    n.reason == notice.reason || n.reason == Reason::DiskMissing.as_str();
+                let is_reported = n.reason == notice.reason
+                    || [Reason::DiskMissing, Reason::FilesLost]
+                        .map(Reason::as_str)
+                        .contains(&n.reason.as_str());
                 n.object == notice.object && is_reported
             };
             plan.notices.iter().any(same)

@@ -84,6 +84,8 @@ fn catalogue_entry(backup: &str, written: &Written) -> CatalogueEntry {
         site: site(),
         tenant: None,
         data: vec![],
+        failed: vec![],
+        safety: None,
         purpose: BackupPurpose::Manual,
         time: header(backup).time,
         location: written.location.clone(),

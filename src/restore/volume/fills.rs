@@ -40,6 +40,11 @@ struct Fill {
 }
 
 impl Fills {
+    /// Returns the state for an operation that restores no other PVC for this one to follow.
+    pub fn alone() -> Self {
+        Self(Arc::new(Mutex::new(State { unfinished: Some(BTreeSet::new()), ..State::default() })))
+    }
+
     pub fn set_rank(&self, priority: i32, place: i64) {
         self.0.lock().rank = Rank { priority: Reverse(priority), place, ..Rank::default() };
     }

@@ -1,0 +1,79 @@
+//! Caches a list of all PersistentVolumes, so that one list serves many PVCs.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use k8s_openapi::api::core::v1::PersistentVolume;
+use kube::{Api, Client};
+use serde_json::json;
+use tokio::sync::Mutex;
+
+use super::volume::Volume;
+use crate::cluster::client::error::{During, Result};
+use crate::cluster::client::list::Pages;
+
+const MAX_AGE: Duration = Duration::from_secs(10);
+const PAGE: u32 = 500;
+
+#[derive(Default)]
+pub struct Volumes {
+    /// By the PVC in `spec.claimRef`. Volumes without one have the key `None`.
+    by_claim: HashMap<Option<String>, Vec<Volume>>,
+    by_storage: HashMap<String, Vec<String>>,
+}
+
+impl Volumes {
+    pub async fn list(client: &Client) -> Result<Self> {
+        let api: Api<PersistentVolume> = Api::all(client.clone());
+        let (mut pages, mut all) = (Pages::of(PAGE), Self::default());
+        while let Some(params) = pages.next() {
+            let page = api.list(params).await.during("list PersistentVolumes")?;
+            pages.advance(&page.metadata);
+            for volume in page.iter().map(|live| Volume::of(&json!(live))) {
+                if let Some(storage) = volume.storage.clone() {
+                    all.by_storage.entry(storage).or_default().push(volume.name.clone());
+                }
+                all.by_claim.entry(volume.claim.clone()).or_default().push(volume);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the volumes that name this PVC, or those that name none.
+    pub fn of(&self, claim: Option<&str>) -> &[Volume] {
+        self.by_claim.get(&claim.map(str::to_owned)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the names of the other PersistentVolumes for the storage of this one.
+    pub fn sharing<'a>(&'a self, volume: &'a Volume) -> impl Iterator<Item = &'a String> {
+        let all = volume.storage.as_ref().and_then(|storage| self.by_storage.get(storage));
+        all.into_iter().flatten().filter(|name| **name != volume.name)
+    }
+}
+
+struct Listed {
+    user: String,
+    at: Instant,
+    volumes: Arc<Volumes>,
+}
+
+#[derive(Clone, Default)]
+pub struct VolumeIndex(Arc<Mutex<Option<Listed>>>);
+
+impl VolumeIndex {
+    /// Returns a recent list. A list that was made for another `user`, such as an earlier Restore, is
+    /// not reused, because someone may have created a volume in between.
+    pub async fn get(&self, client: &Client, user: &str) -> Result<Arc<Volumes>> {
+        let mut last = self.0.lock().await;
+        if let Some(listed) =
+            last.as_ref().filter(|it| it.user == user && it.at.elapsed() < MAX_AGE)
+        {
+            return Ok(listed.volumes.clone());
+        }
+        let volumes = Arc::new(Volumes::list(client).await?);
+        *last =
+            Some(Listed { user: user.to_owned(), at: Instant::now(), volumes: volumes.clone() });
+        Ok(volumes)
+    }
+}

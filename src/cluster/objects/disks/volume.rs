@@ -1,0 +1,137 @@
+//! Summarizes a PersistentVolume for decisions. Pure.
+
+use serde_json::Value;
+
+use crate::cluster::objects::hold_record::{OriginalState, RETAIN, ROLLBACK_HOLDER};
+use crate::kinds::{Time, names};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Volume {
+    pub name: String,
+    pub uid: String,
+    pub created: Option<Time>,
+    /// The PVC in `spec.claimRef`, as `namespace/name`.
+    pub claim: Option<String>,
+    /// The UID of that PVC. Unset while the volume is only reserved for it.
+    pub claim_uid: Option<String>,
+    /// When its PVC was deleted.
+    pub released: Option<Time>,
+    pub is_retained: bool,
+    pub is_deleting: bool,
+    /// The ID of the Site that it is retained for.
+    pub site_id: Option<String>,
+    /// The DeletionRequests, rollbacks and deleted PVCs that it is retained for.
+    pub holders: Vec<String>,
+    /// Whether a rollback or restore has given its PVC another volume.
+    pub is_replaced: bool,
+    pub class: String,
+    pub capacity: Option<String>,
+    pub is_block: bool,
+    /// The CSI driver.
+    pub driver: Option<String>,
+    /// Identifies the disk or directory. Two PersistentVolumes with the same value share their files.
+    pub storage: Option<String>,
+    /// Whether it is a disk with a file system of its own, and not a directory of a shared one.
+    pub is_formatted: bool,
+    /// Whether a restore created it from the record in a backup.
+    pub is_recreated: bool,
+    /// Whether it belongs to a mover.
+    pub is_temporary: bool,
+}
+
+impl Volume {
+    pub fn of(live: &Value) -> Self {
+        let (metadata, spec) = (&live["metadata"], &live["spec"]);
+        let text = |value: &Value| value.as_str().map(str::to_owned);
+        let time = |value: &Value| serde_json::from_value(value.clone()).ok();
+        let (reference, record) = (&spec["claimRef"], OriginalState::of(live).unwrap_or_default());
+        let claim = text(&reference["namespace"]).zip(text(&reference["name"]));
+        let is_released = live["status"]["phase"] == "Released";
+        Self {
+            name: text(&metadata["name"]).unwrap_or_default(),
+            uid: text(&metadata["uid"]).unwrap_or_default(),
+            created: time(&metadata["creationTimestamp"]),
+            claim: claim.map(|(namespace, name)| format!("{namespace}/{name}")),
+            claim_uid: text(&reference["uid"]),
+            released: time(&live["status"]["lastPhaseTransitionTime"]).filter(|_| is_released),
+            is_retained: spec["persistentVolumeReclaimPolicy"] == RETAIN,
+            is_deleting: !metadata["deletionTimestamp"].is_null(),
+            site_id: record.site_id,
+            is_replaced: record.requests.iter().any(|it| it.starts_with(ROLLBACK_HOLDER))
+                || reference["uid"].is_string()
+                    && metadata["annotations"][names::ANNOTATION_REPLACED_FOR] == reference["uid"],
+            holders: record.requests,
+            class: text(&spec["storageClassName"]).unwrap_or_default(),
+            capacity: text(&spec["capacity"]["storage"]),
+            is_block: spec["volumeMode"] == "Block",
+            driver: text(&spec["csi"]["driver"]),
+            storage: storage_of(spec),
+            is_formatted: matches!(
+                spec["csi"]["fsType"].as_str(),
+                Some("ext2" | "ext3" | "ext4" | "xfs" | "btrfs")
+            ),
+            is_recreated: metadata["annotations"][names::ANNOTATION_RECREATED_FROM].is_string(),
+            is_temporary: metadata["labels"][names::LABEL_MOVER].is_string(),
+        }
+    }
+
+    /// Whether a user has reserved it for a PVC that has not taken it yet.
+    pub fn is_reserved(&self) -> bool {
+        self.claim.is_some() && self.claim_uid.is_none() && !self.is_deleting && !self.is_temporary
+    }
+}
+
+fn storage_of(spec: &Value) -> Option<String> {
+    let path = |parts: &[&Value]| {
+        let steps = parts.iter().filter_map(|it| it.as_str()).flat_map(|it| it.split('/'));
+        steps.filter(|step| !step.is_empty() && *step != ".").collect::<Vec<_>>().join("/")
+    };
+    let (csi, nfs, attributes) = (&spec["csi"], &spec["nfs"], &spec["csi"]["volumeAttributes"]);
+    if let Some(server) = nfs["server"].as_str() {
+        return Some(format!("nfs://{server}/{}", path(&[&nfs["path"]])));
+    }
+    // The handles of the NFS driver differ even for the same directory.
+    if let (Some(server), true) = (attributes["server"].as_str(), attributes["share"].is_string()) {
+        let parts = [&attributes["share"], &attributes["subdir"], &attributes["subDir"]];
+        return Some(format!("nfs://{server}/{}", path(&parts)));
+    }
+    if let Some((driver, handle)) = csi["driver"].as_str().zip(csi["volumeHandle"].as_str()) {
+        return Some(format!("csi://{driver}/{handle}"));
+    }
+    let local = [&spec["local"]["path"], &spec["hostPath"]["path"]];
+    let nodes = &spec["nodeAffinity"]["required"];
+    local.iter().any(|it| it.is_string()).then(|| format!("file://{nodes}/{}", path(&local)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn two_volumes_for_one_directory_have_the_same_storage() {
+        let nfs = |path: &str| json!({"nfs": {"server": "n", "path": path}});
+        let driver = |handle: &str, directory: &str| json!({"csi": {"driver": "d", "volumeHandle": handle, "volumeAttributes": {"server": "n", "share": "/x", "subdir": directory}}});
+        let csi = |handle: &str| json!({"csi": {"driver": "d", "volumeHandle": handle}});
+        let local =
+            |node: &str| json!({"local": {"path": "/x"}, "nodeAffinity": {"required": node}});
+        for (one, other, is_same) in [
+            (nfs("/x/a"), nfs("/x//a/"), true),
+            (nfs("/x/a"), nfs("/x/b"), false),
+            (driver("1", "a"), driver("2", "a"), true),
+            (driver("1", "a"), nfs("/x/a"), true),
+            (driver("1", "a"), driver("2", "b"), false),
+            (csi("1"), csi("1"), true),
+            (csi("1"), csi("2"), false),
+            (local("a"), local("a"), true),
+            (local("a"), local("b"), false),
+        ] {
+            assert_eq!(
+                storage_of(&one).unwrap() == storage_of(&other).unwrap(),
+                is_same,
+                "{one} {other}"
+            );
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Saves the volumes that are newer than the backup, before a third-party controller gets them together with
+//! older objects. A database operator would otherwise rewind them to match its restored status.
+
+use std::collections::HashMap;
+
+use kube::{Api, ResourceExt};
+
+use super::attempt::{Interrupted, Seen};
+use super::context::RestoreContext;
+use crate::cluster::create_if_absent;
+use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::format::listed;
+use crate::kinds::{
+    Backup, ClaimResult, ConditionType, Conditions, Reason, RestoreFailure, names, site_command,
+};
+use crate::restore::archive::Plan;
+use crate::restore::backups::{self, SAFETY_SECONDS};
+use crate::restore::job::{Job, failure};
+use crate::restore::objects::volumes::wanted;
+use crate::restore::volume::decide::choose;
+use crate::restore::volume::facts::{Safety, Stop};
+
+impl RestoreContext {
+    /// Returns the existing PVCs that must be saved, each with its method and whether it is bound. `seen` has
+    /// the objects that existed before this attempt.
+    pub async fn unsaved_claims(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        seen: Option<&HashMap<ObjectKey, Seen>>,
+    ) -> Result<Vec<(String, Safety, bool)>, Interrupted> {
+        let (mut all, provider) = (vec![], self.provider(job));
+        for (key, used) in plan.index.claims.iter().filter(|_| provider.drill.is_none()) {
+            let Some(controller) = &used.controller else { continue };
+            let is_created = plan.item(controller).is_some()
+                && seen.is_none_or(|seen| !seen.contains_key(controller));
+            if !is_created && plan.item(key).is_none() {
+                continue;
+            }
+            let Some(live) = self.read_claim(&key.claim_name()).await? else { continue };
+            let restored = ClaimResult::recorded_on(&live).filter(|(by, _)| *by == self.uid);
+            if !is_created && restored.is_none() {
+                continue;
+            }
+            let is_bound = live["status"]["phase"] == "Bound";
+            match choose(&provider.observe_existing(wanted(plan, key), Some(&live)).await?) {
+                // The decision sees a volume only once it is bound.
+                Ok(_)
+                    if !is_bound
+                        && restored.is_some_and(|(_, it)| it.newer)
+                        && !self.options.skips_safety =>
+                {
+                    all.push((key.claim_name(), Safety::Snapshot, false));
+                }
+                Ok(chosen) => {
+                    all.extend(chosen.safety.map(|safety| (key.claim_name(), safety, is_bound)))
+                }
+                Err(Stop::Failed(reason, why)) => {
+                    return Err(Interrupted::Failed(vec![plan.notice(key, reason, why)]));
+                }
+                Err(wait) => return Err(wait.into()),
+            }
+        }
+        all.sort_by(|a, b| a.0.cmp(&b.0));
+        Ok(all)
+    }
+
+    /// Returns once those PVCs are in a verified Backup, with a notice that names it.
+    pub async fn save_newer_volumes(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        seen: Option<&HashMap<ObjectKey, Seen>>,
+    ) -> Result<Option<RestoreFailure>, Interrupted> {
+        let unsaved = self.unsaved_claims(job, plan, seen).await?;
+        if unsaved.is_empty() {
+            return Ok(None);
+        }
+        if let Some((claim, ..)) = unsaved.iter().find(|(.., is_bound)| !is_bound) {
+            let why = format!("PVC {claim} is not bound yet, so it cannot be saved");
+            return Err(Interrupted::Waiting(Reason::WaitingForSnapshots, why));
+        }
+        let claims: Vec<String> = unsaved.iter().map(|(claim, ..)| claim.clone()).collect();
+        let site = self
+            .live(job)
+            .await?
+            .ok_or_else(|| Interrupted::waiting(Reason::Progressing, "the Site was deleted"))?;
+        // Several Apps of one Site can be restored at once.
+        let id = digest_of(format!("{}/{}", self.uid, job.name).as_bytes());
+        let mut new = backups::new(
+            &site,
+            "volumes",
+            &id["sha256:".len()..],
+            self.created.plus_seconds(SAFETY_SECONDS),
+            true,
+        );
+        new.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), claims.join(","));
+        if unsaved.iter().any(|(_, safety, _)| *safety == Safety::Copy) {
+            new.labels_mut().insert(names::LABEL_DATA_ASKED.to_owned(), "true".to_owned());
+        }
+        let (api, name) = (Api::<Backup>::all(self.cluster.client.clone()), new.name_any());
+        create_if_absent(&api, &new).await?;
+        let Some(backup) = api.get_opt(&name).await?.filter(Backup::has_ended) else {
+            return Err(Interrupted::waiting(
+                Reason::BackingUp,
+                format!("waiting for Backup {name} of the newer volumes"),
+            ));
+        };
+        let status = backup.status.clone().unwrap_or_default();
+        let is_saved = |claim: &String| {
+            status.snapshots.iter().any(|it| it.claim == *claim)
+                || status
+                    .data
+                    .iter()
+                    .flat_map(|data| &data.copies)
+                    .any(|it| it.name == *claim && it.content.is_some())
+        };
+        if !backup.is_verified() || !claims.iter().all(is_saved) {
+            let why = format!(
+                "Backup {name} has not saved the volumes that are newer than the backup, so no controller got \
+                 them: {}. Fix that and restore again. If you have saved the data yourself, add --skip-safety-backup",
+                status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message)
+            );
+            return Err(Interrupted::failed(job, Reason::NoSafetyBackup, why));
+        }
+        // The Backup object may be deleted long before its data.
+        let entry = self.store.entry_of(status.location.as_deref().unwrap_or_default()).await;
+        let choice = entry
+            .ok()
+            .flatten()
+            .map_or(format!("--backup {name}"), |it| format!("--at {}", it.time));
+        let why = format!(
+            "the volumes of PVC {} may be newer than the restored objects, and their controller may overwrite \
+             that data. Backup {name} has them as they were; to go back to it, run: {} {choice}",
+            listed(&claims, 5),
+            site_command("rollback", &job.site.id)
+        );
+        Ok(Some(failure(
+            &job.name,
+            Some(format!("{} Backup {name}", names::API_VERSION)),
+            Reason::VolumeNewer,
+            why,
+        )))
+    }
+}

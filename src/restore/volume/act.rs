@@ -1,0 +1,144 @@
+//! Tries the sources of a PVC in order, until one is ready or must be waited for.
+
+use serde_json::{Value, json};
+
+use super::claim::{Binding, Provided};
+use super::decide::{Chosen, choose, needs_answer, passed_over};
+use super::facts::{Answer, Facts, Source, Stop, Unusable};
+use super::provider::{Provider, readable};
+use super::wording::with_lost_files;
+use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::untyped;
+use crate::data::volumes;
+use crate::kinds::{Reason, Time, names};
+use crate::snapshots::api;
+use crate::snapshots::staging::{Availability, look_up, stage};
+use crate::store::CataloguedSnapshot;
+
+/// A driver that has not responded for this long cannot confirm a snapshot.
+const ANSWER_TIMEOUT_SECONDS: i64 = 30;
+
+/// Returns the backup's snapshot as it is staged for the target.
+fn snapshot_of(facts: &Facts) -> CataloguedSnapshot {
+    CataloguedSnapshot {
+        claim: facts.wanted.target.clone(),
+        ..facts.backup.snapshot.clone().unwrap_or_default()
+    }
+}
+
+impl Provider<'_> {
+    /// Advances the best source for the PVC that will be created from `manifest`.
+    pub async fn provide(&self, mut facts: Facts, manifest: &Value) -> Result<Provided, Stop> {
+        loop {
+            if needs_answer(&facts) {
+                facts.answer = self.ask(&snapshot_of(&facts)).await?;
+            }
+            let chosen = match choose(&facts) {
+                Err(Stop::Failed(..)) if facts.other_backup.is_none() => {
+                    facts.other_backup = self.other_backup(&facts).await?;
+                    choose(&facts)?
+                }
+                chosen => chosen?,
+            };
+            match Box::pin(self.attempt(&facts, chosen.clone(), manifest)).await? {
+                Ok(provided) => {
+                    if let Some(volume) = passed_over(&facts, &chosen.source) {
+                        self.mark_replaced(volume).await?;
+                    }
+                    return Ok(provided);
+                }
+                Err(why) => facts.failed.push((chosen.source, why)),
+            }
+        }
+    }
+
+    /// Marks the volume for later restores, both in this cluster and in a new one.
+    async fn mark_replaced(&self, volume: Volume) -> Result<(), Stop> {
+        if let Some(live) = volumes::volume(self.ctx, &volume.name).await? {
+            let annotations = json!({ (names::ANNOTATION_REPLACED_FOR): volume.claim_uid });
+            let patch = json!({ "metadata": { "annotations": annotations } });
+            untyped::patch(&self.ctx.client, &live, patch).await?;
+        }
+        // A cluster that does not own the store is a rehearsal, and replaces nothing.
+        if let Some(location) =
+            self.locations.first().filter(|_| self.store.check_writable().is_ok())
+        {
+            let _recording = self.recording.lock().await;
+            let recorded =
+                self.store.record_replaced(location, &[volume.name], self.ctx.now()).await;
+            if let Err(why) = readable(recorded)? {
+                tracing::warn!(
+                    "cannot record a replaced volume, so a new cluster might attach it: {why}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn ask(&self, snapshot: &CataloguedSnapshot) -> Result<Answer, Stop> {
+        let found = look_up(&self.ctx.client, &self.owner, snapshot).await?;
+        let content =
+            api::content(&self.ctx.client, &self.owner.snapshot_name(&snapshot.claim)).await?;
+        let content = content.unwrap_or_default();
+        let created =
+            serde_json::from_value::<Time>(content["metadata"]["creationTimestamp"].clone());
+        let is_overdue =
+            created.is_ok_and(|time| self.ctx.now().seconds_since(time) > ANSWER_TIMEOUT_SECONDS);
+        Ok(match found {
+            // For a driver that cannot list snapshots, the sidecar calls any handle ready, with the size 0.
+            Availability::Ready if content["status"]["restoreSize"].as_i64() > Some(0) => {
+                Answer::Confirmed
+            }
+            Availability::Unknown(why) if !is_overdue => Answer::Awaited(why),
+            Availability::Ready | Availability::Unknown(_) => Answer::Unconfirmed,
+            Availability::Missing(why) => Answer::Missing(why),
+        })
+    }
+
+    async fn attempt(
+        &self,
+        facts: &Facts,
+        chosen: Chosen,
+        manifest: &Value,
+    ) -> Result<Result<Provided, Unusable>, Stop> {
+        let mut result = chosen.result;
+        let existing = |name: String| match facts.volume.as_ref().filter(|it| it.name == name) {
+            Some(volume) if volume.claim_uid.is_some() => Binding::Released(name),
+            _ => Binding::Volume(name),
+        };
+        let own = facts.wanted.volume.clone().unwrap_or_default();
+        let binding = match chosen.source {
+            Source::Existing | Source::Empty => Ok(Binding::Empty),
+            Source::Original => Ok(existing(own)),
+            Source::Reserved(name) => Ok(Binding::Volume(name)),
+            Source::Reattach => self.reattach(facts).await?.map(|()| Binding::Volume(own)),
+            Source::ArchivedSnapshot => {
+                let found = facts.wanted.archived_snapshot.clone().and_then(Result::ok);
+                Ok(Binding::Snapshot(found.unwrap_or_default().0, None))
+            }
+            Source::Snapshot => {
+                let snapshot = snapshot_of(facts);
+                match stage(&self.ctx.client, &self.owner, &snapshot).await? {
+                    Availability::Ready => Ok(Binding::Snapshot(
+                        self.owner.snapshot_name(&snapshot.claim),
+                        snapshot.bytes,
+                    )),
+                    Availability::Unknown(why) => {
+                        return Err(Stop::Wait(Reason::WaitingForSnapshots, why));
+                    }
+                    Availability::Missing(why) => {
+                        Err(Unusable::Absent(format!("its snapshot cannot be used: {why}")))
+                    }
+                }
+            }
+            Source::Store(target) => self
+                .fill(facts, target.as_deref(), chosen.salvages, manifest)
+                .await?
+                .map(|filled| {
+                    result = with_lost_files(result.clone(), &filled.lost);
+                    existing(filled.volume)
+                }),
+        };
+        Ok(binding.map(|binding| Provided { binding, result }))
+    }
+}

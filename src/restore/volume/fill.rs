@@ -1,0 +1,211 @@
+//! Fills a volume from the backup store. The PVC gets the volume only after a mover has checked it, so no
+//! workload can start on half a volume.
+
+use serde_json::Value;
+
+use super::facts::{Facts, Operation, Stop, Unusable};
+use super::provider::Provider;
+use crate::cluster::request_verification;
+use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
+use crate::data::volumes::Filled;
+use crate::data::{Direction, Progress, Transfer, cleanup, volumes};
+use crate::kinds::Reason;
+use crate::kinds::format::size;
+use crate::restore::estimate::work_of;
+use crate::snapshots::objects::quantity;
+use crate::store::{CataloguedData, Mark, Placement, Repository};
+
+/// A mover gets this time, and one second for each unit of work. That is about a hundred times what it
+/// usually needs.
+const BASE_TIMEOUT_SECONDS: i64 = 3600;
+
+fn waiting(why: impl Into<String>) -> Stop {
+    Stop::Wait(Reason::FillingVolumes, why.into())
+}
+
+struct Fill<'a> {
+    facts: &'a Facts,
+    copy: &'a CataloguedData,
+    transfer: Transfer,
+    /// The existing volume to fill. Without one, a new volume is provisioned.
+    target: Option<Value>,
+    salvages: bool,
+    manifest: &'a Value,
+}
+
+impl Provider<'_> {
+    pub(super) fn transfer(&self, subject: &str, copy: &CataloguedData) -> Transfer {
+        Transfer {
+            owner: self.owner.clone(),
+            subject: subject.to_owned(),
+            repository: Repository::new(self.site_id, &copy.generation),
+            direction: Direction::Restore,
+            timeout_seconds: BASE_TIMEOUT_SECONDS
+                .saturating_add_unsigned(work_of(copy.content.bytes, copy.content.files)),
+            rank: self.fills.rank(copy.content.bytes),
+        }
+    }
+
+    /// Takes the next step towards a filled volume, which is the existing one `into` or else a new one.
+    pub(super) async fn fill(
+        &self,
+        facts: &Facts,
+        into: Option<&str>,
+        salvages: bool,
+        manifest: &Value,
+    ) -> Result<Result<Filled, Unusable>, Stop> {
+        let copy = facts.backup.copy.as_ref().expect("the store is a source only with a copy");
+        let claim = &facts.wanted.target;
+        let transfer =
+            self.transfer(&into.map_or(claim.clone(), |name| format!("{claim} on {name}")), copy);
+        let (target, done) = match into {
+            None => (None, volumes::handed_over(self.ctx, &transfer).await?),
+            Some(name) => {
+                let Some(live) = volumes::volume(self.ctx, name).await? else {
+                    return Ok(Err(Unusable::Absent(format!(
+                        "the volume {name} no longer exists"
+                    ))));
+                };
+                let done = volumes::filled(&live, &transfer);
+                (Some(live), done)
+            }
+        };
+        let fill = Fill { facts, copy, transfer, target, salvages, manifest };
+        let ended = match done {
+            Some(filled) => Ok(filled),
+            None => self.advance(&fill).await?,
+        };
+        self.fills.record(
+            &fill.transfer,
+            work_of(copy.content.bytes, copy.content.files),
+            &Progress::Ended(Report::Done),
+        );
+        // A new volume's PVC stays until the Restore ends, because it leads to the volume.
+        if ended.is_ok() {
+            let _ = cleanup::release(self.ctx, &fill.transfer, into.is_some()).await;
+        }
+        let is_damaged = match &ended {
+            Ok(filled) => filled.lost.count > 0,
+            Err(failure) => failure.cause == Cause::Damage,
+        };
+        // A cluster that does not own the store cannot mark it.
+        if is_damaged
+            && !facts.is_damaged
+            && self.store.mark_generation(&fill.transfer.repository, Mark::Damaged).await.is_ok()
+        {
+            request_verification(&self.ctx.client, &facts.backup.name).await;
+        }
+        Ok(ended.map_err(|failure| {
+            let volume = into.map(|name| format!(" into the volume {name}")).unwrap_or_default();
+            let why = format!(
+                "the PVC cannot be restored from the backup store{volume}: {}",
+                failure.message
+            );
+            match failure.cause {
+                Cause::Damage if salvages => Unusable::Absent(why),
+                Cause::Damage => {
+                    let why =
+                        format!("{why}; to get all files that are intact, add --accept-data-loss");
+                    Unusable::Blocked(Reason::DiskMissing, why)
+                }
+                _ => Unusable::Blocked(Reason::DiskMissing, why),
+            }
+        }))
+    }
+
+    async fn advance(&self, fill: &Fill<'_>) -> Result<Result<Filled, Failure>, Stop> {
+        let (Fill { transfer, copy, .. }, movers) =
+            (fill, self.movers.expect("the store is a source only with movers"));
+        let placement = self.placement(fill.facts, copy).await?;
+        let progress = movers.progress(transfer).await?;
+        self.fills.record(transfer, work_of(copy.content.bytes, copy.content.files), &progress);
+        let filling =
+            format!("filling a volume with {} from the backup store", size(copy.content.bytes));
+        let lost = match progress {
+            Progress::Queued => return Err(waiting("waiting for a free mover")),
+            Progress::Running(None) => return Err(waiting(filling)),
+            Progress::Running(Some(problem)) => {
+                return Err(waiting(format!("{filling}: {problem}")));
+            }
+            Progress::Turn => {
+                self.provide_volume(fill).await?;
+                let Err(failure) =
+                    movers.start(transfer, &arguments(fill), &placement, false).await?
+                else {
+                    return Err(waiting(filling));
+                };
+                movers.withdraw(transfer).await;
+                return Ok(Err(failure));
+            }
+            Progress::Ended(Report::Failed(failure)) => return Ok(Err(failure)),
+            Progress::Ended(Report::Salvaged(lost)) => lost,
+            // The Pod was deleted with its result.
+            Progress::Ended(_) if fill.salvages => LostFiles {
+                count: 1,
+                first: vec![format!("unknown; the volume is complete unless it has {LOST_FILES}")],
+            },
+            Progress::Ended(_) => LostFiles::default(),
+        };
+        if let Some(target) = &fill.target {
+            volumes::mark_filled(self.ctx, transfer, target, &lost).await?;
+            return Ok(Ok(Filled {
+                volume: target["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+                lost,
+            }));
+        }
+        let is_drill = fill.facts.wanted.operation == Operation::Drill;
+        let filled = volumes::hand_over(self.ctx, transfer, fill.manifest, is_drill, &lost).await?;
+        Ok(filled.ok_or_else(|| {
+            Failure::new(
+                Cause::Permanent,
+                "its new volume was deleted or taken; create a new Restore",
+            )
+        }))
+    }
+
+    async fn provide_volume(&self, fill: &Fill<'_>) -> Result<(), Stop> {
+        if let Some(target) = &fill.target {
+            return Ok(volumes::provide_alias(self.ctx, &fill.transfer, target).await?);
+        }
+        // The volume that was copied can be larger than its PVC has requested.
+        let recorded = self.manifest(&fill.copy.name, fill.copy.volume.as_deref()).await?;
+        let capacity =
+            recorded.map(|(it, _)| it["spec"]["capacity"]["storage"].clone()).unwrap_or_default();
+        let requested = &fill.manifest["spec"]["resources"]["requests"]["storage"];
+        let bytes = |size: &Value| size.as_str().and_then(quantity);
+        let size = if bytes(&capacity) > bytes(requested) { &capacity } else { requested };
+        Ok(volumes::provide_empty(self.ctx, &fill.transfer, fill.manifest, size).await?)
+    }
+
+    /// Places the mover as the PVC's Pod was, so that a class with `WaitForFirstConsumer` provisions the
+    /// volume where that Pod can run. The later PVCs of one Pod wait for the first, and follow it.
+    /// If the PVC already has a volume, its Pod runs where that one is.
+    async fn placement(&self, facts: &Facts, copy: &CataloguedData) -> Result<Placement, Stop> {
+        let mut placement = copy.placement.clone();
+        let current = facts.live.as_ref().map(|_| facts.wanted.target.clone());
+        let beside = placement.beside.as_deref().map(|first| self.restored_name(first));
+        let Some(first) = current.or(beside) else { return Ok(placement) };
+        match volumes::claim_and_volume(self.ctx, &first).await? {
+            (None, _) if self.fills.may_follow(&first) => {
+                return Err(waiting(format!("waiting for PVC {first}, which the same Pod uses")));
+            }
+            (_, Some(volume)) if volume["spec"]["nodeAffinity"]["required"].is_object() => {
+                placement.node_affinity = volume["spec"]["nodeAffinity"]["required"].clone();
+            }
+            _ => {}
+        }
+        Ok(placement)
+    }
+}
+
+fn arguments(Fill { facts, copy, transfer, salvages, .. }: &Fill<'_>) -> Vec<String> {
+    let mut args =
+        vec!["restore".to_owned(), copy.content.id.clone(), format!("--token={}", transfer.name())];
+    args.extend(copy.content.inventory.iter().map(|digest| format!("--inventory={digest}")));
+    // Kubernetes would expand `$(NAME)`, and put the mover's credentials into a message.
+    args.extend(
+        facts.options.paths.iter().map(|path| format!("--path={}", path.replace('$', "$$"))),
+    );
+    args.extend(salvages.then(|| "--salvage".to_owned()));
+    args
+}

@@ -1,0 +1,134 @@
+//! Reads the facts about one PVC.
+
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::Api;
+use serde_json::Value;
+
+use super::decide::choose;
+use super::facts::{Cluster, Facts, LiveClaim, Operation, Source, Stop, Wanted};
+use super::provider::{Provider, readable};
+use crate::cluster::objects::disks::volume::Volume;
+use crate::data::volumes;
+use crate::hold::volumes::bound_to;
+use crate::kinds::Time;
+use crate::snapshots::api;
+use crate::snapshots::objects::{class_of, quantity};
+use crate::store::{CatalogueEntry, Mark, Repository, Safety};
+
+impl Provider<'_> {
+    /// Reads what is needed to judge the PVC `live`, which has the target's name.
+    pub async fn observe_existing(
+        &self,
+        wanted: Wanted,
+        live: Option<&Value>,
+    ) -> Result<Facts, Stop> {
+        let entries = self.entries().await?;
+        let mut facts = Facts::new(
+            wanted,
+            entries.as_deref().unwrap_or_default(),
+            self.site_id,
+            self.ctx.now(),
+        );
+        facts.backup.unreadable = entries.as_ref().err().cloned();
+        let Facts { wanted, backup, .. } = &facts;
+        let volume = match &wanted.volume {
+            Some(name) if wanted.operation != Operation::Drill => {
+                volumes::volume(self.ctx, name).await?
+            }
+            _ => None,
+        };
+        let live = match live {
+            Some(live) => {
+                let is_its = volume
+                    .as_ref()
+                    .filter(|it| it["spec"]["claimRef"]["uid"] == live["metadata"]["uid"]);
+                let bound = match is_its {
+                    Some(volume) => Some(volume.clone()),
+                    None => bound_to(self.ctx, live).await?,
+                };
+                Some(LiveClaim::of(live, bound.as_ref(), &self.owner.uid))
+            }
+            None => None,
+        };
+        let mut cluster = Cluster { has_movers: self.movers.is_some(), ..Cluster::default() };
+        if volume.is_some() && backup.volume_uid.is_none() && backup.cluster.is_some() {
+            cluster.id = Some(self.ctx.cluster_id().await?.to_string());
+        }
+        if wanted.controller.is_some() {
+            let classes = api::classes(&self.ctx.client).await?.unwrap_or_default();
+            let drivers = classes.iter().filter_map(|class| class["driver"].as_str());
+            cluster.snapshot_drivers =
+                drivers.filter(|it| class_of(it, &classes).is_ok()).map(str::to_owned).collect();
+        }
+        let volume = volume.as_ref().map(Volume::of);
+        Ok(Facts { options: self.options.clone(), live, volume, cluster, ..facts })
+    }
+
+    /// Reads the facts for a PVC that is to be created from `manifest`. It writes nothing.
+    pub async fn observe(
+        &self,
+        wanted: Wanted,
+        live: Option<&Value>,
+        manifest: &Value,
+    ) -> Result<Facts, Stop> {
+        let mut facts = self.observe_existing(wanted, live).await?;
+        let (all, spec) =
+            (self.index.get(&self.ctx.client, &self.owner.uid).await?, &manifest["spec"]);
+        let is_other =
+            |it: &&Volume| Some(&it.name) != facts.wanted.volume.as_ref() && !it.is_temporary;
+        facts.cluster.others =
+            all.of(Some(&facts.wanted.target)).iter().filter(is_other).cloned().collect();
+        // Most restores end here, and need nothing else.
+        if choose(&facts).is_ok_and(|it| it.source == Source::Original) && !facts.backup.has_data()
+        {
+            return Ok(facts);
+        }
+        let class = spec["storageClassName"].as_str();
+        let requested = spec["resources"]["requests"]["storage"].as_str().and_then(quantity);
+        let fits = |it: &&Volume| {
+            Some(it.class.as_str()) == class
+                && !it.is_deleting
+                && it.is_block == (spec["volumeMode"] == "Block")
+                && it.capacity.as_deref().and_then(quantity) >= requested
+        };
+        facts.cluster.available = all.of(None).iter().find(fits).map(|it| it.name.clone());
+        facts.cluster.class = class.map(str::to_owned);
+        if let Some(class) = class.filter(|class| !class.is_empty()) {
+            let live = Api::<StorageClass>::all(self.ctx.client.clone()).get_opt(class).await?;
+            facts.cluster.provisioner = live.map(|it| it.provisioner);
+        }
+        if facts.volume.is_none() && facts.wanted.operation == Operation::Restore {
+            facts.recorded = self.recorded(&facts, &all).await?;
+        }
+        if let Some(copy) = facts.backup.copy.as_ref().filter(|_| self.movers.is_some()) {
+            let repository = Repository::new(self.site_id, &copy.generation);
+            facts.is_damaged =
+                readable(self.store.has_mark(&repository, Mark::Damaged).await)? == Ok(true);
+            facts.is_filling = self.fills.contains(&facts.wanted.target)
+                || volumes::has_begun(self.ctx, &self.transfer(&facts.wanted.target, copy)).await?;
+        }
+        if matches!(choose(&facts), Err(Stop::Failed(..))) {
+            facts.other_backup = self.other_backup(&facts).await?;
+        }
+        Ok(facts)
+    }
+
+    /// Finds the newest backup with other data of the PVC. Copies in one generation share their files, so
+    /// they do not count if this backup's copy is damaged.
+    pub(super) async fn other_backup(&self, facts: &Facts) -> Result<Option<(String, Time)>, Stop> {
+        let (claim, backup) = (&facts.wanted.claim, &facts.backup);
+        let has_other = |entry: &&CatalogueEntry| {
+            let is_other = |generation: &String| {
+                backup.copy.as_ref().is_none_or(|it| it.generation != *generation)
+            };
+            let is_new =
+                |handle: &String| backup.snapshot.as_ref().is_none_or(|it| it.handle != *handle);
+            entry.backup != backup.name
+                && entry.safety != Some(Safety::Volumes)
+                && (entry.copy_of(claim).is_some_and(|it| is_other(&it.generation))
+                    || entry.own_snapshot_of(claim).is_some_and(|it| is_new(&it.handle)))
+        };
+        let all = readable(self.store.backups_of(self.site_id).await)?.unwrap_or_default();
+        Ok(all.iter().rfind(has_other).map(|entry| (entry.backup.clone(), entry.time)))
+    }
+}

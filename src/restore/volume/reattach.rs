@@ -1,0 +1,95 @@
+//! Creates a PersistentVolume again from the record in a catalogue entry, for a new cluster.
+
+use k8s_openapi::api::core::v1::PersistentVolume;
+use k8s_openapi::api::storage::v1::CSIDriver;
+use kube::Api;
+use serde_json::{Value, json};
+
+use super::facts::{Facts, Recorded, Stop, Unusable};
+use super::provider::{Provider, readable};
+use super::wording::storage_of;
+use crate::cluster::objects::disks::index::Volumes;
+use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::hold_record::RETAIN;
+use crate::cluster::{EventRecord, create_if_absent};
+use crate::kinds::{Reason, names};
+use crate::restore::archive::storage_classes;
+use crate::snapshots::api::check_storage_class;
+use crate::store::CatalogueEntry;
+
+impl Provider<'_> {
+    /// Returns the PersistentVolume that a backup has recorded for the PVC, and that backup.
+    pub async fn manifest(
+        &self,
+        claim: &str,
+        name: Option<&str>,
+    ) -> Result<Option<(Value, &CatalogueEntry)>, Stop> {
+        for entry in self.entries().await?.iter().flatten() {
+            let manifest =
+                readable(self.store.volumes_of(entry).await)?.unwrap_or_default().remove(claim);
+            if let Some(manifest) = manifest.filter(|it| it["metadata"]["name"].as_str() == name) {
+                return Ok(Some((manifest, entry)));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn recorded(
+        &self,
+        facts: &Facts,
+        all: &Volumes,
+    ) -> Result<Option<Recorded>, Stop> {
+        let found = self.manifest(&facts.wanted.claim, facts.wanted.volume.as_deref()).await?;
+        let Some((manifest, entry, storage)) =
+            found.and_then(|(it, entry)| Some((it, entry, entry.storage.as_ref()?)))
+        else {
+            return Ok(None);
+        };
+        let (volume, client) = (Volume::of(&manifest), &self.ctx.client);
+        let is_of_this_cluster = storage.cluster == self.ctx.cluster_id().await?;
+        let has_driver = match &volume.driver {
+            None => true,
+            Some(driver) => {
+                Api::<CSIDriver>::all(client.clone()).get_opt(driver).await?.is_some()
+                    || check_storage_class(client, &volume.class, driver).await?.is_none()
+            }
+        };
+        let was_replaced = volume.is_retained && !is_of_this_cluster && {
+            let replaced = readable(self.store.replaced_at(self.site_id, &volume.name).await)?;
+            replaced.map_or(true, |time| time >= Some(entry.time))
+        };
+        Ok(Some(Recorded {
+            has_its_store: storage.store == self.store.url_digest() && !self.store.is_read_only(),
+            is_of_this_cluster,
+            other_cluster: self.store.other_cluster(),
+            has_driver,
+            shared_with: all.sharing(&volume).next().filter(|_| volume.driver.is_some()).cloned(),
+            was_replaced,
+            manifest,
+        }))
+    }
+
+    /// Creates the PersistentVolume, reserved for its PVC.
+    pub(super) async fn reattach(&self, facts: &Facts) -> Result<Result<(), Unusable>, Stop> {
+        let mut manifest =
+            facts.recorded.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();
+        let (what, backup) = (storage_of(&manifest), &facts.backup.name);
+        storage_classes::map(&mut manifest, &self.data.storage_classes);
+        // If the restore is abandoned, deleting the PVC must not delete the only copy.
+        manifest["spec"]["persistentVolumeReclaimPolicy"] = json!(RETAIN);
+        manifest["metadata"]["annotations"][names::ANNOTATION_RECREATED_FROM] = json!(backup);
+        let volume: PersistentVolume =
+            serde_json::from_value(manifest).map_err(kube::Error::SerdeError)?;
+        match create_if_absent(&Api::all(self.ctx.client.clone()), &volume).await {
+            Err(error)
+                if error.status().is_some_and(|status| matches!(status.code, 400 | 403 | 422)) =>
+            {
+                return Ok(Err(Unusable::Absent(format!("{what} was not attached: {error}"))));
+            }
+            result => result?,
+        };
+        let note = format!("created for PVC {} from backup {backup}", facts.wanted.target);
+        self.ctx.record_event(&volume, &EventRecord::normal(Reason::Restoring, note)).await;
+        Ok(Ok(()))
+    }
+}

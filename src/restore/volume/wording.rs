@@ -1,0 +1,296 @@
+//! Describes the sources of a PVC for its user. Pure.
+
+use serde_json::Value;
+
+use super::facts::{Candidate, Data, Facts, Operation, Safety, Source, Stop, Unusable};
+use crate::cluster::objects::disks::volumes::split_claim;
+use crate::data::report::{LOST_FILES, LostFiles};
+use crate::kinds::format::{counted, size};
+use crate::kinds::{ClaimResult, ClaimSource, Consistency, Reason, names, site_command};
+
+/// Joins sentences. The first stays in lower case, because it follows the name of the PVC.
+fn sentences(all: impl IntoIterator<Item = String>) -> String {
+    let mut text = String::new();
+    for mut sentence in all.into_iter().filter(|it| !it.is_empty()) {
+        if !text.is_empty() {
+            sentence.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+            text += ". ";
+        }
+        text += &sentence;
+    }
+    text
+}
+
+fn why_not(it: &Candidate) -> Option<String> {
+    match &it.data {
+        Err(Unusable::Absent(why) | Unusable::Blocked(_, why)) => Some(why.clone()),
+        _ => None,
+    }
+}
+
+pub fn storage_of(manifest: &Value) -> String {
+    let csi = &manifest["spec"]["csi"];
+    match csi["driver"].as_str().zip(csi["volumeHandle"].as_str()) {
+        Some((driver, handle)) => format!("the volume {handle} of the driver {driver}"),
+        None => "the volume".to_owned(),
+    }
+}
+
+/// Names a source, and says which flag selects it.
+fn name(facts: &Facts, it: &Candidate) -> (String, &'static str) {
+    let time = it.data.as_ref().ok().and_then(|data| data.time);
+    let from = time.map(|time| format!(" from {time}")).unwrap_or_default();
+    match &it.source {
+        Source::Snapshot | Source::ArchivedSnapshot => (format!("its snapshot{from}"), "snapshot"),
+        Source::Store(_) => (format!("its copy{from} in the backup store"), "store"),
+        Source::Reserved(name) => (format!("the reserved volume {name}"), "volume"),
+        _ => {
+            (format!("its volume {}", facts.wanted.volume.as_deref().unwrap_or_default()), "volume")
+        }
+    }
+}
+
+/// Explains a source that `spec.data.from` rules out.
+pub fn excluded(facts: &Facts, it: &Candidate) -> String {
+    match it.data {
+        Err(Unusable::Absent(_)) if it.source == Source::Original => {
+            why_not(it).unwrap_or_default()
+        }
+        Err(Unusable::Absent(_) | Unusable::Blocked(..)) => String::new(),
+        _ => format!(
+            "{} is not used, because spec.data.from is {:?}",
+            name(facts, it).0,
+            facts.options.from
+        ),
+    }
+}
+
+/// Explains a source that is not used while the data of the backup exists.
+pub fn withheld(facts: &Facts, it: &Candidate) -> String {
+    let (name, flag) = name(facts, it);
+    if it.source == Source::Empty {
+        "to continue without that data, add --from=volume".to_owned()
+    } else {
+        format!("to use {name} as it is, add --from={flag}")
+    }
+}
+
+pub fn fallback(facts: &Facts, it: &Candidate) -> String {
+    format!(". If that cannot be used, it gets {}", name(facts, it).0)
+}
+
+pub fn no_safety(volume: &str, controller: &str) -> String {
+    format!(
+        "its volume {volume} may have been written after the backup, and the controller of {controller} could \
+         overwrite that data to match the older objects. No snapshot or copy of it can be taken first, so \
+         the restore has stopped. Add a VolumeSnapshotClass for its driver or set the chart value \
+         data.enabled, then restore again. If you have saved the data yourself, add --skip-safety-backup"
+    )
+}
+
+/// Describes the source at position `at`, and why the others are not used.
+pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimResult {
+    let (wanted, backup, chosen) = (&facts.wanted, &facts.backup, &all[at]);
+    let copy = backup.copy.as_ref();
+    let since = data
+        .time
+        .map(|time| format!("; data written after {time} is not included"))
+        .unwrap_or_default();
+    let taken = data.time.map(|time| format!(" taken at {time}")).unwrap_or_default();
+    let newer = if data.is_newer { ", which may have been written after the backup" } else { "" };
+    let own = wanted.volume.clone();
+    let (source, volume, gets) = match &chosen.source {
+        Source::Existing => {
+            let volume = facts.live.as_ref().and_then(|live| live.volume_name.clone());
+            (
+                ClaimSource::Existing,
+                volume,
+                "the PVC exists, and keeps the data that it has".to_owned(),
+            )
+        }
+        Source::Original => {
+            let gets =
+                format!("the PVC gets its volume {}{newer}", own.as_deref().unwrap_or_default());
+            (ClaimSource::Volume, own, gets)
+        }
+        Source::Reattach => {
+            let what =
+                facts.recorded.as_ref().map(|it| storage_of(&it.manifest)).unwrap_or_default();
+            (ClaimSource::Reattached, own, format!("the PVC gets {what} again{newer}"))
+        }
+        Source::Reserved(name) => {
+            let gets = format!("the PVC gets the volume {name}, which was reserved for it");
+            (ClaimSource::Reserved, Some(name.clone()), gets)
+        }
+        Source::Snapshot | Source::ArchivedSnapshot => {
+            let archived =
+                wanted.archived_snapshot.clone().filter(|_| chosen.source != Source::Snapshot);
+            let archived = archived.and_then(Result::ok).map(|(name, _)| name);
+            let is_own = archived.is_none() && backup.own_snapshot().is_some();
+            let name = archived
+                .or(backup.snapshot.as_ref().map(|it| it.handle.clone()))
+                .unwrap_or_default();
+            let gets = format!(
+                "the PVC gets a new volume from the snapshot {name}{taken}; data written after the snapshot is not included"
+            );
+            (if is_own { ClaimSource::Snapshot } else { ClaimSource::UserSnapshot }, None, gets)
+        }
+        Source::Store(target) => {
+            let volume = target.as_ref().map_or("a new volume".to_owned(), |it| {
+                format!("the volume {it}, which must be empty,")
+            });
+            let content = match (copy, facts.options.paths.len()) {
+                (Some(it), 0) => {
+                    format!("{} in {}", size(it.content.bytes), counted(it.content.files, "file"))
+                }
+                (_, paths) => counted(paths, "path"),
+            };
+            (
+                ClaimSource::Store,
+                target.clone(),
+                format!("the PVC gets {volume} with {content} from the backup store{since}"),
+            )
+        }
+        Source::Empty => (ClaimSource::Empty, None, "the PVC gets a new, empty volume".to_owned()),
+    };
+    let is_stored = source == ClaimSource::Store;
+    let content = copy.filter(|it| {
+        let is_same_data =
+            source == ClaimSource::Snapshot && !backup.has_failed && !backup.snapshot_is_older;
+        (is_stored || is_same_data) && facts.options.paths.is_empty() && it.volume.is_some()
+    });
+    let counts = content
+        .map(|it| (it.content.files, it.content.bytes))
+        .or((source == ClaimSource::Empty).then_some((0, 0)));
+    let others = all.iter().enumerate().filter(|(position, _)| *position != at);
+    let passed =
+        others.filter_map(|(position, it)| match position < at || it.source == Source::Original {
+            true => why_not(it).or(it.doubt.clone()),
+            false => it.doubt.clone(),
+        });
+    let later = facts
+        .successor()
+        .filter(|it| source != ClaimSource::Existing && Some(&it.name) != volume.as_ref());
+    let remarks = [
+        (is_stored && copy.is_some_and(|it| it.consistency == Some(Consistency::Live)))
+            .then(|| "the copy was read while the volume was in use, so check its data".to_owned()),
+        (is_stored && facts.is_damaged)
+            .then(|| "a check has found damage in the repository of that copy".to_owned()),
+        (backup.has_failed && matches!(source, ClaimSource::Store | ClaimSource::Snapshot))
+            .then(|| format!("backup {} is partial, so check the time of this data", backup.name)),
+        later.map(|it| {
+            format!("the retained volume {} has what the PVC held after the backup", it.name)
+        }),
+        data.safety.zip(wanted.controller.as_ref()).map(|(safety, controller)| {
+            let what = if safety == Safety::Snapshot { "snapshot" } else { "copy" };
+            format!("a safety {what} is taken before the controller of {controller} gets it")
+        }),
+    ];
+    ClaimResult {
+        claim: wanted.target.clone(),
+        source,
+        time: data.time,
+        newer: data.is_newer,
+        volume,
+        files: counts.map(|it| it.0),
+        bytes: counts.map(|it| it.1),
+        lost_files: 0,
+        message: sentences(passed.chain([gets]).chain(remarks.into_iter().flatten())),
+    }
+}
+
+/// Adds the files that a mover has left out.
+pub fn with_lost_files(result: ClaimResult, lost: &LostFiles) -> ClaimResult {
+    if lost.count == 0 {
+        return result;
+    }
+    let more = if lost.count > lost.first.len() as i64 { ", …" } else { "" };
+    let message = format!(
+        "{}. {} damaged in the backup store and left out: {}{more}. {LOST_FILES} on the volume lists them",
+        result.message,
+        counted(lost.count, "file"),
+        lost.first.join(", ")
+    );
+    ClaimResult { lost_files: lost.count, files: Some(0), bytes: Some(0), message, ..result }
+}
+
+/// Explains why no source can be used.
+pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
+    let (wanted, backup) = (&facts.wanted, &facts.backup);
+    let blocked = all.iter().find_map(|it| match it.data {
+        Err(Unusable::Blocked(reason, _)) => Some(reason),
+        _ => None,
+    });
+    let has = |wanted: fn(&Source) -> bool| all.iter().any(|it| wanted(&it.source));
+    let lacks = match (
+        has(|it| matches!(it, Source::Snapshot | Source::ArchivedSnapshot)),
+        has(|it| matches!(it, Source::Store(_))),
+    ) {
+        (true, true) => "",
+        (true, false) => "the backup has no copy of its data in the backup store",
+        (false, true) => "the backup has no snapshot of the volume",
+        (false, false) => {
+            "the backup has no snapshot of the volume, and no copy of its data in the backup store"
+        }
+    };
+    let lacks = if backup.has_failed {
+        format!("backup {} is partial. {lacks}", backup.name)
+    } else {
+        lacks.to_owned()
+    };
+    let other = facts.other_backup.as_ref().map(|(name, time)| {
+        format!("backup {name} has its data; to use that one, add --at {time}")
+    });
+    let advice = (wanted.operation == Operation::Restore && blocked.is_none()).then(|| {
+        format!(
+            "the PVC would lack its data, so neither it nor the workloads were created. Create a \
+             PersistentVolume with the data and with spec.claimRef {}, then restore again. To continue \
+             without the data, restore with --accept-data-loss",
+            wanted.target
+        )
+    });
+    let reasons = all.iter().filter_map(why_not).chain([lacks]).chain(other).chain(advice);
+    Stop::Failed(blocked.unwrap_or(Reason::DiskMissing), sentences(reasons))
+}
+
+/// Explains an existing PVC that does not have the data of the backup.
+pub fn other_data(facts: &Facts) -> String {
+    let (live, old) =
+        (facts.live.clone().unwrap_or_default(), facts.wanted.data_name().unwrap_or_default());
+    match &live.volume_name {
+        Some(now) if now == old && live.is_lost => format!("the PVC has lost its volume {old}"),
+        Some(now) if now == old => format!(
+            "the PersistentVolume {old} is not the one that was backed up, but another one with its name"
+        ),
+        Some(now) => format!("the PVC had the volume {old} in the backup, and now has {now}"),
+        None => format!("the PVC had the volume {old} in the backup, and now has none"),
+    }
+}
+
+/// Lists the ways to continue with such a PVC. It names every copy before it mentions accepting the loss.
+pub fn other_data_advice(facts: &Facts) -> String {
+    let (claim, old, backup) =
+        (&facts.wanted.claim, facts.wanted.data_name().unwrap_or_default(), &facts.backup);
+    let at = backup.time.map(|time| format!(" --at {time}")).unwrap_or_default();
+    let rollback = format!("{} --claim {claim}{at}", site_command("rollback", &facts.site_id));
+    let saved = match (&backup.copy, &backup.snapshot) {
+        (Some(copy), _) => {
+            Some(format!("a copy of its data from {} in the backup store", copy.time))
+        }
+        (None, snapshot) => snapshot.as_ref().map(|_| "a snapshot of its data".to_owned()),
+    };
+    let saved = saved.map(|what| {
+        format!("the backup has {what}; to use it and keep the current volume, run `{rollback}`")
+    });
+    let is_retained =
+        facts.volume.as_ref().is_some_and(|it| it.released.is_some() && it.is_retained);
+    let retained = is_retained
+        .then(|| format!("{old} still exists; to bind it again, run `{rollback} --from=volume`"));
+    let (namespace, name) = split_claim(claim);
+    let rest = format!(
+        "if the PVC has the right data, run `kubectl annotate pvc {name} -n {namespace} {}={old} --overwrite` and \
+         restore again. To continue without the data, restore with --accept-data-loss",
+        names::ANNOTATION_REPLACES_VOLUME
+    );
+    sentences([other_data(facts)].into_iter().chain(retained).chain(saved).chain([rest]))
+}
