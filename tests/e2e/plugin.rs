@@ -21,9 +21,7 @@ impl PluginUser {
     /// Runs the plugin, and checks its exit code and that its output contains every fragment.
     #[track_caller]
     pub fn expect_run(&self, args: &[&str], code: i32, fragments: &[&str]) -> String {
-        let mut command = Command::new(PLUGIN);
-        let output = command.args(args).env("KUBECONFIG", &self.0).stdin(Stdio::null()).output();
-        let output = output.expect("the plugin runs");
+        let output = self.output(args);
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text).into_owned();
         assert_eq!(output.status.code(), Some(code), "{args:?}: {text}");
@@ -32,6 +30,18 @@ impl PluginUser {
             assert!(text.contains(fragment), "{args:?}: expected {fragment:?}; seen: {text}");
         }
         text
+    }
+
+    pub fn output(&self, args: &[&str]) -> std::process::Output {
+        let mut command = Command::new(PLUGIN);
+        let output = command.args(args).env("KUBECONFIG", &self.0).stdin(Stdio::null()).output();
+        output.expect("the plugin runs")
+    }
+
+    /// Like [`Self::expect_run`], for arguments that are separated by spaces.
+    #[track_caller]
+    pub fn expect_line(&self, line: &str, code: i32, fragments: &[&str]) -> String {
+        self.expect_run(&line.split(' ').collect::<Vec<_>>(), code, fragments)
     }
 }
 

@@ -16,6 +16,8 @@ const (
 	faultRefuse = "refuse-snapshots"
 	// While this fault exists, new snapshots do not become ready.
 	faultNotReady = "snapshots-not-ready"
+	// While this fault exists, the driver cannot list snapshots, so the sidecar calls any handle ready.
+	faultNoList = "no-list-snapshots"
 )
 
 type controller struct {
@@ -25,17 +27,20 @@ type controller struct {
 	mutex sync.Mutex
 }
 
-func (*controller) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
+func (c *controller) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
 	supports := func(call csi.ControllerServiceCapability_RPC_Type) *csi.ControllerServiceCapability {
 		return &csi.ControllerServiceCapability{
 			Type: &csi.ControllerServiceCapability_Rpc{Rpc: &csi.ControllerServiceCapability_RPC{Type: call}},
 		}
 	}
-	return &csi.ControllerGetCapabilitiesResponse{Capabilities: []*csi.ControllerServiceCapability{
+	all := []*csi.ControllerServiceCapability{
 		supports(csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME),
 		supports(csi.ControllerServiceCapability_RPC_CREATE_DELETE_SNAPSHOT),
-		supports(csi.ControllerServiceCapability_RPC_LIST_SNAPSHOTS),
-	}}, nil
+	}
+	if _, cannotList := c.disks.fault(faultNoList, ""); !cannotList {
+		all = append(all, supports(csi.ControllerServiceCapability_RPC_LIST_SNAPSHOTS))
+	}
+	return &csi.ControllerGetCapabilitiesResponse{Capabilities: all}, nil
 }
 
 // CreateVolume rounds the size up to the StorageClass parameter minimumBytes, as cloud disks do.

@@ -9,5 +9,6 @@ mod install;
 mod isolation;
 mod recovery;
 mod rollback;
+mod seeded;
 mod stage;
 mod tenant;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
@@ -104,24 +106,54 @@ pub fn claim(site: &str, name: &str, class: &str) -> Value {
 /// Creates the PVC `files` in a Site, and a Deployment that mounts it. Writes `text` to its file.
 pub fn create_files(stage: &Stage, site: &str, class: &str, text: &str) {
     stage.admin.create(&claim(site, "files", class)).expect_ok();
+    mount(stage, site, "files");
+    in_files(stage, site, &format!("echo {text} > /files/text"));
+}
+
+/// Creates a Deployment with the name of a PVC, which it mounts at `/files`. Returns when it is ready.
+pub fn mount(stage: &Stage, site: &str, name: &str) {
     let pod = json!({
         "terminationGracePeriodSeconds": 1, "securityContext": {"fsGroup": 999},
-        "volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": "files"}}],
+        "volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": name}}],
         "containers": [{
             "name": "app", "image": "postgres:sandbox", "command": ["sleep", "1000000"],
             "volumeMounts": [{"name": "files", "mountPath": "/files"}],
         }],
     });
-    let labels = json!({"app": "files"});
+    let labels = json!({"app": name});
     let deployment = json!({
-        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "files", "namespace": site},
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": site},
         "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}},
     });
     stage.admin.create(&deployment).expect_ok();
-    stage.admin.wait_until(&format!("deployment files -n {site}"), "ready", |live| {
+    stage.admin.wait_until(&format!("deployment {name} -n {site}"), "ready", |live| {
         live["status"]["readyReplicas"] == 1
     });
-    in_files(stage, site, &format!("echo {text} > /files/text"));
+}
+
+/// Scales the Deployment of [`create_files`] to one Pod or none, and waits for that.
+pub fn scale_files(stage: &Stage, site: &str, runs: bool) {
+    let command = format!("scale deployment files -n {site} --replicas={}", u8::from(runs));
+    stage.admin.kubectl(&command).expect_ok();
+    stage.admin.wait_until(&format!("pods -l app=files -n {site}"), "the Pods to follow", |list| {
+        let is_ready = list["items"][0]["status"]["containerStatuses"][0]["ready"] == true;
+        if runs { is_ready } else { list["items"] == json!([]) }
+    });
+}
+
+/// Creates a PersistentVolume that is reserved for the PVC `files` of a Site. Its disk is this directory of the
+/// ledger, whose path is returned.
+pub fn create_static_volume(stage: &Stage, site: &str, disk: &str) -> PathBuf {
+    let path = stage.sandbox.dir().join("ledger").join(disk);
+    fs::create_dir_all(&path).expect("create the disk");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).expect("open it to the Pods");
+    let spec = json!({
+        "capacity": {"storage": "1Mi"}, "accessModes": ["ReadWriteOnce"], "claimRef": {"namespace": site, "name": "files"},
+        "hostPath": {"path": format!("/run/node/sandbox/ledger/{disk}")},
+    });
+    let metadata = json!({"name": format!("{site}-static")});
+    stage.admin.create(&json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})).expect_ok();
+    path
 }
 
 /// Runs a shell command in the Pod of [`create_files`], and returns its output.

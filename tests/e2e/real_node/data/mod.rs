@@ -2,8 +2,10 @@
 
 mod bad_input;
 mod crashes;
+mod damage;
 mod deletion;
 mod drills;
+mod sources;
 mod storage;
 
 use std::collections::BTreeSet;
@@ -14,7 +16,7 @@ use serde_json::{Value, json};
 use super::stage::{Stage, eventually};
 use crate::support::checks::{elements, text};
 
-const WITH_DATA: [&str; 2] = ["--set", "data.enabled=true"];
+pub const WITH_DATA: [&str; 2] = ["--set", "data.enabled=true"];
 
 /// The spec of a Site that copies its data and keeps no snapshots.
 fn store_only() -> Value {
@@ -23,13 +25,22 @@ fn store_only() -> Value {
 
 impl Stage {
     /// Returns the directory with the files of the backup store.
-    fn bucket(&self) -> PathBuf {
+    pub fn bucket(&self) -> PathBuf {
         self.sandbox.storage_dir().expect("a real node").join("s3/backups/reprieve")
     }
 
-    /// Waits until nothing is left of any mover, and every volume in the storage system is a tenant's.
+    /// Waits until nothing is left of any mover or snapshot, and every volume in the storage system is a
+    /// tenant's.
     #[track_caller]
     fn expect_no_leak(&self) {
+        self.expect_only_tenant_volumes(&BTreeSet::new());
+        self.expect_only_snapshots(&BTreeSet::new());
+    }
+
+    /// Waits until nothing is left of any mover, and the storage system has only the volumes of tenants and
+    /// these `others`.
+    #[track_caller]
+    pub fn expect_only_tenant_volumes(&self, others: &BTreeSet<String>) {
         for kind in ["jobs", "pods", "secrets", "pvc"] {
             let what = format!("{kind} -n reprieve-data");
             self.admin.wait_until(&what, "none", |list| list["items"] == json!([]));
@@ -44,8 +55,9 @@ impl Stage {
         let handle = |it: &Value| it["spec"]["csi"]["volumeHandle"].as_str().map(str::to_owned);
         let handles: BTreeSet<String> =
             elements(&volumes["items"]).iter().filter_map(handle).collect();
-        eventually("the deletion of other volumes", || self.stored("volumes").is_subset(&handles));
-        self.expect_only_snapshots(&BTreeSet::new());
+        eventually("the deletion of other volumes", || {
+            self.stored("volumes").is_subset(&(&handles | others))
+        });
     }
 }
 
