@@ -3,9 +3,12 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use reprieve::sandbox::Progress;
 use reprieve::sandbox::binaries::{Program, locate};
+use reprieve::sandbox::{Options, Progress, Sandbox};
+use serde_json::json;
 
+use crate::restore::new_cluster::{back_up, ended, ready, restore, start};
+use crate::support::user::{APP, SITE, User, copy_dir, expect_condition, sample};
 use crate::tools;
 
 /// The control plane components that must have the same version.
@@ -24,9 +27,84 @@ fn demo_passes_on_an_intermediate_kubernetes() {
     run_demo("kubernetes-1.35");
 }
 
-/// Builds the control plane of a module in `tools/`. The demo covers the whole deletion lifecycle and
-/// verifies each step.
-fn run_demo(module: &str) {
+/// The fields of these workloads have defaults that depend on the version.
+const WORKLOADS: &str = "
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: queue, namespace: acme}
+spec:
+  selector: {matchLabels: {app: queue}}
+  template: {metadata: {labels: {app: queue}}, spec: {containers: [{name: main, image: example.invalid/queue}]}}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: import, namespace: acme}
+spec:
+  suspend: true
+  template: {spec: {restartPolicy: Never, containers: [{name: main, image: example.invalid/import}]}}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: report, namespace: acme}
+spec:
+  schedule: '0 0 1 1 *'
+  jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: main, image: example.invalid/report}]}}}}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: agent, namespace: acme}
+spec:
+  selector: {matchLabels: {app: agent}}
+  template: {metadata: {labels: {app: agent}}, spec: {containers: [{name: main, image: example.invalid/agent}]}}
+";
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all kubernetes-1.33"]
+async fn a_site_moves_from_the_oldest_kubernetes_to_the_newest_and_back() {
+    let oldest = tokio::task::block_in_place(|| control_plane("kubernetes-1.33"));
+    let start_oldest = async || {
+        let started =
+            Sandbox::start_with_binaries(Options::new(super::REPRIEVE), oldest.path().to_owned());
+        started.await.expect("the oldest version starts")
+    };
+    let mut old = start_oldest().await;
+    let mut operator = start(&old).await;
+    let admin = User::admin(&old);
+    admin.set_up(&sample(SITE, "acme", 1));
+    ready(&admin, "site/acme");
+    admin.set_up(&sample(APP, "acme", 1));
+    admin.set_up(WORKLOADS);
+    ready(&admin, "app/shop -n acme");
+    admin.kubectl("create secret generic key -n acme --from-literal=a=b").expect_ok();
+    back_up(&admin, "first", "acme");
+    for direction in ["forward", "back"] {
+        drop(operator);
+        let new = match direction {
+            "forward" => Sandbox::start(Options::new(super::REPRIEVE))
+                .await
+                .expect("the newest version starts"),
+            _ => start_oldest().await,
+        };
+        copy_dir(&old.store_dir(), &new.store_dir());
+        old.stop().expect("the old cluster stops");
+        operator = start(&new).await;
+        let admin = User::admin(&new);
+        admin.create(&restore("all", &json!({"store": "All"}))).expect_ok();
+        expect_condition(&ended(&admin, "all"), "Verified", &["True"]);
+        assert_eq!(admin.get("secret key -n acme")["data"]["a"], "Yg==", "{direction}");
+        assert_eq!(
+            admin.get("statefulset queue -n acme")["status"]["readyReplicas"],
+            1,
+            "{direction}"
+        );
+        ready(&admin, "site/acme");
+        back_up(&admin, direction, "acme");
+        old = new;
+    }
+}
+
+/// Builds the control plane of a module in `tools/`, and returns a directory with links to it.
+fn control_plane(module: &str) -> tempfile::TempDir {
     let binaries = locate(Progress::Quiet).expect("a control plane");
     let dir = tempfile::tempdir().expect("a directory");
     for program in Program::ALL {
@@ -40,6 +118,12 @@ fn run_demo(module: &str) {
         };
         symlink(from, dir.path().join(program.name())).expect("a link");
     }
+    dir
+}
+
+/// The demo covers the whole deletion lifecycle and verifies each step.
+fn run_demo(module: &str) {
+    let dir = control_plane(module);
     let output = Command::new(super::REPRIEVE)
         .args(["demo", "--quick"])
         .env("REPRIEVE_ASSETS", dir.path())

@@ -1,0 +1,102 @@
+//! Objects whose owner does not recreate them, and a repair in several steps.
+
+use serde_json::json;
+
+use crate::plugin::PluginUser;
+use crate::restore::new_cluster::{back_up, ready};
+use crate::support::cluster::TestCluster;
+use crate::support::user::{SITE, grant, sample, steps};
+
+const WIDGETS: &str = "
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Widget, plural: widgets}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+";
+
+const OBJECTS: &str = "
+{apiVersion: example.com/v1, kind: Widget, metadata: {name: one, namespace: acme}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: first, namespace: acme}, stringData: {key: good}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: second, namespace: acme}, stringData: {key: good}}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: invoices, namespace: acme}
+spec:
+  suspend: true
+  template: {spec: {restartPolicy: Never, containers: [{name: send, image: example.invalid/send}]}}
+";
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn an_owner_comes_back_with_what_it_owned_and_a_repair_keeps_its_source() {
+    let step = steps();
+    let Some(cluster) = TestCluster::start().await else { return };
+    let admin = &cluster.admin;
+    grant(&cluster.sandbox, "rita", "reprieve-restorer");
+    let restorer = PluginUser(cluster.sandbox.user("rita", &[]).expect("a kubeconfig"));
+    admin.set_up(WIDGETS);
+    admin.set_up(&sample(SITE, "acme", 1));
+    ready(admin, "site/acme");
+    admin.set_up(OBJECTS);
+    let uid = || admin.get("widget one -n acme")["metadata"]["uid"].take();
+    let owner = json!({"apiVersion": "example.com/v1", "kind": "Widget", "name": "one", "uid": uid(), "controller": true});
+    let metadata = json!({"name": "owned", "namespace": "acme", "ownerReferences": [owner]});
+    for object in [
+        json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "metadata": metadata, "revision": 7, "data": {"a": 1}}),
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"a": "1"}}),
+    ] {
+        admin.create(&object).expect_ok();
+    }
+    back_up(admin, "good", "acme");
+
+    step("the loss of one kind holds the backup that has it");
+    admin
+        .kubectl(
+            "delete -n acme widget/one controllerrevision/owned configmap/owned --ignore-not-found",
+        )
+        .expect_ok();
+    restorer.expect_line("backup acme", 0, &[]);
+    assert_eq!(admin.get("site acme")["status"]["heldBackups"][0]["name"], "good");
+
+    step("--object also restores what the object owned");
+    restorer.expect_line("restore site site-1 --object widget/one", 0, &[]);
+    let revision = admin.get("controllerrevision owned -n acme");
+    assert_eq!((&revision["revision"], &revision["data"]), (&json!(7), &json!({"a": 1})));
+    for owned in [revision, admin.get("configmap owned -n acme")] {
+        assert_eq!(owned["metadata"]["ownerReferences"][0]["uid"], uid());
+    }
+
+    step("the backup before the first revert does not hide the second damage");
+    back_up(admin, "repaired", "acme");
+    for name in ["first", "second"] {
+        admin
+            .kubectl(&format!(
+                r#"patch secret {name} -n acme -p {{"stringData":{{"key":"oops"}}}}"#
+            ))
+            .expect_ok();
+    }
+    for name in ["first", "second"] {
+        restorer.expect_line("diff acme", 0, &["Secret/acme/second"]);
+        restorer.expect_line(
+            &format!("restore site site-1 --object secret/{name} --revert"),
+            0,
+            &[],
+        );
+        assert_eq!(admin.get(&format!("secret {name} -n acme"))["data"]["key"], "Z29vZA==");
+    }
+
+    step("the status names a Job that runs again");
+    admin.kubectl("delete job invoices -n acme").expect_ok();
+    restorer.expect_line(
+        "restore site site-1 --object job/invoices",
+        0,
+        &["acme/invoices", "runs again"],
+    );
+}
