@@ -57,6 +57,8 @@ pub struct WriteResponse {
 #[serde(rename_all = "camelCase")]
 pub struct ResponseMetadata {
     pub uid: String,
+    /// Empty for an object that a dry run would create.
+    #[serde(default)]
     pub resource_version: String,
 }
 

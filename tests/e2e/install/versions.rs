@@ -7,6 +7,7 @@ use reprieve::sandbox::binaries::{Program, locate};
 use reprieve::sandbox::{Options, Progress, Sandbox};
 use serde_json::json;
 
+use crate::plugin::PluginUser;
 use crate::restore::new_cluster::{back_up, ended, ready, restore, start};
 use crate::support::user::{APP, SITE, User, copy_dir, expect_condition, sample};
 use crate::tools;
@@ -89,6 +90,7 @@ async fn a_site_moves_from_the_oldest_kubernetes_to_the_newest_and_back() {
         old.stop().expect("the old cluster stops");
         operator = start(&new).await;
         let admin = User::admin(&new);
+        PluginUser(new.admin_kubeconfig()).expect_line("restore all --dry-run", 0, &["Create"]);
         admin.create(&restore("all", &json!({"store": "All"}))).expect_ok();
         expect_condition(&ended(&admin, "all"), "Verified", &["True"]);
         assert_eq!(admin.get("secret key -n acme")["data"]["a"], "Yg==", "{direction}");
