@@ -139,18 +139,20 @@ impl Stage {
         }
     }
 
-    /// Deletes namespaces as an administrator can, by removing that part of the guard for a moment.
+    /// Deletes namespaces as an administrator can.
     pub fn delete_namespaces(&self, names: &[&str]) {
-        let policy = reprieve::guard::policy::DELETE_NAMESPACES;
+        let command =
+            format!("delete namespace {} --wait=false --ignore-not-found", names.join(" "));
+        self.without_guard(reprieve::guard::policy::DELETE_NAMESPACES, &command);
+    }
+
+    /// Runs kubectl while this policy of the guard is removed for a moment.
+    pub fn without_guard(&self, policy: &str, command: &str) {
         let binding = self.admin.get(&format!("validatingadmissionpolicybinding {policy}"));
         self.admin
             .kubectl(&format!("delete validatingadmissionpolicybinding {policy}"))
             .expect_ok();
-        for name in names {
-            eventually("the guard to allow it", || {
-                self.admin.kubectl(&format!("delete namespace {name} --wait=false")).ok
-            });
-        }
+        eventually("the guard to allow it", || self.admin.kubectl(command).ok);
         let (api_version, metadata) = (&binding["apiVersion"], json!({"name": policy}));
         self.admin.create(&json!({"apiVersion": api_version, "kind": binding["kind"], "metadata": metadata, "spec": binding["spec"]})).expect_ok();
     }

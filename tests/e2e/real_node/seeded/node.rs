@@ -102,16 +102,11 @@ impl Node {
     }
 
     fn replace_disk(&mut self) {
-        let (name, admin) = (self.new_name("static"), &self.stage().admin);
+        let (name, command) = (self.new_name("static"), "delete pv acme-static --ignore-not-found");
         // The guard protects a volume that Reprieve has kept.
-        admin
-            .kubectl(
-                "delete validatingadmissionpolicybinding reprieve-kept-volumes --ignore-not-found",
-            )
-            .expect_ok();
-        eventually("the guard to allow it", || {
-            admin.kubectl("delete pv acme-static --ignore-not-found").ok
-        });
+        if !self.stage().admin.kubectl(command).ok {
+            self.stage().without_guard("reprieve-kept-volumes", command);
+        }
         self.static_disk = Some((name.clone(), create_static_volume(self.stage(), "acme", &name)));
     }
 
