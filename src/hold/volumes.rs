@@ -47,11 +47,15 @@ pub async fn release_bound(ctx: &Context, claim: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Describes a terminating PVC, with the command that keeps it.
-pub fn describe_terminating(claim: &str, volume: &str, site_id: &str) -> String {
+/// Describes terminating PVCs, each with its volume. One command keeps them all, because stopping a workload for
+/// one of them would let its others disappear.
+pub fn describe_terminating(all: &[(&str, &str)], site_id: &str) -> String {
+    let describe = |(claim, volume): &(&str, &str)| format!("{claim} (volume {volume})");
+    let flags: String = all.iter().map(|(claim, _)| format!(" --claim {claim}")).collect();
     format!(
-        "PVC {claim} is being deleted, so its Pods cannot start again. Its volume {volume} is retained. \
-         To recreate the PVC with that volume, run: {} --claim {claim} --from=volume",
+        "PVC {} is being deleted, so its Pods cannot start again. Each volume is retained. To recreate \
+         each PVC with its volume, run: {}{flags} --from=volume",
+        all.iter().map(describe).collect::<Vec<_>>().join(", "),
         site_command("rollback", site_id)
     )
 }

@@ -181,7 +181,9 @@ pub async fn cancel(session: &Session, args: &CancelArgs) -> Result<Exit> {
             );
             return Ok(Exit::Unsuccessful);
         }
-        say!("restore/{name} will stop before the next object. Restored objects are kept.");
+        say!(
+            "restore/{name} will stop. Restored objects are kept, and an unfinished rollback is reverted."
+        );
         return Ok(Exit::Success);
     }
     let name = &kinds::name::<DeletionRequest>(&args.name)?;

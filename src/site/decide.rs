@@ -91,9 +91,11 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         });
         let missing = protection::missing_data(&facts.site, &status);
         problems.extend(missing.map(|message| Problem { reason: Reason::DiskMissing, message }));
-        for it in facts.terminating.iter().filter(|it| is_stuck(it, now)) {
-            effects.extend(it.retain.clone().map(Effect::RetainVolume));
-            let message = describe_terminating(&it.claim, &it.volume, &facts.site.spec.id);
+        let stuck = || facts.terminating.iter().filter(|it| is_stuck(it, now));
+        effects.extend(stuck().filter_map(|it| it.retain.clone().map(Effect::RetainVolume)));
+        let claims: Vec<_> = stuck().map(|it| (&*it.claim, &*it.volume)).collect();
+        if !claims.is_empty() {
+            let message = describe_terminating(&claims, &facts.site.spec.id);
             problems.push(Problem { reason: Reason::ClaimTerminating, message });
         }
         problems.extend(missing_policy(facts));

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use kube::ResourceExt;
+use serde_json::Value;
 
 use super::facts::{Effect, Facts, Staged, awaits_fill_in_place, original};
 use super::plan::{check_site, check_volume, plan};
@@ -301,11 +302,15 @@ impl Decider<'_> {
         let volumes =
             bound.filter_map(|claim| facts.volume_of(claim)).filter(|it| release(it).is_some());
         // Kubernetes would delete a volume that is still `Released` as soon as it has its policy back.
-        let (unbound, volumes): (Vec<_>, Vec<_>) =
+        let (released, volumes): (Vec<_>, Vec<_>) =
             volumes.partition(|it| it["status"]["phase"] == "Released");
+        // The backup that follows would skip a PVC that is still `Pending`.
+        let is_binding =
+            |it: &Value| it["spec"]["volumeName"].is_string() && it["status"]["phase"] == "Pending";
+        let is_unbound = !released.is_empty() || facts.claims.values().any(is_binding);
         let edits = workloads.map(|(edit, _)| edit).chain(volumes.into_iter().filter_map(release));
         let mut effects: Vec<Effect> = edits.map(Effect::Edit).collect();
-        if effects.is_empty() && !unbound.is_empty() && self.stop_cause().is_none() {
+        if effects.is_empty() && is_unbound && self.stop_cause().is_none() {
             return self.running(
                 Some(plan.clone()),
                 Reason::RollingBack,

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kube::Api;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
 use serde_json::Value;
 
 use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original};
@@ -65,6 +67,7 @@ pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Fa
             None => None,
         },
         owned: vec![],
+        terminating: vec![],
         claims: BTreeMap::new(),
         volumes: BTreeMap::new(),
         data: BTreeMap::new(),
@@ -75,6 +78,15 @@ pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Fa
     };
     if let Some(site) = facts.site.as_ref().filter(|_| started.is_none()) {
         facts.owned = owned_namespaces(client, site).await?;
+        for namespace in namespaces.iter().filter(|it| facts.owned.contains(it)) {
+            let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace);
+            let all = api
+                .list(&ListParams::default())
+                .await
+                .during(format!("list PVCs in {namespace}"))?;
+            let deleted = all.iter().filter(|it| it.metadata.deletion_timestamp.is_some());
+            facts.terminating.extend(deleted.map(|it| format!("{namespace}/{}", it.name_any())));
+        }
     }
     for (claim, volumes) in wanted {
         let (namespace, name) = split_claim(&claim);

@@ -160,6 +160,12 @@ impl World {
             claims: self.claims.clone(),
             volumes: self.volumes.clone(),
             owned: vec!["acme".to_owned()],
+            terminating: self
+                .claims
+                .iter()
+                .filter(|(_, it)| it["metadata"]["deletionTimestamp"].is_string())
+                .map(|(name, _)| name.clone())
+                .collect(),
             workloads: vec![Workload {
                 held,
                 claims: vec![],
@@ -307,7 +313,15 @@ fn refuses_what_it_cannot_do_safely() {
         let claims = json!({"claims": [{"claim": CLAIMS[0], "volume": "old"}]});
         world.restore.spec.rollback = serde_json::from_value(claims).unwrap();
     }
-    let rows: [(Change, &str); 9] = [
+    let rows: [(Change, &str); 10] = [
+        (
+            |it| {
+                it.claims.get_mut(CLAIMS[1]).unwrap()["metadata"]["deletionTimestamp"] = json!("t");
+                it.restore.spec.rollback =
+                    serde_json::from_value(json!({"claims": [{"claim": CLAIMS[0]}]})).unwrap();
+            },
+            "--claim acme/data-db-0 --claim acme/wal-db-0",
+        ),
         (|it| it.pod.as_mut().unwrap().controller = None, "Pod db-0"),
         (|it| it.set["status"] = json!({"replicas": 1, "updatedReplicas": 0}), "rollout"),
         (|it| it.site["spec"]["id"] = json!("other"), "does not exist"),

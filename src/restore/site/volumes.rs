@@ -86,7 +86,7 @@ pub async fn terminating(
         apply_edit(provider.ctx, &edit).await?;
     }
     let name = volume["metadata"]["name"].as_str().unwrap_or_default();
-    Ok(Some(held::describe_terminating(&key.claim_name(), name, provider.site_id)))
+    Ok(Some(held::describe_terminating(&[(&key.claim_name(), name)], provider.site_id)))
 }
 
 /// Checks a live PVC against the plan. Returns `None` if it has its original volume, and a notice if the

@@ -284,8 +284,9 @@ pub fn other_data_advice(facts: &Facts) -> String {
     });
     let is_retained =
         facts.volume.as_ref().is_some_and(|it| it.released.is_some() && it.is_retained);
-    let retained = is_retained
-        .then(|| format!("{old} still exists; to bind it again, run `{rollback} --from=volume`"));
+    let retained = is_retained.then(|| {
+        format!("the volume {old} still exists; to bind it again, run `{rollback} --from=volume`")
+    });
     let (namespace, name) = split_claim(claim);
     let rest = format!(
         "if the PVC has the right data, run `kubectl annotate pvc {name} -n {namespace} {}={old} --overwrite` and \

@@ -181,6 +181,53 @@ async fn a_controller_gets_a_newer_volume_only_after_it_is_saved() {
     assert_eq!(in_files(&stage, "acme", "cat /files/text"), "survivor");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn one_command_keeps_the_terminating_pvcs_of_all_replicas() {
+    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let (admin, restorer) = (&stage.admin, &stage.restorer);
+    stage.create_site("acme", &json!({}));
+    admin.set_up(REPLICAS);
+    let scale = |replicas: u32| {
+        admin.kubectl(&format!("scale sts db -n acme --replicas={replicas}")).expect_ok();
+        admin.wait_until("sts db -n acme", "ready", |live| {
+            live["status"]["readyReplicas"] == replicas
+        });
+    };
+    scale(1);
+    stage.back_up("acme", "one-replica");
+    scale(2);
+    let volumes = || ["data-db-0", "data-db-1"].map(|claim| stage.volume_of("acme", claim));
+    let before = volumes();
+    admin.kubectl("delete pvc --all -n acme --wait=false").expect_ok();
+    let site = admin.wait_until("site acme", "both PVCs", |live| {
+        condition(live, "Ready").matches("--claim").count() == 2
+    });
+    let one = "rollback site-acme --claim acme/data-db-0 --from=volume --yes";
+    restorer.expect_line(one, 3, &["acme/data-db-1 is being deleted"]);
+    let advice = condition(&site, "Ready");
+    let (_, advice) = advice.split_once("kubectl reprieve ").expect("a command");
+    restorer.expect_line(&format!("{advice} --yes"), 0, &["RolledBack"]);
+    assert_eq!(volumes(), before);
+    assert!(before.iter().all(|(_, handle)| stage.stored("volumes").contains(handle)));
+}
+
+const REPLICAS: &str = "
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db, namespace: acme}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: db, image: 'postgres:sandbox', command: [sleep, '1000000'], volumeMounts: [{name: data, mountPath: /data}]}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {storageClassName: standard, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+";
+
 const DATABASE_CRD: &str = "
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
