@@ -58,9 +58,7 @@ pub async fn list(
     first = whole.unwrap_or(first);
     for (at, entry) in all.iter().enumerate().skip(first).rev() {
         tally.backups.push(ReportedBackup {
-            loss: remark(entry).or_else(|| {
-                loss(all[..at].iter().rfind(|it| it.safety != Some(Safety::Volumes))?, entry)
-            }),
+            loss: describe(&all[..at], entry),
             keep_until_time: entry
                 .keep_until_time
                 .max(extra.keep_until.get(&entry.location).copied()),
@@ -111,6 +109,14 @@ fn loss(before: &CatalogueEntry, after: &CatalogueEntry) -> Option<String> {
     }
     parts.extend(old.lost_in(new).into_iter().map(|(count, kind)| format!("{count} {kind}")));
     (!parts.is_empty()).then(|| listed(&parts, 3))
+}
+
+/// Says what a backup lacks of the `earlier` ones, and whether it is a special one.
+fn describe(earlier: &[CatalogueEntry], entry: &CatalogueEntry) -> Option<String> {
+    let is_whole = |it: &&CatalogueEntry| it.safety != Some(Safety::Volumes);
+    let before = earlier.iter().rfind(is_whole).filter(|_| is_whole(&entry));
+    let parts = before.and_then(|before| loss(before, entry)).into_iter().chain(remark(entry));
+    parts.reduce(|loss, remark| format!("{loss} {remark}"))
 }
 
 /// Describes a backup that is not a complete one of a healthy Site.
