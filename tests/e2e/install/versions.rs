@@ -87,6 +87,8 @@ async fn a_site_moves_from_the_oldest_kubernetes_to_the_newest_and_back() {
             _ => start_oldest().await,
         };
         copy_dir(&old.store_dir(), &new.store_dir());
+        // Otherwise the new cluster would wait two minutes before it takes over the store.
+        std::fs::remove_dir_all(new.store_dir().join("owner")).expect("remove the claims");
         old.stop().expect("the old cluster stops");
         operator = start(&new).await;
         let admin = User::admin(&new);
