@@ -192,7 +192,8 @@ async fn prepare_deletion(ctx: &Context, claim: &Value, live: &Value) -> Result<
     } else {
         Volumes::list(&ctx.client).await?
     };
-    let (is_provisioned, shared_with) = (is_new_for(live, claim), all.sharing(volume).next());
+    let (is_provisioned, shared_with) =
+        (is_new_for(live, claim) && is_provisioned_for(live, uid), all.sharing(volume).next());
     match why_kept(&deletable::Facts { volume, is_provisioned, was_empty, shared_with }) {
         Some(why) => keep(ctx, live, &why).await,
         None => let_provisioner_delete(ctx, live).await,

@@ -25,7 +25,9 @@ pub fn is_unique(volume: &Volume) -> bool {
 /// deletes it with any of them.
 pub fn why_kept(facts: &Facts<'_>) -> Option<String> {
     match facts {
-        Facts { is_provisioned: false, .. } => Some("it existed before the mover".to_owned()),
+        Facts { is_provisioned: false, .. } => {
+            Some("it may have existed before the mover".to_owned())
+        }
         Facts { shared_with: Some(other), .. } => {
             Some(format!("it shares its storage with PersistentVolume {other}"))
         }
