@@ -12,7 +12,8 @@ use super::job::failure;
 use super::objects::outcome::is_transient;
 use super::site::context::RestoreContext;
 use super::source::Facts;
-use super::source::single::{self, Source, Unavailable};
+use super::source::selection::SourceError;
+use super::source::single::{self, Source};
 use super::volume::decide::predict;
 use super::volume::facts::{self as volume, Operation, Stop, Wanted};
 use crate::cluster::client::request;
@@ -80,8 +81,8 @@ pub async fn preview(
 
 async fn source(context: &RestoreContext, facts: &Facts) -> Result<Source, Stop> {
     single::read(&context.store, facts).await.map_err(|error| match error {
-        Unavailable::ForNow(why) => Stop::Wait(Reason::StoreUnavailable, why),
-        Unavailable::Refused(why) => refuse(why),
+        SourceError::Waiting(_, why) => Stop::Wait(Reason::StoreUnavailable, why),
+        SourceError::Refused(_, why) => refuse(why),
     })
 }
 

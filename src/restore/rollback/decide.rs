@@ -22,7 +22,7 @@ use crate::kinds::{
     RollbackStatus, RollbackVolume, SiteCounts, Time, names,
 };
 use crate::restore::decide::set_final_conditions;
-use crate::restore::source::single::Unavailable;
+use crate::restore::source::selection::SourceError;
 use crate::restore::volume::claim::Binding;
 
 /// The longest time in one stage, except for `Reverting`.
@@ -99,11 +99,11 @@ impl Decider<'_> {
         let Self { facts, now } = *self;
         let planned = match (self.stop_cause(), &facts.source) {
             (None, Some(Ok(source))) => plan(facts, source, now),
-            (None, Some(Err(Unavailable::ForNow(why)))) => {
+            (None, Some(Err(SourceError::Waiting(_, why)))) => {
                 let waiting = self.running(facts.plan().cloned(), Reason::StoreUnavailable, why);
                 return Decision { requeue: PLAN_INTERVAL / 3, ..waiting };
             }
-            (None, Some(Err(Unavailable::Refused(why)))) => Err(why.clone()),
+            (None, Some(Err(SourceError::Refused(_, why)))) => Err(why.clone()),
             (cause, _) => Err(cause.unwrap_or_default()),
         };
         let planned = match planned {

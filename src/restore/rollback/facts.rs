@@ -12,7 +12,8 @@ use crate::cluster::objects::hold_record::ROLLBACK_HOLDER;
 use crate::hold::workload::{Edit, HeldObject};
 use crate::kinds::{Reason, RollbackVolume};
 use crate::kinds::{Restore, RollbackStatus, Site};
-use crate::restore::source::single::{Source, Unavailable};
+use crate::restore::source::selection::SourceError;
+use crate::restore::source::single::Source;
 use crate::restore::volume::{self, claim::Provided};
 use crate::snapshots::objects::Owner;
 
@@ -20,7 +21,7 @@ use crate::snapshots::objects::Owner;
 pub struct Facts {
     pub restore: Restore,
     /// Read only until the rollback is confirmed.
-    pub source: Option<Result<Source, Unavailable>>,
+    pub source: Option<Result<Source, SourceError>>,
     pub site: Option<Site>,
     /// The namespaces that the Site owns. Read only for planning.
     pub owned: Vec<String>,

@@ -10,11 +10,11 @@ use serde_json::Value;
 
 use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original};
 use super::plan::{manifest_of, requested, with_mapped_class};
-use crate::cluster::client::request;
 use crate::cluster::objects::disks::users::{ClaimUsers, claims_in};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::readiness::readiness;
+use crate::cluster::objects::untyped;
 use crate::cluster::owned_namespaces;
 use crate::cluster::{During, Error, Result};
 use crate::hold::read::list_workloads;
@@ -22,7 +22,8 @@ use crate::hold::workload::HeldObject;
 use crate::kinds::{DataSource, RollbackStage, RollbackStatus, RollbackVolume, Site};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
-use crate::restore::source::single::{self, Source, Unavailable};
+use crate::restore::source::selection::SourceError;
+use crate::restore::source::single::{self, Source};
 use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
 
@@ -90,9 +91,7 @@ pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Fa
     }
     for (claim, volumes) in wanted {
         let (namespace, name) = split_claim(&claim);
-        let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
-        let live: Option<Value> =
-            request::get(client, &path).await.during(format!("read PVC {claim}"))?;
+        let live = untyped::get(client, "PersistentVolumeClaim", Some(namespace), name).await?;
         let current =
             live.as_ref().and_then(|it| it["spec"]["volumeName"].as_str()).map(str::to_owned);
         if started.as_ref().is_some_and(|plan| plan.stage == RollbackStage::Starting) {
@@ -100,10 +99,7 @@ pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Fa
             facts.warnings.extend(warning.map(|why| format!("PVC {claim}: {why}")));
         }
         for name in volumes.into_iter().flatten().chain(current).collect::<BTreeSet<_>>() {
-            let path = format!("/api/v1/persistentvolumes/{name}");
-            let live = request::get(client, &path)
-                .await
-                .during(format!("read PersistentVolume {name}"))?;
+            let live = untyped::get(client, "PersistentVolume", None, &name).await?;
             facts.volumes.extend(live.map(|live| (name, live)));
         }
         facts.claims.extend(live.map(|live| (claim, live)));
@@ -112,8 +108,8 @@ pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Fa
         (Some(plan), _) => facts.staged = stage(context, &facts, plan).await?,
         (None, Some(Ok(source))) => match read_data(context, &facts, &source).await {
             Ok(data) => facts.data = data,
-            Err(Stop::Wait(_, why) | Stop::Failed(_, why)) => {
-                facts.source = Some(Err(Unavailable::ForNow(why)))
+            Err(Stop::Wait(reason, why) | Stop::Failed(reason, why)) => {
+                facts.source = Some(Err(SourceError::Waiting(reason, why)))
             }
         },
         (None, _) => {}

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
-use crate::cluster::client::request;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::untyped;
 use crate::cluster::{is_not_found, patch_site_status};
 use crate::hold::volumes as held;
 use crate::hold::write::apply_edit;
@@ -144,9 +144,8 @@ impl RestoreContext {
 
     pub(super) async fn read_claim(&self, claim: &str) -> Result<Option<Value>, Interrupted> {
         let ObjectKey { namespace, name, .. } = claim_key(claim);
-        let namespace = namespace.unwrap_or_default();
-        let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
-        Ok(request::get(&self.cluster.client, &path).await?)
+        Ok(untyped::get(&self.cluster.client, "PersistentVolumeClaim", namespace.as_deref(), &name)
+            .await?)
     }
 
     /// Reads where the data of each PVC in the plan comes from. A PVC that does not exist counts as

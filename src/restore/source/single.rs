@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::selection::SourceError;
-use super::{Facts, scope};
+use super::selection::{SourceError, store_error};
+use super::{Facts, nothing_to_restore, scope};
 use crate::restore::job::SitePhase;
-use crate::store::{CatalogueEntry, Store, StoreError};
+use crate::store::{CatalogueEntry, Store};
 
 #[derive(Clone, Debug)]
 pub struct Source {
@@ -14,34 +14,18 @@ pub struct Source {
     pub volumes: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug)]
-pub enum Unavailable {
-    ForNow(String),
-    Refused(String),
-}
-
-fn unavailable(error: StoreError) -> Unavailable {
-    match error.is_transient() {
-        true => Unavailable::ForNow(error.to_string()),
-        false => Unavailable::Refused(error.to_string()),
-    }
-}
-
-pub async fn read(store: &Store, from: &Facts) -> Result<Source, Unavailable> {
-    let scope = scope(from).map_err(|error| match error {
-        SourceError::Refused(_, why) => Unavailable::Refused(why),
-        SourceError::Waiting(_, why) => Unavailable::ForNow(why),
-    })?;
+pub async fn read(store: &Store, from: &Facts) -> Result<Source, SourceError> {
+    let scope = scope(from)?;
     let Some(job) = scope.jobs.first() else {
         let failure = scope.failed.iter().find_map(|report| match &report.phase {
             SitePhase::Failed(failures) => failures.first(),
             _ => None,
         });
-        return Err(Unavailable::Refused(failure.map(|it| it.message.clone()).unwrap_or_default()));
+        return Err(nothing_to_restore(failure.map(|it| it.message.clone()).unwrap_or_default()));
     };
-    let entry = store.entry_of(&job.backup.location).await.map_err(unavailable)?;
+    let entry = store.entry_of(&job.backup.location).await.map_err(|error| store_error(&error))?;
     let entry = entry
-        .ok_or_else(|| Unavailable::Refused(format!("backup {} has expired", job.backup.name)))?;
+        .ok_or_else(|| nothing_to_restore(format!("backup {} has expired", job.backup.name)))?;
     let volumes = entry.summary.as_ref().map(|summary| summary.volumes.clone()).unwrap_or_default();
     Ok(Source { entry, volumes })
 }
