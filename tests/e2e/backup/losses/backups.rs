@@ -275,7 +275,8 @@ fn reports_objects_that_are_not_recreated(fixture: &Fixture) {
     );
     let restore = fixture.restore("no-controller", "site site-orphan", 3);
     expect_entry(&restore, "failures", "NotRecreated", &["orders-0"]);
-    expect_entry(&restore, "notices", "NotRecreated", &["ReplicaSet"]);
+    // The Deployment's controller recreates only the current revision, so the other comes from the archive.
+    assert!(fixture.get("replicasets -n orphan")["items"][1].is_object(), "{restore}");
 }
 
 async fn recovers_from_a_stale_annotation_and_a_new_key(fixture: &mut Fixture) {

@@ -41,7 +41,9 @@ impl Scenario {
 
     /// Deletes the database and its PVC. Waits until the volume is deleted, unless it is retained.
     fn delete_database(&self) {
-        self.fixture.kubectl("delete sts/db pvc/data-db-0 -n acme --timeout=60s");
+        // The operator retains the volume of a PVC that is deleted while its Pod runs.
+        self.fixture.kubectl("delete sts/db -n acme --cascade=foreground --timeout=60s");
+        self.fixture.kubectl("delete pvc/data-db-0 -n acme --timeout=60s");
         self.fixture.cluster.admin.wait_until("pv", "the unretained volume to be deleted", |all| {
             let awaits_deletion = |it: &Value| {
                 it["spec"]["claimRef"]["name"] == "data-db-0"
