@@ -287,12 +287,12 @@ fn original(facts: &Facts) -> Option<Candidate> {
     let Some(volume) = &facts.volume else {
         return unusable(format!("its volume {name} no longer exists"));
     };
-    if let Some(why) = foreign(volume, &wanted.target, &facts.site_id, wanted.was_bound) {
-        return unusable(why);
-    }
     let current = facts.live.as_ref().filter(|live| Some(&live.uid) == volume.claim_uid.as_ref());
     if current.is_some_and(|live| !live.is_deleting) {
         return unusable(format!("it already has the volume {name}"));
+    }
+    if let Some(why) = foreign(volume, &wanted.target, &facts.site_id, wanted.was_bound) {
+        return unusable(why);
     }
     let is_replaced = volume.is_replaced;
     let is_other = !is_same_storage(facts, volume);
