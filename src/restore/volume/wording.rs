@@ -116,7 +116,13 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         Source::Reattach => {
             let what =
                 facts.recorded.as_ref().map(|it| storage_of(&it.manifest)).unwrap_or_default();
-            (ClaimSource::Reattached, own, format!("the PVC gets {what} again{newer}"))
+            let advice = match backup.copy {
+                Some(_) => {
+                    "; a restore cannot see whether that disk still exists, so use --from=store if it is lost"
+                }
+                None => "",
+            };
+            (ClaimSource::Reattached, own, format!("the PVC gets {what} again{newer}{advice}"))
         }
         Source::Reserved(name) => {
             let gets = format!("the PVC gets the volume {name}, which was reserved for it");
