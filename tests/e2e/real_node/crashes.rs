@@ -129,7 +129,13 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
     assert_eq!(in_files(&stage, "acme", "cat /files/text"), "first");
     let kept_file = stage.disks().join("volumes").join(&kept.1).join("data/text");
     assert_eq!(std::fs::read_to_string(kept_file).expect("the kept volume"), "second\n");
-    stage.expect_only_snapshots(&handles(&first));
+    let operator = start().await;
+    let safety =
+        stage.admin.wait_until("backups -l reprieve.dev/safety-backup=true", "its end", |list| {
+            has_ended(&list["items"][0])
+        });
+    stage.expect_only_snapshots(&(&handles(&first) | &handles(&safety["items"][0])));
+    drop(operator);
 
     step("a restore of a lost namespace");
     stage.lose_namespaces(&["acme"]);
@@ -150,7 +156,8 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
     let second = stage.back_up("acme", "second");
     let housekeeper = Housekeeper::new(&stage.sandbox).await;
     housekeeper.run_after_days(0).await;
-    stage.expect_only_snapshots(&(&handles(&first) | &handles(&second)));
+    let earlier = &handles(&first) | &handles(&safety["items"][0]);
+    stage.expect_only_snapshots(&(&earlier | &handles(&second)));
     let pin = |change: &str| {
         let content = first["status"]["snapshots"][0]["content"].as_str().expect("a content");
         stage
