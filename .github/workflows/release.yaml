@@ -70,12 +70,17 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           path: bin
+      # Without Go, `reprieve image` only warns and leaves restic out.
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tools/go.mod
+          cache: false
       - uses: sigstore/cosign-installer@v4.0.0
       - name: Package the image, chart, plugin and SBOMs
         run: |
           mkdir dist layout
           install bin/linux-amd64/reprieve reprieve
-          ./reprieve image bin/linux-*/reprieve > dist/reprieve-image.tar
+          ./reprieve image --with-restic bin/linux-*/reprieve > dist/reprieve-image.tar
           ./reprieve krew --out dist bin/*/kubectl-reprieve \
             --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
           helm package charts/reprieve --destination dist

@@ -179,8 +179,8 @@ pub struct RestoreSpec {
     )]
     pub include_purged: bool,
     /// Restores a Site even if the data of a PVC is lost. A damaged copy gives all of its intact
-    /// files, a PVC without any source is created empty, and a PVC that has another volume is left
-    /// unchanged. Defaults to false, in which case the Site fails
+    /// files, a PVC with no source that `data.from` allows is created empty, and a PVC that has
+    /// another volume is left unchanged. Defaults to false, in which case the Site fails
     /// and its workloads are not created.
     #[serde(
         default,
