@@ -40,7 +40,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 48] = [
+const PURE: [&str; 52] = [
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
@@ -50,9 +50,10 @@ const PURE: [&str; 48] = [
     "cli/history/rows",
     "cluster/client/limit_algorithm",
     "cluster/objects/defaults",
+    "cluster/objects/disks/class",
     "cluster/objects/disks/data",
     "cluster/objects/disks/volume",
-    "data/deletable",
+    "cluster/objects/holder",
     "data/gateway/request",
     "data/queue",
     "data/ticket",
@@ -63,6 +64,8 @@ const PURE: [&str; 48] = [
     "drill/outcome",
     "drill/run",
     "drill/timing",
+    "hold/gate",
+    "hold/provenance",
     "hold/workload",
     "hooks/dump",
     "kubectl/ids/file",
@@ -78,6 +81,7 @@ const PURE: [&str; 48] = [
     "restore/objects/diff",
     "restore/rollback/plan",
     "restore/rollback/replace",
+    "restore/rollback/rivals",
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",
@@ -408,6 +412,16 @@ fn the_guard_and_the_api_do_no_io() {
     assert_eq!(violations, [""; 0]);
 }
 
+const DELETES: [&str; 7] = [
+    ".delete(",
+    "delete_collection(",
+    "delete_if_unchanged(",
+    "orphan_if_unchanged(",
+    "Request::delete",
+    "untyped::delete(",
+    "Method::DELETE",
+];
+
 /// Only `deletion/act.rs` deletes tenants' objects, apart from the PVCs that a rollback replaces. The
 /// other files here delete Reprieve's own.
 #[test]
@@ -415,16 +429,7 @@ fn only_known_files_delete_objects() {
     let mut deleters = vec![];
     for source in sources().iter().filter(|s| !is_test(s) && s.component != "sandbox") {
         let code = source.code.join("\n");
-        let deletes = [
-            ".delete(",
-            "delete_collection(",
-            "delete_if_unchanged(",
-            "orphan_if_unchanged(",
-            "Request::delete",
-            "untyped::delete(",
-            "Method::DELETE",
-        ];
-        if deletes.iter().any(|word| code.contains(word)) {
+        if DELETES.iter().any(|word| code.contains(word)) {
             let path = source.path.strip_prefix(src()).unwrap();
             deleters.push(path.to_str().unwrap().to_owned());
         }
@@ -442,6 +447,7 @@ fn only_known_files_delete_objects() {
         "cluster/objects/untyped.rs",
         "cluster/runtime/guard.rs",
         "data/cleanup.rs",
+        "data/disposal.rs",
         "data/gateway/mod.rs",
         "deletion/act.rs",
         "deletion/unmanage.rs",
@@ -454,6 +460,70 @@ fn only_known_files_delete_objects() {
         "snapshots/cleanup.rs",
     ];
     assert_eq!(deleters, expected);
+}
+
+/// Returns the product's files that have a statement which `matches`. Statements keep their string literals, and have
+/// neither comments nor spaces.
+fn files_with(matches: impl Fn(&str) -> bool) -> Vec<String> {
+    let has_match = |source: &&Source| {
+        let lines = source.text.lines().take(source.code.len()).map(str::trim);
+        let code: String = lines.filter(|line| !line.starts_with("//")).collect();
+        code.replace(' ', "").split(';').any(&matches)
+    };
+    let product = sources().iter().filter(|s| !is_test(s) && s.component != "sandbox");
+    product.filter(has_match).map(|source| source.module.join("/")).collect()
+}
+
+/// A `VolumeToken` contains the change to a volume, so no other file may build such a change.
+#[test]
+fn only_the_gate_gives_up_a_volume() {
+    let any = |words: &[&str]| files_with(|code| words.iter().any(|word| code.contains(word)));
+    let sets_policy = |code: &str| {
+        let writes =
+            ["ReclaimPolicy\":", "ReclaimPolicy\"]=", "volume_reclaim_policy", "reclaim_field()]="];
+        // `=` continues a comparison, and `spec[` copies the field into a summary.
+        let harmless = ["RETAIN", "json!(RETAIN)", "=", "spec["];
+        let mut values = writes.iter().flat_map(|write| code.split(write).skip(1));
+        values.any(|value| !harmless.iter().any(|start| value.starts_with(start)))
+    };
+    assert_eq!(files_with(sets_policy), ["hold/gate"]);
+    assert_eq!(any(&["VolumeToken{"]), ["hold/gate"]);
+
+    // `hold/workload` reverts workloads, and `external/object` custom resources. `hold_record` writes nothing.
+    let removals = [
+        "holders.retain(",
+        "holders.clear(",
+        "holders.remove(",
+        "holders.pop(",
+        "record.holders=",
+        "Edit::new(",
+    ];
+    let (mut removers, with_records) = (any(&removals), any(&["OriginalState", "original_state"]));
+    removers.retain(|it| with_records.contains(it));
+    assert_eq!(removers, ["deletion/facts/external/object", "hold/gate", "hold/workload"]);
+    assert_eq!(
+        any(&[".without(record", "LABEL_KEPT):null", "LABEL_KEPT]=Value::Null"]),
+        ["hold/gate", "hold/workload"]
+    );
+    assert_eq!(any(&["ANNOTATION_FORMER):null", "ANNOTATION_FORMER]="]), ["hold/workload"]);
+    let reverts = files_with(|code| code.contains(".revert(") && !code.contains(".await"));
+    assert_eq!(
+        reverts,
+        ["cluster/objects/hold_record", "deletion/facts/external/object", "hold/workload"]
+    );
+
+    // `data/cleanup` passes its PVCs to `data/disposal`, and a drill asks it before it deletes a namespace.
+    let mut deleters = any(&DELETES);
+    let with_claims = any(&["PersistentVolumeClaim", "persistentvolumeclaims"]);
+    deleters.retain(|it| with_claims.contains(it) && it != "deletion/act");
+    // This file only reads PVCs, to see whether one still waits for a snapshot.
+    deleters.retain(|it| it != "snapshots/cleanup");
+    assert_eq!(deleters, ["data/cleanup", "data/disposal", "restore/rollback/act"]);
+    assert_eq!(any(&["token.target()"]), ["data/disposal", "restore/rollback/act"]);
+    assert_eq!(
+        any(&["disposal::delete_claim(", "disposal::prepare_namespace("]),
+        ["data/cleanup", "drill/act"]
+    );
 }
 
 /// A renamed file must not drop out of these checks unnoticed.

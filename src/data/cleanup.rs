@@ -1,39 +1,29 @@
 //! Deletes the Jobs, Secrets, PVCs, volumes and snapshots of movers.
 //!
-//! It must never delete a tenant's volume. It sets the reclaim policy `Delete` only on a volume that was
-//! provisioned for a mover's PVC and that has no files of anyone else. It deletes only the PersistentVolume object of
-//! an alias, which leaves the storage alone.
+//! [`disposal`] decides what happens to the volume of a PVC. Of an alias, only the PersistentVolume object is deleted,
+//! which leaves the storage alone.
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use kube::Api;
-use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use super::deletable::{self, is_unique, why_kept};
-use super::job::PREFIX;
-use super::movers::{Movers, list, live_movers};
-use super::volumes::{
-    self, FILLED_BY, FILLED_FOR, claim_and_volume, claim_of, is_alias, is_new_for,
-    is_provisioned_for,
-};
-use crate::cluster::objects::disks::index::Volumes;
+use super::movers::{Movers, list};
+use super::volumes::is_alias;
+use super::{disposal, handover};
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
-use crate::cluster::objects::disks::snapshots::SNAPSHOT;
-use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
-use crate::cluster::{Context, During, EventRecord, Result, Shutdown};
-use crate::hold::volumes::bound_to;
-use crate::kinds::names::{ANNOTATION_KEEP_DISK, DATA_NAMESPACE, LABEL_MOVER};
-use crate::kinds::{ClaimResult, Reason};
-use crate::snapshots::objects::{OWNER, Owner};
+use crate::cluster::{Context, Result, Shutdown};
+use crate::kinds::names::LABEL_MOVER;
+use crate::snapshots::objects::Owner;
 use crate::snapshots::{self, cleanup::is_running};
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// Every this many rounds, all PersistentVolumes are listed.
 const ROUNDS_PER_FULL_SCAN: u32 = 20;
+/// The end of an operation tries this often while Kubernetes binds or releases a volume.
+const ATTEMPTS: u32 = 12;
+const RETRY: Duration = Duration::from_millis(500);
 
 /// Creates the gateway's key, and cleans up what a crash or a deleted Restore has left.
 pub async fn run(movers: Option<Movers>, down: Shutdown) {
@@ -74,15 +64,13 @@ async fn collect(ctx: &Context, is_full_scan: bool) -> Result<()> {
     let mut result = Ok(());
     for owner in owners {
         if !is_running(ctx, owner.clone()).await? {
-            result = result.and(remove_all(ctx, &owner).await);
+            result = result.and(remove_all(ctx, &owner).await.map(drop));
         }
     }
     // A provisioner may finish a volume after its PVC was deleted.
     if is_full_scan {
         for volume in list(ctx, "v1", "PersistentVolume", "").await? {
-            if volume["status"]["phase"] == "Released" {
-                result = result.and(delete_late_volume(ctx, &volume).await);
-            }
+            result = result.and(disposal::discard_if_late(ctx, &volume).await);
         }
     }
     result
@@ -91,17 +79,27 @@ async fn collect(ctx: &Context, is_full_scan: bool) -> Result<()> {
 /// Cleans up after a Backup or Restore that has ended. A failure is only logged, because [`run`] tries
 /// again.
 pub async fn after(ctx: &Context, owner: &Owner) {
-    if let Err(error) = remove_all(ctx, owner).await {
-        tracing::info!(owner = owner.name, "cannot clean up after movers yet: {error}");
+    for _ in 0..ATTEMPTS {
+        match remove_all(ctx, owner).await {
+            Ok(true) => return,
+            Err(error) if !error.is_conflict() => {
+                return tracing::info!(
+                    owner = owner.name,
+                    "cannot clean up after movers yet: {error}"
+                );
+            }
+            _ => tokio::time::sleep(RETRY).await,
+        }
     }
 }
 
-async fn remove_all(ctx: &Context, owner: &Owner) -> Result<()> {
-    let mut result = Ok(());
+/// Returns whether everything is done.
+async fn remove_all(ctx: &Context, owner: &Owner) -> Result<bool> {
+    let (mut result, mut is_done) = (Ok(()), true);
     for object in objects(ctx, &format!("{LABEL_MOVER}={}", owner.uid)).await? {
-        result = result.and(remove(ctx, &object).await);
+        result = result.and(remove(ctx, &object).await.map(|done| is_done &= done));
     }
-    result.and(snapshots::cleanup::after(ctx, owner).await)
+    result.and(snapshots::cleanup::after(ctx, owner).await).map(|()| is_done)
 }
 
 /// Deletes the Job and the Secret of one transfer, and its PVC if `with_claim` is set.
@@ -125,138 +123,21 @@ pub async fn release(
     Ok(())
 }
 
-async fn remove(ctx: &Context, object: &Value) -> Result<()> {
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+/// Returns false if the object needs another call.
+async fn remove(ctx: &Context, object: &Value) -> Result<bool> {
+    let client = &ctx.client;
     match object["kind"].as_str() {
-        _ if !object["metadata"]["deletionTimestamp"].is_null() => return Ok(()),
-        Some("PersistentVolume") if !is_alias(object) => return settle(ctx, object).await,
+        _ if !object["metadata"]["deletionTimestamp"].is_null() => {}
+        Some("PersistentVolume") if !is_alias(object) => {
+            return handover::settle(ctx, object).await;
+        }
         Some("PersistentVolume") if object["spec"]["persistentVolumeReclaimPolicy"] != RETAIN => {
             let patch = json!({ "spec": { "persistentVolumeReclaimPolicy": RETAIN } });
-            return untyped::delete(
-                &ctx.client,
-                &untyped::patch(&ctx.client, object, patch).await?,
-            )
-            .await;
+            untyped::delete(client, &untyped::patch(client, object, patch).await?).await?;
         }
-        Some("PersistentVolume") => return untyped::delete(&ctx.client, object).await,
-        Some("PersistentVolumeClaim") => {
-            if let (_, Some(volume)) = claim_and_volume(ctx, &claim_of(name)).await? {
-                prepare_deletion(ctx, object, &volume).await?;
-            }
-        }
-        _ => {}
+        Some("PersistentVolume") => untyped::delete(client, object).await?,
+        Some("PersistentVolumeClaim") => disposal::delete_claim(ctx, object).await?,
+        _ => untyped::delete(client, &untyped::in_any_version(object)).await?,
     }
-    untyped::delete(&ctx.client, &untyped::in_any_version(object)).await
-}
-
-/// Sets the reclaim policy `Delete` on the volumes that a drill has provisioned from snapshots in this scratch
-/// namespace. Their class may say `Retain`, which would leave a tenant's data where no purge finds it.
-pub async fn reclaim_with_namespace(ctx: &Context, namespace: &str) -> Result<()> {
-    let claims = Api::<PersistentVolumeClaim>::namespaced(ctx.client.clone(), namespace);
-    let operation = format!("list the PVCs in {namespace}");
-    for claim in claims.list(&ListParams::default()).await.during(operation)? {
-        let claim = json!(claim);
-        let is_clone = claim["spec"]["dataSource"]["kind"] == SNAPSHOT
-            && ClaimResult::recorded_on(&claim).is_some();
-        if is_clone
-            && let Some(volume) = bound_to(ctx, &claim).await?
-            && is_new_for(&volume, &claim)
-            && volume["spec"]["persistentVolumeReclaimPolicy"] == RETAIN
-        {
-            let patch = json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } });
-            untyped::patch(&ctx.client, &volume, patch).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Sets the reclaim policy of the volume of a mover's PVC, before that PVC is deleted.
-async fn prepare_deletion(ctx: &Context, claim: &Value, live: &Value) -> Result<()> {
-    let (volume, uid) = (&Volume::of(live), &claim["metadata"]["uid"]);
-    if is_alias(live) || live["spec"]["claimRef"]["uid"] != *uid {
-        return Ok(());
-    }
-    // The storage of a clone is always new.
-    let is_clone = claim["spec"]["dataSource"].is_object();
-    let was_empty = match is_clone {
-        true => Some(true),
-        false => {
-            let owner = claim["metadata"]["labels"][LABEL_MOVER].as_str().unwrap_or_default();
-            let movers = live_movers(ctx, &format!("{LABEL_MOVER}={owner}")).await?;
-            let mover = claim["metadata"]["name"].as_str().and_then(|name| movers.get(name));
-            mover.and_then(|mover| mover.found_empty(ctx.now()))
-        }
-    };
-    let all = if is_clone || is_unique(volume) {
-        Volumes::default()
-    } else {
-        Volumes::list(&ctx.client).await?
-    };
-    let (is_provisioned, shared_with) =
-        (is_new_for(live, claim) && is_provisioned_for(live, uid), all.sharing(volume).next());
-    match why_kept(&deletable::Facts { volume, is_provisioned, was_empty, shared_with }) {
-        Some(why) => keep(ctx, live, &why).await,
-        None => let_provisioner_delete(ctx, live).await,
-    }
-}
-
-async fn keep(ctx: &Context, volume: &Value, why: &str) -> Result<()> {
-    let annotations =
-        json!({ (ANNOTATION_KEEP_DISK): format!("a mover could not use it, and {why}") });
-    let patch = json!({ "metadata": { "annotations": annotations }, "spec": { "persistentVolumeReclaimPolicy": RETAIN } });
-    let kept = untyped::patch(&ctx.client, volume, patch).await?;
-    let note = format!("retained, because {why}; check its files, then delete it yourself");
-    if let Ok(kept) = serde_json::from_value::<PersistentVolume>(kept) {
-        ctx.record_event(&kept, &EventRecord::warning(Reason::DiskMissing, note)).await;
-    }
-    Ok(())
-}
-
-/// Deletes a volume that no mover has looked at, if it cannot have anyone else's files.
-async fn delete_late_volume(ctx: &Context, live: &Value) -> Result<()> {
-    let volume = &Volume::of(live);
-    match why_kept(&deletable::Facts {
-        volume,
-        is_provisioned: true,
-        was_empty: None,
-        shared_with: None,
-    }) {
-        Some(_) => Ok(()),
-        None => let_provisioner_delete(ctx, live).await,
-    }
-}
-
-/// Sets the reclaim policy `Delete` on a clone or an unfinished volume, whose class may say `Retain`.
-async fn let_provisioner_delete(ctx: &Context, volume: &Value) -> Result<()> {
-    let (spec, reference) = (&volume["spec"], &volume["spec"]["claimRef"]);
-    if reference["namespace"] == DATA_NAMESPACE
-        && reference["name"].as_str().is_some_and(|name| name.starts_with(PREFIX))
-        && is_provisioned_for(volume, &reference["uid"])
-        && spec["persistentVolumeReclaimPolicy"] == RETAIN
-        && volume["metadata"]["annotations"][ANNOTATION_KEEP_DISK].is_null()
-    {
-        let patch = json!({ "spec": { "persistentVolumeReclaimPolicy": "Delete" } });
-        untyped::patch(&ctx.client, volume, patch).await?;
-    }
-    Ok(())
-}
-
-/// Leaves a filled volume to its tenant. If no PVC has asked for it, it is released instead.
-async fn settle(ctx: &Context, volume: &Value) -> Result<()> {
-    let (reference, metadata) = (&volume["spec"]["claimRef"], &volume["metadata"]);
-    let text = |field: &str| reference[field].as_str().unwrap_or_default();
-    let annotations = json!({ (OWNER): null, (FILLED_FOR): null, (FILLED_BY): null });
-    let mut patch =
-        json!({ "metadata": { "labels": { (LABEL_MOVER): null }, "annotations": annotations } });
-    let filled_for = &metadata["annotations"][FILLED_FOR];
-    if reference["uid"].is_null() && !text("name").is_empty() && filled_for.is_string() {
-        let claim = format!("{}/{}", text("namespace"), text("name"));
-        let (claim, _) = volumes::claim_and_volume(ctx, &claim).await?;
-        if claim.is_none_or(|claim| claim["spec"]["volumeName"] != metadata["name"]) {
-            let name = format!("{PREFIX}abandoned");
-            patch["spec"]["claimRef"] =
-                json!({ "namespace": DATA_NAMESPACE, "name": name, "uid": filled_for });
-        }
-    }
-    let_provisioner_delete(ctx, &untyped::patch(&ctx.client, volume, patch).await?).await
+    Ok(true)
 }

@@ -10,7 +10,7 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::hold_record::merge;
 use crate::hooks::job::{pod_problem, read};
 use crate::kinds::format::duration;
-use crate::kinds::{HookState, Time, names};
+use crate::kinds::{HookState, names};
 use crate::snapshots::objects::Owner;
 use crate::store::{Placement, Repository};
 
@@ -20,8 +20,6 @@ pub const PREFIX: &str = "reprieve-mover-";
 const SUBJECT: &str = "reprieve.dev/data-of";
 /// A mover gets this many further attempts after a transient failure.
 const RETRIES: u32 = 2;
-/// A mover that has run for this long has accepted its volume.
-const MAX_REFUSAL_SECONDS: i64 = 10;
 
 /// The settings of the movers' Pods, which the Helm chart provides.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -193,21 +191,16 @@ impl LiveMover {
             .filter_map(|pod| serde_json::from_str(termination(pod)["message"].as_str()?).ok())
     }
 
-    /// Whether a mover that fills a volume has found it empty. Returns `None` if that is not known. A mover
-    /// refuses another volume at once.
-    pub fn found_empty(&self, now: Time) -> Option<bool> {
-        let is_refusal =
-            |it: &Report| matches!(it, Report::Failed(it) if it.cause == Cause::Occupied);
-        let is_writing = |pod: &Value| {
-            let started =
-                pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"].clone();
-            serde_json::from_value(started)
-                .is_ok_and(|it| now.seconds_since(it) >= MAX_REFUSAL_SECONDS)
+    /// Whether a mover that fills a volume has found it empty. Returns `None` unless it has said so, because it can
+    /// fail or hang before it looks.
+    pub fn found_empty(&self) -> Option<bool> {
+        let finding = |report| match report {
+            Report::Failed(it) if it.cause == Cause::Occupied => Some(false),
+            Report::Failed(it) => it.was_empty.then_some(true),
+            Report::Done | Report::Salvaged(_) => Some(true),
+            Report::Copied(_) => None,
         };
-        match self.reports().next() {
-            Some(_) => Some(!self.reports().any(|it| is_refusal(&it))),
-            None => self.pods.iter().any(is_writing).then_some(true),
-        }
+        self.reports().filter_map(finding).min()
     }
 
     /// Returns why the last attempt has failed, or why the current one does not start.
@@ -261,6 +254,21 @@ mod tests {
         let job =
             json!({"spec": {"activeDeadlineSeconds": 60}, "status": {"conditions": [condition]}});
         LiveMover { job, pods: attempts.iter().map(pod).collect() }
+    }
+
+    #[test]
+    fn only_the_movers_own_report_means_that_the_volume_was_empty() {
+        let failed = |cause, was_empty| {
+            (3, json!(Report::Failed(Failure { was_empty, ..Failure::new(cause, "") })))
+        };
+        for (attempts, expected) in [
+            (vec![(0, json!(Report::Done))], Some(true)),
+            (vec![failed(Cause::Damage, true)], Some(true)),
+            (vec![failed(Cause::Permanent, false), (137, json!(null))], None),
+            (vec![failed(Cause::Transient, true), failed(Cause::Occupied, false)], Some(false)),
+        ] {
+            assert_eq!(mover(("Failed", ""), &attempts).found_empty(), expected, "{attempts:?}");
+        }
     }
 
     #[test]

@@ -5,10 +5,11 @@
 //! [`mover`]. The operator starts movers through [`Movers`], and [`cleanup`] removes what they leave.
 
 pub mod cleanup;
-pub mod deletable;
+pub mod disposal;
 pub mod dumps;
 pub mod gateway;
 pub mod generations;
+pub mod handover;
 mod job;
 pub mod metrics;
 pub mod mover;

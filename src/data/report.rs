@@ -34,6 +34,9 @@ pub const LOST_FILES: &str = "REPRIEVE-LOST-FILES.txt";
 pub struct Failure {
     pub cause: Cause,
     pub message: String,
+    /// Whether the mover had found its volume empty before it failed.
+    #[serde(default, rename = "wasEmpty", skip_serializing_if = "std::ops::Not::not")]
+    pub was_empty: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +54,7 @@ pub enum Cause {
 
 impl Failure {
     pub fn new(cause: Cause, message: impl Into<String>) -> Self {
-        Self { cause, message: message.into() }
+        Self { cause, message: message.into(), was_empty: false }
     }
 }
 

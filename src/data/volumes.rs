@@ -1,4 +1,4 @@
-//! Provides the PVC that a mover mounts, and hands a filled volume over to its tenant.
+//! Provides the PVC that a mover mounts.
 //!
 //! Every mover runs in its own namespace. It reads a clone of a snapshot, or the tenant's volume
 //! through an alias: a second PersistentVolume for the same storage, which is always retained.
@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use super::job::{PREFIX, Transfer};
 use super::report::LostFiles;
 use crate::cluster::objects::disks::volumes::split_claim;
-use crate::cluster::objects::hold_record::{RETAIN, merge};
+use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
-use crate::kinds::names::{self, DATA_NAMESPACE};
+use crate::kinds::names::DATA_NAMESPACE;
 use crate::snapshots::api::check_storage_class;
 use crate::snapshots::objects::provision_from;
 use crate::snapshots::staging::{Availability, stage};
@@ -21,6 +21,8 @@ use crate::store::CataloguedSnapshot;
 pub(super) const FILLED_FOR: &str = "reprieve.dev/filled-for";
 /// The annotation on a filled volume with the name of its transfer and the files that it lacks.
 pub(super) const FILLED_BY: &str = "reprieve.dev/filled-by";
+/// The annotation on a filled volume that is deleted with its drill, whatever its class says.
+pub(super) const FOR_DRILL: &str = "reprieve.dev/filled-for-drill";
 /// The annotation on an alias with the name of the tenant's PersistentVolume.
 pub(super) const ALIAS_OF: &str = "reprieve.dev/alias-of";
 
@@ -31,7 +33,7 @@ pub struct Filled {
     pub lost: LostFiles,
 }
 
-fn filled_by(transfer: &Transfer, lost: &LostFiles) -> String {
+pub(super) fn filled_by(transfer: &Transfer, lost: &LostFiles) -> String {
     json!([transfer.name(), lost]).to_string()
 }
 
@@ -182,51 +184,4 @@ pub async fn provide_empty(
     claim["spec"]["volumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
     claim["spec"]["selector"] = spec["selector"].clone();
     untyped::create(&ctx.client, &claim).await
-}
-
-/// Returns the volume that was filled and handed over, and that no other PVC has taken.
-pub async fn handed_over(ctx: &Context, transfer: &Transfer) -> Result<Option<Filled>> {
-    let (_, volume) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?;
-    let is_reserved = |volume: &Value| {
-        let (reference, (namespace, name)) =
-            (&volume["spec"]["claimRef"], split_claim(&transfer.subject));
-        reference["namespace"] == namespace
-            && reference["name"] == name
-            && (reference["uid"].is_null() || volume["status"]["phase"] != "Released")
-    };
-    Ok(volume.filter(is_reserved).and_then(|it| filled(&it, transfer)))
-}
-
-/// Reserves the filled volume for the tenant's PVC `wanted`. That takes one
-/// write, so the volume is never released and keeps its reclaim policy. A `temporary` volume is
-/// deleted with its PVC, whatever its class says.
-pub async fn hand_over(
-    ctx: &Context,
-    transfer: &Transfer,
-    wanted: &Value,
-    temporary: bool,
-    lost: &LostFiles,
-) -> Result<Option<Filled>> {
-    let (Some(claim), Some(volume)) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?
-    else {
-        return Ok(None);
-    };
-    let uid = &claim["metadata"]["uid"];
-    if volume["spec"]["claimRef"]["uid"] != *uid
-        || !claim["metadata"]["deletionTimestamp"].is_null()
-    {
-        return Ok(None);
-    }
-    let (namespace, name) = split_claim(&transfer.subject);
-    let reference =
-        json!({ "namespace": namespace, "name": name, "uid": null, "resourceVersion": null });
-    let mut patch = json!({
-        "metadata": { "annotations": { (FILLED_FOR): uid, (FILLED_BY): filled_by(transfer, lost) } },
-        "spec": { "claimRef": reference, "accessModes": wanted["spec"]["accessModes"] },
-    });
-    merge(&mut patch["metadata"], transfer.owner.marks(names::LABEL_MOVER));
-    if temporary && is_provisioned_for(&volume, uid) {
-        patch["spec"]["persistentVolumeReclaimPolicy"] = json!("Delete");
-    }
-    Ok(filled(&untyped::patch(&ctx.client, &volume, patch).await?, transfer))
 }

@@ -86,7 +86,7 @@ async fn delete(ctx: &Context, drill: &RestoreDrill, target: &NamespaceRef) -> R
     if live.meta().deletion_timestamp.is_some() {
         return Ok(());
     }
-    crate::data::cleanup::reclaim_with_namespace(ctx, &target.name).await?;
+    crate::data::disposal::prepare_namespace(ctx, &target.name).await?;
     delete_if_unchanged(&api, &ObjectVersion::of(&live)).await.map(|_| ())
 }
 

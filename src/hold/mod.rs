@@ -1,10 +1,12 @@
 //! Stops workloads and retains volumes, and reverts both exactly. Deletions and rollbacks use this.
 //!
-//! The original values are recorded on each object, under the UID of whatever holds it.
+//! The original values are recorded on each object, with its holders. Only [`gate`] gives a volume up.
 #![allow(missing_docs, reason = "internal module")]
 
 #[cfg(test)]
 pub(crate) mod fixtures;
+pub mod gate;
+pub mod provenance;
 pub(crate) mod read;
 pub mod volumes;
 pub mod workload;

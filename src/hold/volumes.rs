@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 
+use super::gate::{Action, permit};
 use super::read::parse_workload;
-use super::workload::{Edit, HeldKind, HeldObject};
+use super::workload::{Edit, EditWithEvent, HeldKind, HeldObject};
 use super::write::apply_edit;
-use crate::cluster::objects::hold_record::{CLAIM_HOLDER, is_request};
+use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
 use crate::kinds::site_command;
@@ -25,22 +26,29 @@ pub async fn bound_to(ctx: &Context, claim: &Value) -> Result<Option<Value>> {
 /// Returns the edit that lets a volume outlive its terminating PVC, unless it already does.
 pub fn retain(volume: &Value, site: &str, site_id: &str) -> Option<Edit> {
     let (held, uid) = (held(volume, site_id), volume["spec"]["claimRef"]["uid"].as_str()?);
-    held.keep(&format!("{CLAIM_HOLDER}{uid}"), site).filter(|_| !held.is_retained())
+    held.keep(&Holder::Claim(uid.to_owned()), site).filter(|_| !held.is_retained())
 }
 
-/// Returns the edit that ends one reason to keep a bound volume, other than a DeletionRequest.
-pub fn release(volume: &Value) -> Option<Edit> {
-    let held = held(volume, "");
-    let holder = held.original_state()?.requests.into_iter().find(|it| !is_request(it))?;
-    Some(held.release(&holder)?.0)
+/// Returns the edit for an action, if it is permitted and changes anything.
+pub fn edit_for(action: Action<'_>) -> Option<Edit> {
+    Some(permit(action).ok()?.into_edit()?.0)
 }
 
-/// Releases the volume of a restored PVC from the rollbacks and deleted PVCs that have kept it.
-pub async fn release_bound(ctx: &Context, claim: &Value) -> Result<()> {
-    // Kubernetes would delete a volume that is still `Released` as soon as it has its policy back.
-    while let Some(volume) = bound_to(ctx, claim).await?
-        && volume["status"]["phase"] == "Bound"
-        && let Some(edit) = release(&volume)
+/// Returns the edit that ends the hold of a DeletionRequest on a workload, volume or snapshot content.
+pub fn cancel(held: &HeldObject, request_uid: &str) -> Option<EditWithEvent> {
+    match held.kind {
+        HeldKind::Volume | HeldKind::SnapshotContent => {
+            permit(Action::Cancel { disk: held, request_uid }).ok()?.into_edit()
+        }
+        _ => held.restart(&Holder::request(request_uid)),
+    }
+}
+
+/// Releases the volume of a restored PVC from the Restore that has bound it.
+pub async fn release_bound(ctx: &Context, claim: &Value, restore_uid: &str) -> Result<()> {
+    let own = &[Holder::Binding(restore_uid.to_owned())];
+    if let Some(volume) = &bound_to(ctx, claim).await?
+        && let Some(edit) = edit_for(Action::Release { volume, claim: Some(claim), own })
     {
         apply_edit(ctx, &edit).await?;
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 pub use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
+use crate::cluster::objects::holder::Holder;
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::kinds::format::counted;
 use crate::kinds::{Protection, Reason, VolumeProtection, names};
@@ -242,8 +243,8 @@ impl HeldObject {
         OriginalState::of(&self.value)
     }
 
-    fn original_state_of(&self, request_uid: &str) -> Option<OriginalState> {
-        self.original_state().filter(|state| state.requests.iter().any(|r| r == request_uid))
+    pub(crate) fn is_held_by(&self, holder: &Holder) -> bool {
+        self.original_state().is_some_and(|state| state.holders.contains(holder))
     }
 
     fn reclaim_field(&self) -> &'static str {
@@ -259,19 +260,19 @@ impl HeldObject {
         self.value["spec"][self.reclaim_field()].as_str()
     }
 
-    fn edit(&self, fields: Value, record: Option<&OriginalState>) -> Edit {
+    pub(super) fn edit(&self, fields: Value, record: Option<&OriginalState>) -> Edit {
         let collection = self.kind.collection(self.namespace.as_deref().unwrap_or_default());
         Edit::new(collection, &self.precondition, fields, record)
     }
 
-    /// Returns the hold record with this request added.
-    fn record(&self, request_uid: &str) -> OriginalState {
+    /// Returns the hold record with this holder added.
+    fn record(&self, holder: &Holder) -> OriginalState {
         let mut record = self.original_state().unwrap_or_else(|| OriginalState {
             uid: self.precondition.uid.clone(),
             ..OriginalState::default()
         });
-        if !record.requests.iter().any(|r| r == request_uid) {
-            record.requests.push(request_uid.to_owned());
+        if !record.holders.contains(holder) {
+            record.holders.push(holder.clone());
             // A new hold cancels any announced release of the volume.
             record.release_time = None;
         }
@@ -280,10 +281,10 @@ impl HeldObject {
 
     /// Returns the edit that retains a volume or a StatefulSet's PVCs, if one is needed. `site` is
     /// the Site that a volume is retained for.
-    pub(crate) fn keep(&self, request_uid: &str, site: &str) -> Option<Edit> {
+    pub(crate) fn keep(&self, holder: &Holder, site: &str) -> Option<Edit> {
         match self.kind {
-            HeldKind::Volume | HeldKind::SnapshotContent => self.keep_disk(request_uid, site),
-            HeldKind::StatefulSet => self.keep_claims(request_uid),
+            HeldKind::Volume | HeldKind::SnapshotContent => self.keep_disk(holder, site),
+            HeldKind::StatefulSet => self.keep_claims(holder),
             HeldKind::Deployment
             | HeldKind::ReplicaSet
             | HeldKind::CronJob
@@ -292,13 +293,13 @@ impl HeldObject {
         }
     }
 
-    fn keep_disk(&self, request_uid: &str, site: &str) -> Option<Edit> {
+    fn keep_disk(&self, holder: &Holder, site: &str) -> Option<Edit> {
         let retained = self.is_retained();
         let labelled = !self.value["metadata"]["labels"][names::LABEL_KEPT].is_null();
-        if self.original_state_of(request_uid).is_some() && retained && labelled {
+        if self.is_held_by(holder) && retained && labelled {
             return None;
         }
-        let mut record = self.record(request_uid);
+        let mut record = self.record(holder);
         // Keep the oldest recorded policy, because a later value may have been set by a hold.
         if record.reclaim_policy.is_none() {
             record.reclaim_policy = self.reclaim_policy().map(str::to_owned);
@@ -322,11 +323,11 @@ impl HeldObject {
         retains("whenScaled") && retains("whenDeleted")
     }
 
-    fn keep_claims(&self, request_uid: &str) -> Option<Edit> {
+    fn keep_claims(&self, holder: &Holder) -> Option<Edit> {
         if self.keeps_claims() {
             return None;
         }
-        let mut record = self.record(request_uid);
+        let mut record = self.record(holder);
         let before = record.when_scaled.is_some() || record.when_deleted.is_some();
         if before && record.again > MAX_REAPPLIES {
             return None;
@@ -346,7 +347,7 @@ impl HeldObject {
     }
 
     /// Returns the edit that stops a running workload, and an event if it was reactivated.
-    pub(crate) fn stop(&self, request_uid: &str) -> Option<EditWithEvent> {
+    pub(crate) fn stop(&self, holder: &Holder) -> Option<EditWithEvent> {
         if !self.kind.is_workload() || self.between_revisions || !self.keeps_claims() {
             // Never stop a StatefulSet before its PVCs are retained.
             return None;
@@ -358,7 +359,7 @@ impl HeldObject {
         if !runs {
             return None;
         }
-        let mut record = self.record(request_uid);
+        let mut record = self.record(holder);
         let stopped_before = record.replicas.is_some() || record.suspend.is_some();
         let mut event = None;
         if stopped_before {
@@ -399,9 +400,9 @@ impl HeldObject {
         self.value["spec"]["replicas"] == 0
     }
 
-    /// Describes the workload if the release of this request starts it again.
-    pub(crate) fn describe_restart(&self, request_uid: &str) -> Option<String> {
-        let (edit, _) = self.release(request_uid)?;
+    /// Describes the workload if the release of this holder starts it again.
+    pub(crate) fn describe_restart(&self, holder: &Holder) -> Option<String> {
+        let (edit, _) = self.restart(holder)?;
         match (edit.patch["spec"]["replicas"].as_i64(), &edit.patch["spec"]["suspend"]) {
             (Some(replicas), _) => {
                 Some(format!("{} ({})", self.path(), counted(replicas, "replica")))
@@ -414,21 +415,31 @@ impl HeldObject {
         }
     }
 
-    /// Returns the edit that removes this request's hold, if any, and an event for changed fields.
-    pub(crate) fn release(&self, request_uid: &str) -> Option<EditWithEvent> {
-        let record = match self.kind {
-            HeldKind::KeepsRunning => None,
-            HeldKind::Volume | HeldKind::SnapshotContent => self.original_state(),
-            // Accept a record with another UID, because `kubectl replace --force` recreates a
-            // workload with its annotations.
-            _ => OriginalState::written_on(&self.value),
-        };
-        let mut record = record.filter(|r| r.requests.iter().any(|r| r == request_uid))?;
-        if self.kind == HeldKind::Copy {
-            return Some((self.edit(json!({}), None), None));
+    /// Returns the edit that removes this holder from a workload, if any, and an event for changed fields.
+    pub(crate) fn restart(&self, holder: &Holder) -> Option<EditWithEvent> {
+        // Accept a record with another UID, because `kubectl replace --force` recreates a
+        // workload with its annotations.
+        let record = OriginalState::written_on(&self.value)?;
+        match self.kind {
+            HeldKind::KeepsRunning | HeldKind::Volume | HeldKind::SnapshotContent => None,
+            HeldKind::Copy => {
+                record.holders.contains(holder).then(|| (self.edit(json!({}), None), None))
+            }
+            _ => self.without(record, |it| it == holder),
         }
-        record.requests.retain(|r| r != request_uid);
-        if !record.requests.is_empty() {
+    }
+
+    /// Removes holders from the record, and reverts the object if none is left.
+    pub(super) fn without(
+        &self,
+        mut record: OriginalState,
+        ends: impl Fn(&Holder) -> bool,
+    ) -> Option<EditWithEvent> {
+        if !record.holders.iter().any(&ends) {
+            return None;
+        }
+        record.holders.retain(|it| !ends(it));
+        if !record.holders.is_empty() {
             return Some((self.edit(json!({}), Some(&record)), None));
         }
         let put_back = record.revert(&self.value);

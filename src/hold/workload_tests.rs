@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::hold::fixtures::{claim, edited, workload};
+use crate::hold::volumes::cancel;
 
 fn annotation(held: &HeldObject) -> &Value {
     &held.value["metadata"]["annotations"][names::ANNOTATION_FORMER]
@@ -9,7 +10,9 @@ fn annotation(held: &HeldObject) -> &Value {
 
 fn hold(held: &mut HeldObject, request: &str) {
     for _ in 0..9 {
-        let edit = held.keep(request, "acme").or_else(|| Some(held.stop(request)?.0));
+        let edit = held
+            .keep(&Holder::request(request), "acme")
+            .or_else(|| Some(held.stop(&Holder::request(request))?.0));
         let Some(edit) = edit else { return };
         edited(held, &edit);
     }
@@ -18,7 +21,7 @@ fn hold(held: &mut HeldObject, request: &str) {
 
 fn release(held: &mut HeldObject, request: &str) -> Vec<String> {
     let mut events = vec![];
-    while let Some((edit, event)) = held.release(request) {
+    while let Some((edit, event)) = cancel(held, request) {
         edited(held, &edit);
         events.extend(event.map(|n| n.note));
     }
@@ -86,9 +89,9 @@ fn a_release_restores_the_original_state() {
 #[test]
 fn a_workload_in_a_rollout_keeps_running() {
     let mut web = workload("Deployment", "acme", "web", json!({"replicas": 3}));
-    assert!(web.stop("r1").is_some());
+    assert!(web.stop(&Holder::request("r1")).is_some());
     web.between_revisions = true;
-    assert_eq!(web.stop("r1"), None);
+    assert_eq!(web.stop(&Holder::request("r1")), None);
 }
 
 /// Scaling down would delete the PVCs if their retention policy is still `Delete`.
@@ -96,11 +99,11 @@ fn a_workload_in_a_rollout_keeps_running() {
 fn a_stateful_set_is_not_stopped_before_its_pvcs_are_retained() {
     for (scaled, deleted) in [("Delete", "Retain"), ("Retain", "Delete"), ("Delete", "Delete")] {
         let mut set = workload("StatefulSet", "acme", "db", retention(scaled, deleted, 2));
-        assert_eq!(set.stop("r1"), None);
-        let edit = set.keep("r1", "acme").unwrap();
+        assert_eq!(set.stop(&Holder::request("r1")), None);
+        let edit = set.keep(&Holder::request("r1"), "acme").unwrap();
         edited(&mut set, &edit);
-        assert_eq!(set.keep("r1", "acme"), None);
-        assert!(set.stop("r1").is_some());
+        assert_eq!(set.keep(&Holder::request("r1"), "acme"), None);
+        assert!(set.stop(&Holder::request("r1")).is_some());
     }
 }
 
@@ -127,7 +130,7 @@ fn reports_reactivation_and_gives_up_after_three_attempts() {
     let mut events = vec![];
     for _ in 0..9 {
         web.value["spec"]["replicas"] = json!(5);
-        while let Some((edit, event)) = web.stop("r1") {
+        while let Some((edit, event)) = web.stop(&Holder::request("r1")) {
             edited(&mut web, &edit);
             events.extend(event.map(|n| n.note));
         }
@@ -171,7 +174,7 @@ fn releases_a_workload_that_was_recreated_with_its_record() {
     web.value["metadata"]["uid"] = json!("another");
     // A workload that now has a controller is left to that controller.
     let controlled = HeldObject { kind: HeldKind::KeepsRunning, ..web.clone() };
-    assert_eq!(controlled.release("r1"), None);
+    assert_eq!(cancel(&controlled, "r1"), None);
     assert_eq!(release(&mut web, "r1"), [""; 0]);
     assert_eq!((&web.value["spec"]["replicas"], annotation(&web)), (&json!(3), &Value::Null));
 }
@@ -183,8 +186,8 @@ fn a_release_removes_copied_records() {
     let mut copy = workload("ReplicaSet", "acme", "web-1", json!({ "replicas": 0 }));
     copy.kind = HeldKind::Copy;
     copy.value["metadata"]["annotations"] = web.value["metadata"]["annotations"].clone();
-    assert_eq!(copy.release("other"), None);
-    let (edit, _) = copy.release("r1").unwrap();
+    assert_eq!(cancel(&copy, "other"), None);
+    let (edit, _) = cancel(&copy, "r1").unwrap();
     edited(&mut copy, &edit);
     assert!(annotation(&copy).is_null());
     assert_eq!(copy.value["spec"], json!({ "replicas": 0 }));

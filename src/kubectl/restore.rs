@@ -81,7 +81,7 @@ pub struct Args {
     #[arg(long)]
     include_purged: bool,
     /// Restore even if the data of a PVC is lost. A damaged copy gives its intact files, and a PVC without
-    /// any source is created empty.
+    /// a source that --from allows is created empty.
     #[arg(long)]
     accept_data_loss: bool,
     /// Let a third-party controller have a volume that is newer than the backup without saving it first. The

@@ -105,7 +105,7 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
         (context.cluster, context.volumes) = (ctx.clone(), reconciler.volumes.clone());
         let action = match facts.restore.spec.volume {
             Some(_) => new_claim::reconcile(&context, facts).await?,
-            None => rollback::reconcile(&context, facts).await?,
+            None => rollback::reconcile(&context, facts, &reconciler.restores).await?,
         };
         return Ok(if has_ended { idle } else { action });
     }

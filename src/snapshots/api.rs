@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::objects::class_problem;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, object_path};
+use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::snapshot_lists::{self, content_kind, snapshot_kind};
 use crate::cluster::{During, Error, Result};
 
@@ -40,13 +41,14 @@ pub async fn check_storage_class(
     class: &str,
     driver: &str,
 ) -> Result<Option<String>> {
-    let live = match class {
-        "" => None,
-        _ => {
-            let api: Api<StorageClass> = Api::all(client.clone());
-            api.get_opt(class).await.during(format!("read StorageClass {class}"))?
-        }
-    };
-    let provisioner = live.map(|live| json!(live)["provisioner"].take());
-    Ok(class_problem(class, provisioner.as_ref().and_then(Value::as_str), driver))
+    let provisioner = storage_class(client, class).await?.map(|it| it.provisioner);
+    Ok(class_problem(class, provisioner.as_deref(), driver))
+}
+
+pub async fn storage_class(client: &Client, name: &str) -> Result<Option<Class>> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let live = Api::<StorageClass>::all(client.clone()).get_opt(name).await;
+    Ok(live.during(format!("read StorageClass {name}"))?.map(|live| Class::of(&json!(live))))
 }

@@ -3,7 +3,9 @@
 
 use reprieve::cluster::objects::disks::volume::Volume;
 use reprieve::cluster::objects::hold_record::merge;
-use reprieve::hold::volumes::release;
+use reprieve::cluster::objects::holder::Holder;
+use reprieve::hold::gate::Action;
+use reprieve::hold::volumes::edit_for;
 use reprieve::kinds::{BackupPurpose, ClaimResult, ClaimSource, Reason, names};
 use reprieve::restore::volume::claim::{Binding, Provided};
 use reprieve::restore::volume::decide::{choose, needs_answer, passed_over, predict};
@@ -140,16 +142,24 @@ impl Cluster {
         old: Option<&str>,
     ) -> ClaimResult {
         provided.apply(&mut manifest, old, "restore");
+        let own = &[Holder::Binding("restore".to_owned())];
+        if let Some(volume) =
+            manifest["spec"]["volumeName"].as_str().and_then(|name| self.volumes.get_mut(name))
+            && let Some(edit) = edit_for(Action::TakeOver { volume, claim: None, own: &own[0] })
+        {
+            merge(volume, edit.patch);
+        }
         self.create_claim(manifest);
         if let Binding::Released(name) = &provided.binding {
             let uid = &self.claim.as_ref().expect("the new PVC")["metadata"]["uid"];
             self.volumes.get_mut(name).expect("a volume")["spec"]["claimRef"]["uid"] = uid.clone();
         }
         self.run_controllers();
-        if let Some(volume) = self.bound().and_then(|name| self.volumes.get_mut(&name)) {
-            while let Some(edit) = release(volume) {
-                merge(volume, edit.patch);
-            }
+        if let Some(volume) = self.bound().and_then(|name| self.volumes.get_mut(&name))
+            && let Some(edit) =
+                edit_for(Action::Release { volume, claim: self.claim.as_ref(), own })
+        {
+            merge(volume, edit.patch);
         }
         provided.result
     }

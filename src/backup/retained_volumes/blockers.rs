@@ -34,7 +34,7 @@ fn unknown(why: impl Into<String>) -> Option<Blocker> {
 pub fn by_metadata(volume: &RetainedVolume) -> Option<Blocker> {
     let metadata = &volume.value["metadata"];
     let Some(original) =
-        OriginalState::of(&volume.value).filter(|original| !original.requests.is_empty())
+        OriginalState::of(&volume.value).filter(|original| !original.holders.is_empty())
     else {
         return needed(format!(
             "annotation {} is invalid or names no DeletionRequest",
@@ -91,8 +91,8 @@ pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
     if by_site.is_some() {
         return by_site;
     }
-    for request in &OriginalState::of(&volume.value)?.requests {
-        if let Some(why) = by_request(volume, request, facts) {
+    for holder in OriginalState::of(&volume.value)?.holders {
+        if let Some(why) = by_request(volume, &String::from(holder), facts) {
             return Some(why);
         }
     }

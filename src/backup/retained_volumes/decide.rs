@@ -8,6 +8,7 @@ use super::facts::{Facts, RetainedVolume, Used};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::disks::snapshots::CONTENT;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
+use crate::hold::gate::{Action, permit};
 use crate::kinds::{Reason, Time, names};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -64,10 +65,15 @@ pub fn decide(volume: &RetainedVolume, facts: &Facts, notice_seconds: i64) -> De
                 volume.kept_for,
                 volume.release_effect(policy)
             );
-            Decision::Release(
-                volume.release_patch(&original),
-                EventRecord::normal(Reason::DiskReleased, text),
-            )
+            let expire =
+                Action::Expire { disk: &volume.value, is_shared: volume.shared, now: facts.now };
+            match permit(expire).map(|token| token.into_edit()) {
+                Ok(Some((edit, _))) => {
+                    Decision::Release(edit.patch, EventRecord::normal(Reason::DiskReleased, text))
+                }
+                Ok(None) => Decision::Wait,
+                Err(why) => Decision::Keep(Blocker::Needed(why)),
+            }
         }
     }
 }
@@ -103,16 +109,6 @@ impl RetainedVolume {
                 "its policy reverts to {other}, which permanently deletes the data on the volume"
             ),
         }
-    }
-
-    /// Returns the patch that reverts everything that the hold has set.
-    fn release_patch(&self, original: &OriginalState) -> Value {
-        // Leave a shared snapshot on `Retain`. Otherwise deleting this content would break the
-        // other one.
-        let mut patch = if self.shared { json!({}) } else { original.revert(&self.value).fields };
-        patch["metadata"]["annotations"][names::ANNOTATION_FORMER] = Value::Null;
-        patch["metadata"]["labels"][names::LABEL_KEPT] = Value::Null;
-        patch
     }
 }
 

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::*;
 use crate::cluster::ObjectVersion;
+use crate::cluster::objects::holder::Holder;
 use crate::kinds::{Backup, DeletionRequest, Site, TargetKind};
 use crate::store::fixtures::{self, catalogued};
 use crate::store::{
@@ -22,7 +23,7 @@ fn at(day: i64) -> Time {
 fn disk(policy: &str, announced: Option<Time>) -> RetainedVolume {
     let former = OriginalState {
         uid: "v".into(),
-        requests: vec!["r".into()],
+        holders: vec![Holder::request("r")],
         reclaim_policy: Some(policy.into()),
         release_time: announced,
         ..OriginalState::default()
@@ -146,8 +147,8 @@ fn announces_then_waits_then_releases() {
         let record: OriginalState = serde_json::from_str(record).unwrap();
         assert_eq!(record.release_time, Some(at(57)));
         assert_eq!(
-            (record.requests, record.reclaim_policy),
-            (vec!["r".into()], Some("Delete".into()))
+            (record.holders, record.reclaim_policy),
+            (vec![Holder::request("r")], Some("Delete".into()))
         );
 
         let announced = disk(policy, Some(at(57)));
@@ -211,7 +212,7 @@ const S: TargetKind = TargetKind::Site;
 const A: TargetKind = TargetKind::App;
 
 const BLOCKERS: &[Row] = &[
-    (S, |d, _| former(d, |f| f.requests.clear()), "reprieve.dev/former", true),
+    (S, |d, _| former(d, |f| f.holders.clear()), "reprieve.dev/former", true),
     (S, |d, _| former(d, |f| f.reclaim_policy = None), "policy", true),
     (S, |d, _| d.value["metadata"]["deletionTimestamp"] = json!("x"), "deleted", true),
     (
@@ -236,7 +237,7 @@ const BLOCKERS: &[Row] = &[
         S,
         |d, _| {
             // The PVC was deleted after the only purge.
-            former(d, |f| f.requests.push("r2".into()));
+            former(d, |f| f.holders.push(Holder::request("r2")));
             d.value["status"]["lastPhaseTransitionTime"] = json!(at(11));
         },
         "ledger",
@@ -245,7 +246,7 @@ const BLOCKERS: &[Row] = &[
     (
         S,
         |d, f| {
-            former(d, |f| f.requests.push("r2".into()));
+            former(d, |f| f.holders.push(Holder::request("r2")));
             f.requests.push(request("r2", "AwaitingApproval", "Planned"));
         },
         "DeletionRequest leaving",

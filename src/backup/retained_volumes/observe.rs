@@ -14,7 +14,7 @@ use crate::backup::expiry;
 use crate::backup::lists::{PAGE, backups_for, requests, running_restore};
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::Content;
-use crate::cluster::objects::hold_record::{OriginalState, is_request};
+use crate::cluster::objects::hold_record::OriginalState;
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Pages, ProbeTargets, Result, find_by_id, is_not_found,
     observe_guard,
@@ -93,7 +93,7 @@ fn from_live(kind: &ApiResource, live: &DynamicObject) -> RetainedVolume {
 pub fn groups(volumes: Vec<RetainedVolume>) -> Vec<Vec<RetainedVolume>> {
     let mut groups: BTreeMap<_, Vec<RetainedVolume>> = BTreeMap::new();
     for volume in volumes {
-        let requests = OriginalState::of(&volume.value).map(|original| original.requests);
+        let requests = OriginalState::of(&volume.value).map(|original| original.holders);
         groups.entry((volume.kept_for.clone(), requests)).or_default().push(volume);
     }
     groups.into_values().collect()
@@ -112,7 +112,8 @@ pub async fn ledger(store: &Store, groups: &[Vec<RetainedVolume>]) -> Result<Doc
 /// Returns the UIDs of the requests that these volumes are retained for.
 fn kept_by<'a>(volumes: impl IntoIterator<Item = &'a RetainedVolume>) -> BTreeSet<String> {
     let originals = volumes.into_iter().filter_map(|volume| OriginalState::of(&volume.value));
-    originals.flat_map(|original| original.requests).collect()
+    let holders = originals.flat_map(|original| original.holders);
+    holders.filter_map(|it| it.request_uid().map(str::to_owned)).collect()
 }
 
 /// The finished requests of these volumes, by UID. `None` means that the request was deleted.
@@ -231,7 +232,7 @@ pub async fn in_store(
     };
     facts.purges = ledger.good.iter().filter(ours).cloned().collect();
     facts.ledger_refused = ledger.refused.first().map(ToString::to_string);
-    for request in requests.iter().filter(|it| is_request(it)) {
+    for request in &requests {
         for DeserializeGuard(backup) in backups_for(ctx, request).await? {
             facts.backups.push(backup.map_err(|error| release_error(error.error))?);
         }
@@ -277,12 +278,11 @@ fn used_by(volume: &RetainedVolume, live: &Value) -> Used {
     // A rollback gives the PVC another volume on purpose, so the PVC is not waiting for this one.
     let is_replaced =
         !same && uid.is_string() && status["phase"] == "Bound" && spec["volumeName"] != own;
-    let holders = kept_by([volume]);
     let bound = match volume.is_content() {
         // A recreated VolumeSnapshot has a different content.
         true if !same && uid.is_string() => return Used::No,
         true => status["boundVolumeSnapshotContentName"] == own,
-        false if is_replaced && holders.iter().all(|it| !is_request(it)) => return Used::No,
+        false if is_replaced && kept_by([volume]).is_empty() => return Used::No,
         false => {
             let phases = [&status["phase"], &volume.value["status"]["phase"]];
             spec["volumeName"] == own && phases.iter().all(|phase| **phase == "Bound")

@@ -8,30 +8,21 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::key::group_of;
 use crate::kinds::{Time, names};
 
 /// The value of a reclaim, deletion or retention policy that preserves the data.
 pub const RETAIN: &str = "Retain";
 
-/// The prefix of a rollback among the holders in a record. It is followed by the Restore's UID.
-pub const ROLLBACK_HOLDER: &str = "restore:";
-/// The prefix of a deleted PVC among the holders of its volume. It is followed by the PVC's UID.
-pub const CLAIM_HOLDER: &str = "claim:";
-
-/// Whether a holder is the UID of a DeletionRequest.
-pub fn is_request(holder: &str) -> bool {
-    !holder.starts_with(ROLLBACK_HOLDER) && !holder.starts_with(CLAIM_HOLDER)
-}
-
 /// The values of fields before the hold. Fields that the hold did not change are unset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct OriginalState {
     pub uid: String,
-    /// The UIDs of the DeletionRequests that hold the object. A volume can be retained for several,
-    /// and its original policy is restored when the last one releases it.
-    pub requests: Vec<String>,
+    /// A volume can have several holders, and gets its original policy back from the last one.
+    #[serde(rename = "requests")]
+    pub holders: Vec<Holder>,
     /// `spec.replicas`, which the hold sets to 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,
@@ -144,7 +135,7 @@ impl OriginalState {
         // Destructure without `..`, so that a new field must be handled here.
         let Self {
             uid: _,
-            requests: _,
+            holders: _,
             again: _,
             release_time: _,
             site_id: _,
@@ -330,7 +321,7 @@ mod tests {
     fn record_survives_serialization() {
         let original = OriginalState {
             uid: "u".into(),
-            requests: vec!["r".into()],
+            holders: vec![Holder::request("r")],
             suspend: Some(false),
             reclaim_policy: Some("Delete".into()),
             again: 2,

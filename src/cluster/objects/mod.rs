@@ -11,6 +11,7 @@ pub mod disks;
 pub mod exclusions;
 pub mod external;
 pub mod hold_record;
+pub mod holder;
 pub mod json_text;
 pub mod key;
 pub mod pages;

@@ -52,7 +52,7 @@ pub fn run(restic: &Restic, args: &Args) -> Result<Report, Failure> {
         if filled.as_ref().is_err_and(|failure| failure.cause != Cause::Transient) {
             let _ = empty(&volume, &marker);
         }
-        filled
+        filled.map_err(|failure| Failure { was_empty: true, ..failure })
     })
 }
 

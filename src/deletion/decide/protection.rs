@@ -7,6 +7,7 @@ use kube::ResourceExt;
 use super::decision::Effect;
 use super::quarantine::stops_workloads;
 use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::holder::Holder;
 use crate::cluster::{EventRecord, ObjectVersion};
 use crate::deletion::facts::SiteFacts;
 use crate::deletion::facts::backup::{
@@ -45,8 +46,8 @@ pub(super) fn retain_and_quarantine(
         let Some(live) = live.filter(|live| live.deletion_by(&uid).is_some()) else { continue };
         let site = live.site().site.name_any();
         for held in live.held() {
-            let keep = held.keep(&uid, &site).map(|edit| (edit, None));
-            let stop = || held.stop(&uid).filter(|_| backed_up && stops);
+            let keep = held.keep(&Holder::request(&uid), &site).map(|edit| (edit, None));
+            let stop = || held.stop(&Holder::request(&uid)).filter(|_| backed_up && stops);
             if let Some((edit, event)) = keep.or_else(stop) {
                 edits.entry(held.precondition.uid.clone()).or_insert(edit);
                 events.extend(event);
@@ -56,7 +57,8 @@ pub(super) fn retain_and_quarantine(
             edits.entry(edit.precondition.uid.clone()).or_insert(edit);
         }
         // An operator may delete Pods and PVCs when it pauses, so all volumes must be retained first.
-        let is_retained = live.held().all(|held| held.keep(&uid, &site).is_none());
+        let is_retained =
+            live.held().all(|held| held.keep(&Holder::request(&uid), &site).is_none());
         let pausable = live.pausable().into_iter().filter(|_| backed_up && stops && is_retained);
         for edit in pausable.filter_map(|object| object.pause(&uid)) {
             edits.entry(edit.precondition.uid.clone()).or_insert(edit);
@@ -77,7 +79,7 @@ pub(super) fn backups(input: &GateInput<'_>) -> Vec<Effect> {
             continue;
         };
         // Retain the volumes first, so that the backup records them as retained.
-        if live.held().any(|h| h.keep(&uid, &entity.name).is_some()) {
+        if live.held().any(|h| h.keep(&Holder::request(&uid), &entity.name).is_some()) {
             continue;
         }
         let site = live.site();

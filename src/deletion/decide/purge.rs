@@ -13,6 +13,7 @@ use super::protection::{backups, retain_and_quarantine};
 use super::site_steps::next;
 use super::step::{Next, Step};
 use crate::cluster::EventRecord;
+use crate::cluster::objects::holder::Holder;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{Ending, next_entity, unmet_condition};
 use crate::deletion::facts::{ArchiveState, Facts, count};
@@ -295,7 +296,7 @@ pub(super) fn resume(
     };
     // Retain volumes and external data that appeared late, because they would block the purge.
     let (uid, site) = (input.facts.request_uid(), live.site().site.name_any());
-    let disks = live.disks().filter_map(|disk| disk.keep(&uid, &site));
+    let disks = live.disks().filter_map(|disk| disk.keep(&Holder::request(&uid), &site));
     let external = live.external().into_iter().filter_map(|object| object.keep(&uid));
     let keep: Vec<Effect> = disks.chain(external).map(Effect::Edit).collect();
     if !keep.is_empty() {

@@ -1,5 +1,6 @@
 //! Reports what still runs during a hold, and what a release starts again. Pure.
 
+use crate::cluster::objects::holder::Holder;
 use crate::deletion::gates::input::{GateInput, effective_policies, pending_entities};
 use crate::deletion::plan::{NAMES_SHOWN, set_running};
 use crate::kinds::format::listed;
@@ -39,7 +40,10 @@ pub(super) fn report_release(input: &GateInput<'_>, status: &mut DeletionRequest
     let uid = input.facts.request_uid();
     let mut started = vec![];
     for live in pending_entities(input).filter_map(|(_, live)| live) {
-        started.extend(live.workloads().filter_map(|workload| workload.describe_restart(&uid)));
+        started.extend(
+            live.workloads()
+                .filter_map(|workload| workload.describe_restart(&Holder::request(&uid))),
+        );
         let paused = live.pausable().into_iter().filter(|object| object.is_paused_by(&uid));
         started.extend(paused.map(|object| object.key.to_string()));
     }

@@ -9,11 +9,13 @@ use super::decision::{
 use super::purge::{resume, set_phase};
 use super::quarantine;
 use crate::cluster::EventRecord;
+use crate::cluster::objects::holder::Holder;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::external::object::ExternalObject;
 use crate::deletion::facts::request::{Ending, recorded_ending};
 use crate::deletion::gates::approvals::record_objections;
 use crate::deletion::gates::input::GateInput;
+use crate::hold::volumes::cancel;
 use crate::hold::workload::{Edit, HeldKind, HeldObject};
 use crate::kinds::format::counted;
 use crate::kinds::{
@@ -166,7 +168,7 @@ fn still_retained_event(
     live: LiveEntity<'_>,
     request_uid: &str,
 ) -> Option<EventRecord> {
-    let kept = live.disks().filter(|disk| disk.release(request_uid).is_some());
+    let kept = live.disks().filter(|disk| disk.is_held_by(&Holder::request(request_uid)));
     let kept: Vec<String> = kept.map(HeldObject::describe).collect();
     let first = kept.first()?;
     let more = match kept.len() {
@@ -201,7 +203,7 @@ fn restore_original<'a>(
 ) -> Vec<Effect> {
     let (mut edits, mut copies): (BTreeMap<&str, Edit>, Vec<Edit>) = Default::default();
     for held in held {
-        match held.release(request_uid) {
+        match cancel(held, request_uid) {
             Some((edit, _)) if held.kind == HeldKind::Copy => copies.push(edit),
             Some((edit, event)) => {
                 edits.insert(&held.precondition.uid, edit);

@@ -64,8 +64,7 @@ impl<'a> LiveEntity<'a> {
 
     /// Returns the volumes whose original policy a release reverts, if this request retained them.
     ///
-    /// Skips volumes whose PVC or VolumeSnapshot is being deleted, because they would be deleted
-    /// too. For an App, covers its whole namespace. After another App in that namespace was purged,
+    /// For an App, covers its whole namespace. After another App in that namespace was purged,
     /// covers only volumes that certainly belong to this App.
     pub(crate) fn disks_to_release(
         self,
@@ -77,7 +76,7 @@ impl<'a> LiveEntity<'a> {
         };
         let certain =
             certain.into_iter().flatten().filter(|(_, certain)| *certain).map(|(disk, _)| disk);
-        certain.chain(all.into_iter().flatten()).filter(|disk| !disk.claim_terminating)
+        certain.chain(all.into_iter().flatten())
     }
 
     /// Returns all volumes and snapshot contents in an App's namespace, or in a Site's namespaces.

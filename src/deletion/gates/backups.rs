@@ -4,6 +4,7 @@ use kube::ResourceExt;
 
 use super::input::{GateInput, Verdict, effective_policies, pending_entities};
 use super::{drills, stored_data};
+use crate::cluster::objects::holder::Holder;
 use crate::deletion::facts::backup::{
     backup_damage, backup_is_outdated, backup_of, initial_backup_of, is_verified, needs_new_backup,
     pending_final_snapshot, sequence_number,
@@ -104,7 +105,9 @@ pub(super) fn backed_up(input: &GateInput<'_>) -> Verdict {
     for (entity, live) in pending_entities(input) {
         let Some(live) = live else { return Verdict::deferred() };
         let uid = input.facts.request_uid();
-        if let Some(disk) = live.held().find(|h| h.keep(&uid, &entity.name).is_some()) {
+        if let Some(disk) =
+            live.held().find(|h| h.keep(&Holder::request(&uid), &entity.name).is_some())
+        {
             let message = format!("{} of {entity} is being set to Retain", disk.describe());
             return Verdict::closed(Reason::VolumeNotRetained, message);
         }

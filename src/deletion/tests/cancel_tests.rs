@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::fixtures::{Gated, app_facts, at, edited};
 use super::simulator::{Crash, Simulator};
+use crate::cluster::objects::holder::Holder;
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::{Decision, Effect};
 use crate::deletion::facts::Facts;
@@ -107,7 +108,7 @@ fn restarts_the_workloads_of_a_force_deleted_app() {
     gated.plan.entities = vec![entity];
     gated.state = RequestState::Held;
     let web = &mut gated.facts.sites.get_mut("a").unwrap().held[0];
-    let (stop, _) = web.stop("ru").unwrap();
+    let (stop, _) = web.stop(&Holder::request("ru")).unwrap();
     edited(web, &stop);
     gated.facts.apps.clear();
     let mut facts = gated.into_facts();

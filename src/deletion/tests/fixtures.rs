@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
+use crate::cluster::objects::holder::Holder;
 use crate::cluster::{EntityRef, GuardState, ObjectVersion};
 use crate::deletion::decide::decide;
 use crate::deletion::decide::decision::Decision;
@@ -361,7 +362,7 @@ pub fn keep(live: &mut SiteFacts, request_uid: &str) {
     let site = live.site.name_any();
     for claim in &mut live.claims {
         if let Disk::Volume(volume) = &mut claim.disk {
-            while let Some(edit) = volume.keep(request_uid, &site) {
+            while let Some(edit) = volume.keep(&Holder::request(request_uid), &site) {
                 edited(volume, &edit);
             }
         }

@@ -95,8 +95,11 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
                 .map(drop)
         }
         (Effect::Edit(edit), _) => apply_edit(ctx, edit).await,
-        (Effect::DeleteClaim { namespace, claim, dry_run }, _) => {
-            delete_as_site(ctx, namespace, "persistentvolumeclaims", claim, *dry_run).await
+        (Effect::CheckDeletion { namespace, claim }, _) => {
+            delete_as_site(ctx, namespace, "persistentvolumeclaims", claim, true).await
+        }
+        (Effect::DeleteClaim { namespace, token }, _) => {
+            delete_as_site(ctx, namespace, "persistentvolumeclaims", token.target(), false).await
         }
         (Effect::DeletePod { namespace, pod }, _) => {
             delete_as_site(ctx, namespace, "pods", pod, false).await

@@ -10,10 +10,14 @@ use serde_json::Value;
 use super::facts::{Effect, Facts, Staged, awaits_fill_in_place, original};
 use super::plan::{check_site, check_volume, plan};
 use super::replace::{self, Step};
+use super::rivals::{Turn, turn};
 use crate::cluster::EventRecord;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::objects::holder::Holder;
+use crate::hold::gate::Action;
 use crate::hold::read::version_of;
-use crate::hold::volumes::release;
+use crate::hold::volumes::edit_for;
 use crate::hold::workload::HeldObject;
 use crate::kinds::ClaimSource;
 use crate::kinds::format::{counted, duration, listed};
@@ -27,6 +31,8 @@ use crate::restore::volume::claim::Binding;
 
 /// The longest time in one stage, except for `Reverting`.
 pub const STAGE_TIMEOUT_SECONDS: i64 = 3600;
+/// A cancelled rollback still waits this long for its volumes to be bound. Kubernetes' binder runs every 15 seconds.
+const BIND_SECONDS: i64 = 30;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A confirmation triggers a reconcile. This interval only keeps the plan current.
 const PLAN_INTERVAL: Duration = Duration::from_secs(30);
@@ -110,6 +116,9 @@ impl Decider<'_> {
             Ok(planned) => planned,
             Err(why) => return self.refuse(&why),
         };
+        if let Some(why) = self.rival(&planned) {
+            return self.refuse(&why);
+        }
         let confirmed = facts.restore.spec.rollback.as_ref().and_then(|it| it.confirm.as_ref());
         if confirmed == Some(&planned.digest) {
             return self.enter(
@@ -132,6 +141,28 @@ impl Decider<'_> {
             requeue: PLAN_INTERVAL,
             ..self.running(Some(planned), Reason::AwaitingConfirmation, &message)
         }
+    }
+
+    /// Names another rollback that comes first on one of the PVCs.
+    fn rival(&self, plan: &RollbackStatus) -> Option<String> {
+        let Turn::Yield(why) = turn(&self.facts.restore, plan, &self.facts.rollbacks) else {
+            return None;
+        };
+        Some(why)
+    }
+
+    /// Names a PVC that has another volume than the plan says it keeps.
+    fn outdated(&self, plan: &RollbackStatus) -> Option<String> {
+        let changed = plan.volumes.iter().find(|planned| {
+            let live = self.facts.claims.get(&planned.claim);
+            live.is_some_and(|it| {
+                it["spec"]["volumeName"] != original(planned)["spec"]["volumeName"]
+            })
+        })?;
+        Some(format!(
+            "PVC {} has got another volume since the plan; roll back again",
+            changed.claim
+        ))
     }
 
     /// Returns why a PVC cannot get its planned data.
@@ -176,19 +207,26 @@ impl Decider<'_> {
     fn prepare(&self, plan: &RollbackStatus) -> Decision {
         let facts = self.facts;
         let site = check_site(facts, &plan.site, &plan.site_id);
-        if let Some(why) =
-            self.stop_cause().or(site.clone().err()).or_else(|| self.lost_source(plan))
+        if let Some(why) = self
+            .stop_cause()
+            .or(site.clone().err())
+            .or_else(|| self.lost_source(plan))
+            .or(self.outdated(plan))
         {
             return self.refuse(&why);
+        }
+        match turn(&facts.restore, plan, &facts.rollbacks) {
+            Turn::Own => {}
+            Turn::Wait(why) => return self.running(Some(plan.clone()), Reason::RollingBack, &why),
+            Turn::Yield(why) => return self.refuse(&why),
         }
         if let Some((reason, why)) = self.awaited() {
             return self.running(Some(plan.clone()), reason, &why);
         }
         let plan = &self.with_provided(plan);
-        let may_delete = facts.claims.iter().map(|(claim, live)| Effect::DeleteClaim {
+        let may_delete = facts.claims.iter().map(|(claim, live)| Effect::CheckDeletion {
             namespace: split_claim(claim).0.to_owned(),
             claim: version_of(&live["metadata"]),
-            dry_run: true,
         });
         // The mark of a restore that has stopped must stay, so that the next one continues it.
         let mark = site
@@ -295,22 +333,24 @@ impl Decider<'_> {
 
     fn start(&self, plan: &RollbackStatus) -> Decision {
         let (facts, holder) = (self.facts, self.facts.holder());
-        let workloads = facts.workloads.iter().filter_map(|it| it.held.release(&holder));
-        // A volume that is in use again no longer needs to be kept for any rollback.
+        let workloads = facts.workloads.iter().filter_map(|it| it.held.restart(&holder));
+        let own = &[holder.clone(), Holder::Binding(facts.owner().uid)];
         let bound =
-            facts.claims.values().filter(|it| it["metadata"]["deletionTimestamp"].is_null());
-        let volumes =
-            bound.filter_map(|claim| facts.volume_of(claim)).filter(|it| release(it).is_some());
-        // Kubernetes would delete a volume that is still `Released` as soon as it has its policy back.
-        let (released, volumes): (Vec<_>, Vec<_>) =
-            volumes.partition(|it| it["status"]["phase"] == "Released");
+            || facts.claims.values().filter_map(|claim| Some((claim, facts.volume_of(claim)?)));
+        let volumes = bound().filter_map(|(claim, volume)| {
+            edit_for(Action::Release { volume, claim: Some(claim), own })
+        });
         // The backup that follows would skip a PVC that is still `Pending`.
         let is_binding =
             |it: &Value| it["spec"]["volumeName"].is_string() && it["status"]["phase"] == "Pending";
-        let is_unbound = !released.is_empty() || facts.claims.values().any(is_binding);
-        let edits = workloads.map(|(edit, _)| edit).chain(volumes.into_iter().filter_map(release));
+        let is_unbound = bound().any(|(_, it)| it["status"]["phase"] != "Bound")
+            || facts.claims.values().any(is_binding);
+        let stop_cause = self.stop_cause().or(self.rival(plan));
+        let may_wait =
+            stop_cause.is_none() || self.now.seconds_since(plan.stage_time) < BIND_SECONDS;
+        let edits = workloads.map(|(edit, _)| edit).chain(volumes);
         let mut effects: Vec<Effect> = edits.map(Effect::Edit).collect();
-        if effects.is_empty() && is_unbound && self.stop_cause().is_none() {
+        if effects.is_empty() && is_unbound && may_wait {
             return self.running(
                 Some(plan.clone()),
                 Reason::RollingBack,
@@ -340,16 +380,7 @@ impl Decider<'_> {
                 ),
             );
         }
-        let kept: Vec<String> =
-            plan.volumes.iter().filter_map(|it| it.kept_volume.clone()).collect();
-        let undo = match kept.is_empty() {
-            true => String::new(),
-            false => format!(
-                "; the previous data is kept in {}; to undo, run: kubectl reprieve rollback --undo {}",
-                listed(&kept, MAX_NAMED),
-                facts.restore.name_any()
-            ),
-        };
+        let undo = self.describe_kept(plan);
         let lost = match plan
             .volumes
             .iter()
@@ -362,7 +393,7 @@ impl Decider<'_> {
                 format!(" without {} (see status.volumes)", counted::<i64>(count, "damaged file"))
             }
         };
-        match (self.not_ready(plan), self.stop_cause()) {
+        match (self.not_ready(plan), stop_cause) {
             (None, _) => {
                 let claims: Vec<String> = plan.volumes.iter().map(|it| it.claim.clone()).collect();
                 self.end(
@@ -371,9 +402,43 @@ impl Decider<'_> {
                 )
             }
             (Some(why), None) => self.running(Some(plan.clone()), Reason::WaitingForReady, &why),
-            (Some(why), Some(_)) => self
-                .end(Reason::WaitingForReady, format!("the PVCs were replaced, but {why}{undo}")),
+            (Some(why), Some(_)) => {
+                let rival = self.rival(plan).map(|why| format!("; now {why}")).unwrap_or_default();
+                self.end(
+                    Reason::WaitingForReady,
+                    format!("the PVCs were replaced, but {why}{rival}{undo}"),
+                )
+            }
         }
+    }
+
+    /// Whether this volume was read back, and outlives its PVC.
+    fn is_kept(&self, name: &str) -> bool {
+        self.facts
+            .volumes
+            .get(name)
+            .map(Volume::of)
+            .is_some_and(|it| it.is_retained && !it.is_deleting)
+    }
+
+    fn describe_kept(&self, plan: &RollbackStatus) -> String {
+        let all = plan.volumes.iter().filter_map(|it| it.kept_volume.clone());
+        let (kept, lost): (Vec<_>, Vec<_>) = all.partition(|name| self.is_kept(name));
+        let mut text = String::new();
+        if !lost.is_empty() {
+            text += &format!(
+                "; the previous volume {} was deleted or is no longer retained",
+                listed(&lost, MAX_NAMED)
+            );
+        }
+        if !kept.is_empty() {
+            text += &format!(
+                "; the previous data is kept in {}; to undo, run: kubectl reprieve rollback --undo {}",
+                listed(&kept, MAX_NAMED),
+                self.facts.restore.name_any()
+            );
+        }
+        text
     }
 
     /// A PVC that no Pod uses may stay unbound. Its snapshot is kept until then.
@@ -500,6 +565,10 @@ impl Decider<'_> {
         });
         if replaced.is_none() {
             status.volumes.clear();
+        } else {
+            for planned in status.rollback.iter_mut().flat_map(|plan| &mut plan.volumes) {
+                planned.kept_volume.take_if(|name| !self.is_kept(name));
+            }
         }
         let unmark = self.marks_site().then_some(Effect::UnmarkSite);
         let effects = unmark.into_iter().chain(back_up).chain([Effect::CleanUp]).collect();

@@ -8,7 +8,8 @@ use serde_json::Value;
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
-use crate::cluster::objects::hold_record::ROLLBACK_HOLDER;
+use crate::cluster::objects::holder::Holder;
+use crate::hold::gate::VolumeToken;
 use crate::hold::workload::{Edit, HeldObject};
 use crate::kinds::{Reason, RollbackVolume};
 use crate::kinds::{Restore, RollbackStatus, Site};
@@ -20,6 +21,8 @@ use crate::snapshots::objects::Owner;
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub restore: Restore,
+    /// The running rollbacks of all Sites.
+    pub rollbacks: Vec<Restore>,
     /// Read only until the rollback is confirmed.
     pub source: Option<Result<Source, SourceError>>,
     pub site: Option<Site>,
@@ -94,8 +97,13 @@ impl Facts {
     }
 
     /// The ID of this rollback in hold records.
-    pub fn holder(&self) -> String {
-        format!("{ROLLBACK_HOLDER}{}", self.owner().uid)
+    pub fn holder(&self) -> Holder {
+        Holder::Rollback(self.owner().uid)
+    }
+
+    /// Returns the volume that a PVC or its manifest names.
+    pub fn named_by(&self, claim: &Value) -> Option<&Value> {
+        self.volumes.get(claim["spec"]["volumeName"].as_str()?)
     }
 
     /// Returns the volume that is bound to this very PVC.
@@ -112,11 +120,14 @@ pub enum Effect {
     MarkSite,
     UnmarkSite,
     Edit(Edit),
-    /// Delete a PVC, or only check that this is permitted.
-    DeleteClaim {
+    /// Check with a dry run that a PVC can be deleted.
+    CheckDeletion {
         namespace: String,
         claim: ObjectVersion,
-        dry_run: bool,
+    },
+    DeleteClaim {
+        namespace: String,
+        token: VolumeToken,
     },
     /// Delete a finished Pod, which would keep its PVC from being deleted.
     DeletePod {

@@ -10,13 +10,16 @@ mod facts;
 mod observe;
 mod plan;
 mod replace;
+mod rivals;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
 use kube::Api;
+use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
+use kube::runtime::reflector::Store;
 
 use super::site::context::RestoreContext;
 use super::source;
@@ -25,14 +28,22 @@ use crate::kinds::Restore;
 
 const ERROR_RETRY: Duration = Duration::from_secs(2);
 
-pub async fn reconcile(context: &RestoreContext, source: source::Facts) -> Result<Action> {
+pub async fn reconcile(
+    context: &RestoreContext,
+    source: source::Facts,
+    restores: &Store<DeserializeGuard<Restore>>,
+) -> Result<Action> {
     let ctx = &context.cluster;
     let api: Api<Restore> = Api::all(ctx.client.clone());
     if source.restore.has_ended() {
         set_finalizer(&api, &source.restore, false).await?;
         return Ok(Action::await_change());
     }
-    let facts = observe::observe(context, source).await?;
+    // Read these first, so that the PVCs show everything that an ended rollback has done.
+    let all = restores.state();
+    let running = all.iter().flat_map(|it| &it.0).filter(|it| rivals::running(it).is_some());
+    let rollbacks = running.cloned().collect();
+    let facts = observe::observe(context, source, rollbacks).await?;
     let mut decision = decide::decide(&facts, ctx.now());
     for effect in std::mem::take(&mut decision.effects) {
         match act::perform(context, &facts, &effect).await {

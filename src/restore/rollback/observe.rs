@@ -19,7 +19,7 @@ use crate::cluster::owned_namespaces;
 use crate::cluster::{During, Error, Result};
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
-use crate::kinds::{DataSource, RollbackStage, RollbackStatus, RollbackVolume, Site};
+use crate::kinds::{DataSource, Restore, RollbackStage, RollbackStatus, RollbackVolume, Site};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::source::selection::SourceError;
@@ -30,7 +30,11 @@ use crate::snapshots::api;
 /// A PVC, and the volumes that it may get.
 type Wanted = (String, [Option<String>; 2]);
 
-pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Facts> {
+pub async fn observe(
+    context: &RestoreContext,
+    from: source::Facts,
+    rollbacks: Vec<Restore>,
+) -> Result<Facts> {
     let started = from.restore.status.as_ref().and_then(|status| status.rollback.clone());
     let started = started.filter(|plan| plan.stage != RollbackStage::Planned);
     let source = match started {
@@ -59,6 +63,7 @@ pub async fn observe(context: &RestoreContext, from: source::Facts) -> Result<Fa
     let workloads = list_workloads(client, &namespaces, workload).await;
     let mut facts = Facts {
         restore: from.restore,
+        rollbacks,
         source,
         site: match site {
             Some(name) => Api::<Site>::all(client.clone())

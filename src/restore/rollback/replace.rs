@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use super::facts::{Effect, Facts, original};
 use super::plan::with_mapped_class;
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
+use crate::hold::gate::{Action, Safeguard, permit};
 use crate::hold::read::version_of;
-use crate::hold::volumes::held;
+use crate::hold::volumes::{edit_for, held};
 use crate::kinds::ClaimSource;
 use crate::kinds::{RollbackStatus, RollbackVolume, names};
 use crate::snapshots::objects::provision_from;
@@ -72,17 +73,36 @@ fn has_reached(live: &Value, goal: &Value) -> bool {
 /// restarted StatefulSet has created, but never before its volume is retained.
 pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> Step {
     let write = |effect| Step::Write(vec![effect]);
-    let Some(live) = facts.claims.get(claim) else {
-        return write(Effect::CreateClaim(goal.clone()));
+    let (live, own) = (facts.claims.get(claim), &facts.holder());
+    let take_over = |volume| edit_for(Action::TakeOver { volume, claim: live, own });
+    let is_next = live.is_none_or(|live| has_reached(live, goal));
+    if let Some(edit) = facts.named_by(goal).filter(|_| is_next).and_then(take_over) {
+        return write(Effect::Edit(edit));
+    }
+    let Some(live) = live else {
+        // The annotation follows the binding, because a change to the PVC triggers Kubernetes' binder.
+        let mut created = goal.clone();
+        if let Some(all) = created["metadata"]["annotations"]
+            .as_object_mut()
+            .filter(|_| facts.named_by(goal).is_some())
+        {
+            all.remove(names::ANNOTATION_RESTORED_FROM);
+        }
+        return write(Effect::CreateClaim(created));
     };
     let (namespace, version) = (split_claim(claim).0.to_owned(), version_of(&live["metadata"]));
     if has_reached(live, goal) {
-        let volume = goal["spec"]["volumeName"].as_str().and_then(|name| facts.volumes.get(name));
         let is_released = |volume: &&Value| {
             let reference = &volume["spec"]["claimRef"];
             (reference["namespace"] == namespace && reference["name"] == version.name)
                 && reference["uid"] != version.uid
         };
+        if let Some(volume) = facts.named_by(goal).filter(is_released) {
+            return write(Effect::Bind {
+                volume: version_of(&volume["metadata"]),
+                claim_uid: version.uid,
+            });
+        }
         let mut annotations = json!({});
         for name in [names::ANNOTATION_REPLACES_VOLUME, names::ANNOTATION_RESTORED_FROM] {
             let [has, wanted] = [live, goal].map(|it| &it["metadata"]["annotations"][name]);
@@ -93,15 +113,10 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
         if annotations != json!({}) {
             return write(Effect::Annotate { namespace, claim: version, annotations });
         }
-        return volume.filter(is_released).map_or(Step::Done, |volume| {
-            write(Effect::Bind {
-                volume: version_of(&volume["metadata"]),
-                claim_uid: version.uid.clone(),
-            })
-        });
+        return Step::Done;
     }
     let volume = facts.volume_of(live).map(|volume| held(volume, &plan.site_id));
-    if let Some(edit) = volume.and_then(|volume| volume.keep(&facts.holder(), &plan.site)) {
+    if let Some(edit) = volume.and_then(|volume| volume.keep(own, &plan.site)) {
         return write(Effect::Edit(edit));
     }
     if let Some(user) = facts.users.active(claim).next() {
@@ -112,7 +127,13 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
         .map(|user| Effect::DeletePod { namespace: namespace.clone(), pod: user.pod.clone() })
         .collect();
     if live["metadata"]["deletionTimestamp"].is_null() {
-        effects.push(Effect::DeleteClaim { namespace, claim: version, dry_run: false });
+        let (volume, data) = (facts.volume_of(live), Safeguard::HeldBy(own));
+        match permit(Action::DeleteClaim { claim: live, volume, data }) {
+            Ok(token) => effects.push(Effect::DeleteClaim { namespace, token }),
+            Err(why) => {
+                return Step::Wait(format!("PVC {claim} cannot be replaced, because {why}"));
+            }
+        }
     }
     match effects.is_empty() {
         true => Step::Wait(format!(

@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
 use super::facts::{Effect, Facts, Staged, Workload};
+use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::disks::volume::Volume;
-use crate::cluster::objects::hold_record::merge;
+use crate::cluster::objects::hold_record::apply_patch;
 use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::HeldKind;
 use crate::kinds::{ConditionType, Conditions, DataSource, Restore, RollbackStage, Time};
@@ -21,9 +22,16 @@ use crate::store::{CatalogueEntry, CataloguedSnapshot, Identity, Storage, Volume
 
 const CLAIMS: [&str; 2] = ["acme/data-db-0", "acme/wal-db-0"];
 
+mod rivals;
+
+#[derive(Clone)]
 struct World {
     now: Time,
     restore: Restore,
+    /// A second rollback.
+    other: Option<Restore>,
+    /// Whether the workload never becomes ready.
+    is_broken: bool,
     site: Value,
     set: Value,
     claims: BTreeMap<String, Value>,
@@ -57,7 +65,7 @@ impl World {
             volumes: BTreeMap::new(),
             pod: None,
             snapshots: Staged::Ready(None),
-            uids: 0,
+            uids: 0, other: None, is_broken: false,
         };
         world.run_controllers();
         world.volumes.values_mut().for_each(|volume| volume["data"] = json!("current"));
@@ -104,6 +112,10 @@ impl World {
             it["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
                 || uids.contains(&it["spec"]["claimRef"]["uid"])
         });
+        for volume in self.volumes.values_mut() {
+            let is_bound = uids.contains(&volume["spec"]["claimRef"]["uid"]);
+            volume["status"]["phase"] = json!(if is_bound { "Bound" } else { "Released" });
+        }
         let controller = Some(("StatefulSet".to_owned(), "db".to_owned()));
         self.pod = runs.then(|| ClaimUser {
             pod: version_of(&json!({"name": "db-0"})),
@@ -151,6 +163,7 @@ impl World {
         let held = parse_workload(HeldKind::StatefulSet, "StatefulSet", &self.set);
         Facts {
             restore: self.restore.clone(),
+            rollbacks: self.other.iter().chain([&self.restore]).cloned().collect(),
             data: self.claims.keys().map(|it| (it.clone(), self.data_of(it, &entry))).collect(),
             source: Some(Ok(Source {
                 entry,
@@ -169,7 +182,7 @@ impl World {
             workloads: vec![Workload {
                 held,
                 claims: vec![],
-                waiting_for: self.pod.is_none().then(String::new),
+                waiting_for: (self.is_broken || self.pod.is_none()).then(String::new),
             }],
             users: ClaimUsers(
                 CLAIMS.map(|claim| (claim.to_owned(), Vec::from_iter(self.pod.clone()))).into(),
@@ -189,27 +202,47 @@ impl World {
             self.restore.status = Some(decision.status);
         }
         for effect in decision.effects.into_iter().take(writes) {
-            match effect {
-                Effect::Edit(edit) => merge(
-                    self.volumes.get_mut(&edit.precondition.name).unwrap_or(&mut self.set),
-                    edit.patch,
-                ),
-                Effect::DeleteClaim { claim, dry_run: false, .. } => {
-                    assert!(self.pod.is_none(), "deleted a PVC that is in use");
-                    self.claims.remove(&format!("acme/{}", claim.name));
-                }
-                Effect::CreateClaim(claim) => self.create_claim(claim),
-                Effect::Bind { volume, claim_uid } => {
-                    self.volumes.get_mut(&volume.name).unwrap()["spec"]["claimRef"]["uid"] =
-                        json!(claim_uid)
-                }
-                Effect::MarkSite => {
-                    self.site["metadata"]["annotations"] = json!({"reprieve.dev/restore": "r"})
-                }
-                Effect::UnmarkSite => self.site["metadata"]["annotations"] = json!({}),
-                _ => {}
-            }
+            self.perform(effect);
         }
+    }
+
+    /// Returns false if the object of the write has changed since it was read.
+    fn perform(&mut self, effect: Effect) -> bool {
+        let patch = |live: Option<&mut Value>, read: &ObjectVersion, patch: Value| {
+            let Some(live) = live.filter(|it| version_of(&it["metadata"]) == *read) else {
+                return false;
+            };
+            apply_patch(live, &patch);
+            live["metadata"]["resourceVersion"] = json!(read.resource_version.clone() + "1");
+            true
+        };
+        let key = |claim: &ObjectVersion| format!("acme/{}", claim.name);
+        match effect {
+            Effect::Edit(edit) => {
+                let live = self.volumes.get_mut(&edit.precondition.name).or(Some(&mut self.set));
+                return patch(live, &edit.precondition, edit.patch);
+            }
+            Effect::DeleteClaim { token, .. } => {
+                assert!(self.pod.is_none(), "deleted a PVC that is in use");
+                self.claims.remove(&key(token.target()));
+            }
+            Effect::CreateClaim(claim) => self.create_claim(claim),
+            Effect::Bind { volume, claim_uid } => {
+                let change = json!({"spec": {"claimRef": {"uid": claim_uid}}});
+                return patch(self.volumes.get_mut(&volume.name), &volume, change);
+            }
+            Effect::Annotate { claim, annotations, .. } => {
+                let change = json!({"metadata": {"annotations": annotations}});
+                return patch(self.claims.get_mut(&key(&claim)), &claim, change);
+            }
+            Effect::MarkSite => {
+                self.site["metadata"]["annotations"] =
+                    json!({"reprieve.dev/restore": self.restore.metadata.name})
+            }
+            Effect::UnmarkSite => self.site["metadata"]["annotations"] = json!({}),
+            _ => {}
+        }
+        true
     }
 
     fn confirm(&mut self) {
@@ -299,6 +332,25 @@ fn a_confirmation_holds_only_for_the_plan_that_was_shown() {
     world.now = world.now.plus_seconds(STAGE_TIMEOUT_SECONDS);
     world.reconcile(usize::MAX);
     assert!(world.outcome().starts_with("RollbackRefused"), "{}", world.outcome());
+}
+
+#[test]
+fn calls_a_volume_kept_only_after_reading_it_back() {
+    let mut world = World::new();
+    world.confirm();
+    while !world.restore.has_ended() {
+        if world.facts().plan().unwrap().stage == RollbackStage::Starting {
+            world.volumes.remove("pv-u1");
+        }
+        world.reconcile(usize::MAX);
+        world.run_controllers();
+    }
+    let (outcome, facts) = (world.outcome(), world.facts());
+    assert!(
+        outcome.contains("pv-u1 was deleted") && outcome.contains("kept in pv-u2;"),
+        "{outcome}"
+    );
+    assert_eq!(facts.plan().unwrap().volumes[0].kept_volume, None);
 }
 
 #[test]

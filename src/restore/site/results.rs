@@ -43,8 +43,11 @@ impl RestoreContext {
                 || existing(key.claim_name(), &live, self.cluster.now()),
                 |(_, it)| it,
             );
-            if result.source == ClaimSource::Volume {
-                release_bound(&self.cluster, &live).await?;
+            if matches!(
+                result.source,
+                ClaimSource::Volume | ClaimSource::Reserved | ClaimSource::Store
+            ) {
+                release_bound(&self.cluster, &live, &self.uid).await?;
             }
             results.push(result);
         }

@@ -8,8 +8,12 @@ use super::facts::{Answer, Facts, Source, Stop, Unusable};
 use super::provider::{Provider, readable};
 use super::wording::with_lost_files;
 use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
 use crate::data::volumes;
+use crate::hold::gate::Action;
+use crate::hold::volumes::edit_for;
+use crate::hold::write::apply_edit;
 use crate::kinds::{Reason, Time, names};
 use crate::snapshots::api;
 use crate::snapshots::staging::{Availability, look_up, stage};
@@ -45,11 +49,29 @@ impl Provider<'_> {
                     if let Some(volume) = passed_over(&facts, &chosen.source) {
                         self.mark_replaced(volume).await?;
                     }
+                    self.take_over(&facts, &provided.binding).await?;
                     return Ok(provided);
                 }
                 Err(why) => facts.failed.push((chosen.source, why)),
             }
         }
+    }
+
+    /// Makes this Restore the holder of a retained volume that a missing PVC is about to get.
+    async fn take_over(&self, facts: &Facts, binding: &Binding) -> Result<(), Stop> {
+        let (Binding::Volume(name) | Binding::Released(name)) = binding else { return Ok(()) };
+        let mut known = facts.volume.iter().chain(&facts.cluster.others);
+        if facts.live.is_none()
+            && known.any(|it| it.name == *name && it.holders.iter().any(Holder::awaits_claim))
+            && let Some(volume) = &volumes::volume(self.ctx, name).await?
+        {
+            let (claim, _) = volumes::claim_and_volume(self.ctx, &facts.wanted.target).await?;
+            let own = &Holder::Binding(self.owner.uid.clone());
+            if let Some(edit) = edit_for(Action::TakeOver { volume, claim: claim.as_ref(), own }) {
+                apply_edit(self.ctx, &edit).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Marks the volume for later restores, both in this cluster and in a new one.

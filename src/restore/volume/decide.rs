@@ -12,7 +12,6 @@ use super::facts::{
 use super::wording;
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
 use crate::cluster::objects::disks::volume::Volume;
-use crate::cluster::objects::hold_record::is_request;
 use crate::kinds::{ClaimResult, DataSource, Reason, Time, VolumeSource};
 use crate::snapshots::objects::class_problem;
 use crate::store::OtherCluster;
@@ -216,7 +215,7 @@ fn is_unwritten(facts: &Facts, volume: &Volume) -> bool {
         && facts.wanted.was_unused
         && volume.claim_uid.is_some()
         && volume.claim_uid == facts.wanted.uid
-        && volume.holders.iter().any(|holder| is_request(holder))
+        && volume.holders.iter().any(|holder| holder.request_uid().is_some())
 }
 
 /// Describes the data on an existing volume. A controller may overwrite whatever does not match its older

@@ -1,8 +1,9 @@
 use serde_json::json;
 
 use super::*;
+use crate::cluster::objects::holder::Holder;
 use crate::kinds::DataSource::{Best, Snapshot, Store, Volume as FromVolume};
-use crate::restore::volume::facts::Wanted;
+use crate::restore::volume::facts::{LiveClaim, Wanted};
 use crate::store::CataloguedSnapshot;
 
 type Change = fn(&mut Facts);
@@ -191,7 +192,7 @@ fn a_newer_volume_is_saved_before_a_controller_gets_it() {
     const PURGED: Change = |it| {
         (it.backup.is_final, it.wanted.was_unused, it.wanted.uid) =
             (true, true, Some("old".into()));
-        own(it).holders.push("request".into());
+        own(it).holders.push(Holder::request("request"));
     };
     let plan =
         |changes: &[Change]| choose(&changed(changes)).map(|it| (it.result.newer, it.safety));
@@ -224,4 +225,73 @@ fn a_damaged_copy_is_salvaged_only_on_request_and_without_a_snapshot() {
     assert!(needs_answer(&changed(
         &[NO_VOLUME, FILLING, ACCEPTS_LOSS, |it| it.answer = Answer::NotAsked]
     )));
+}
+
+#[test]
+fn attaches_a_volume_only_if_no_other_cluster_can_be_using_it() {
+    type Row = (fn(&mut Recorded), [&'static str; 2]);
+    const FORCED: [&str; 2] = ["DiskMissing", "Reattached"];
+    // The columns are Best and Volume.
+    let rows: [Row; 7] = [
+        (|_| {}, ["Reattached"; 2]),
+        (|it| it.other_cluster = OtherCluster::Unknown, ["Progressing"; 2]),
+        (|it| it.other_cluster = OtherCluster::Running, ["DiskMissing"; 2]),
+        (|it| it.has_its_store = false, FORCED),
+        (|it| it.is_of_this_cluster = true, FORCED),
+        (|it| it.manifest["spec"]["persistentVolumeReclaimPolicy"] = json!("Delete"), FORCED),
+        (|it| it.manifest["spec"]["csi"] = json!(null), FORCED),
+    ];
+    for (row, (change, expected)) in rows.into_iter().enumerate() {
+        let mut facts = changed(&[RECORDED, NO_SNAPSHOT, NO_COPY]);
+        change(facts.recorded.as_mut().unwrap());
+        let found = [Best, FromVolume].map(|from| {
+            facts.options.from = from;
+            outcome(&facts)
+        });
+        assert_eq!(found, expected, "row {row}");
+    }
+}
+
+#[test]
+fn does_not_bind_a_volume_that_is_being_deleted() {
+    for (is_deleting, is_retained, had_claim, fact) in [
+        (false, true, true, None),
+        (false, false, true, Some("Retain")),
+        (false, false, false, None),
+        (true, true, true, Some("being deleted")),
+        (true, true, false, Some("being deleted")),
+    ] {
+        let claim_uid = had_claim.then(|| "old".to_owned());
+        let volume = Some(Volume { is_deleting, is_retained, claim_uid, ..released("pv", 0) });
+        match (choose(&Facts { volume, ..everything() }), fact) {
+            (Ok(chosen), None) => assert_eq!(chosen.source, Source::Original),
+            (Err(Stop::Wait(_, why)), Some(fact)) => assert!(why.contains(fact), "{why}"),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn finds_the_source_of_a_volume() {
+    use VolumeSource::{Empty, Original, Snapshot, Supplied, Unknown};
+    let snapshot =
+        |name| json!({"volumeName": "new", "dataSource": {"kind": "VolumeSnapshot", "name": name}});
+    let on = |name| json!({"volumeName": name});
+    for (spec, replaces, phase, is_ours, expected) in [
+        (on("pv"), "", "Bound", false, Original),
+        (on("pv"), "", "Lost", false, Unknown),
+        (on("new"), "", "Bound", false, Unknown),
+        (on("new"), "", "Bound", true, Empty),
+        (on("new"), "pv", "Bound", false, Supplied),
+        (on("new"), "older", "Bound", false, Unknown),
+        (snapshot("nightly"), "", "Bound", false, Snapshot),
+        (snapshot("seed"), "", "Bound", false, Unknown),
+        (snapshot("seed"), "pv", "Bound", true, Snapshot),
+    ] {
+        let annotations = json!({"reprieve.dev/replaces-volume": replaces});
+        let live = json!({"metadata": {"annotations": annotations}, "spec": spec, "status": {"phase": phase}});
+        let mut facts = changed(&[|it| it.wanted.seed = Some("seed".into())]);
+        facts.live = Some(LiveClaim { is_ours, ..LiveClaim::of(&live, None, "") });
+        assert_eq!(present(&facts), expected, "{live}");
+    }
 }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::facts::{Facts, Operation, Stop, Unusable};
 use super::provider::Provider;
 use crate::cluster::request_verification;
+use crate::data::handover::{Recipient, hand_over, handed_over};
 use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
 use crate::data::volumes::Filled;
 use crate::data::{Direction, Progress, Transfer, cleanup, volumes};
@@ -59,7 +60,7 @@ impl Provider<'_> {
         let transfer =
             self.transfer(&into.map_or(claim.clone(), |name| format!("{claim} on {name}")), copy);
         let (target, done) = match into {
-            None => (None, volumes::handed_over(self.ctx, &transfer).await?),
+            None => (None, handed_over(self.ctx, &transfer).await?),
             Some(name) => {
                 let Some(live) = volumes::volume(self.ctx, name).await? else {
                     return Ok(Err(Unusable::Absent(format!(
@@ -153,8 +154,16 @@ impl Provider<'_> {
                 lost,
             }));
         }
-        let is_drill = fill.facts.wanted.operation == Operation::Drill;
-        let filled = volumes::hand_over(self.ctx, transfer, fill.manifest, is_drill, &lost).await?;
+        let (operation, entry) =
+            (fill.facts.wanted.operation, self.entries().await?.iter().flatten().next());
+        let recipient = Recipient {
+            manifest: fill.manifest,
+            site: &entry.expect("a copy is in a catalogue entry").site.name,
+            site_id: self.site_id,
+            replaces_claim: matches!(operation, Operation::ConfirmedRollback { .. }),
+            is_drill: operation == Operation::Drill,
+        };
+        let filled = hand_over(self.ctx, transfer, &recipient, &lost).await?;
         Ok(filled.ok_or_else(|| {
             Failure::new(
                 Cause::Permanent,

@@ -171,6 +171,11 @@ impl Stage {
         self.sandbox.storage_dir().expect("a real node").join("disks")
     }
 
+    /// Reads a file of a volume in the storage system.
+    pub fn read(&self, handle: &str, file: &str) -> Option<String> {
+        fs::read_to_string(self.disks().join("volumes").join(handle).join("data").join(file)).ok()
+    }
+
     /// Returns the handles of the `volumes` or `snapshots` in the storage system.
     pub fn stored(&self, kind: &str) -> BTreeSet<String> {
         let entries = fs::read_dir(self.disks().join(kind)).into_iter().flatten().flatten();

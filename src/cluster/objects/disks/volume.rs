@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::cluster::objects::hold_record::{OriginalState, RETAIN, ROLLBACK_HOLDER};
+use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
+use crate::cluster::objects::holder::Holder;
 use crate::kinds::{Time, names};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,8 +21,7 @@ pub struct Volume {
     pub is_deleting: bool,
     /// The ID of the Site that it is retained for.
     pub site_id: Option<String>,
-    /// The DeletionRequests, rollbacks and deleted PVCs that it is retained for.
-    pub holders: Vec<String>,
+    pub holders: Vec<Holder>,
     /// Whether a rollback or restore has given its PVC another volume.
     pub is_replaced: bool,
     pub class: String,
@@ -57,10 +57,10 @@ impl Volume {
             is_retained: spec["persistentVolumeReclaimPolicy"] == RETAIN,
             is_deleting: !metadata["deletionTimestamp"].is_null(),
             site_id: record.site_id,
-            is_replaced: record.requests.iter().any(|it| it.starts_with(ROLLBACK_HOLDER))
+            is_replaced: record.holders.iter().any(|it| matches!(it, Holder::Rollback(_)))
                 || reference["uid"].is_string()
                     && metadata["annotations"][names::ANNOTATION_REPLACED_FOR] == reference["uid"],
-            holders: record.requests,
+            holders: record.holders,
             class: text(&spec["storageClassName"]).unwrap_or_default(),
             capacity: text(&spec["capacity"]["storage"]),
             is_block: spec["volumeMode"] == "Block",
@@ -96,7 +96,14 @@ fn storage_of(spec: &Value) -> Option<String> {
         return Some(format!("nfs://{server}/{}", path(&parts)));
     }
     if let Some((driver, handle)) = csi["driver"].as_str().zip(csi["volumeHandle"].as_str()) {
-        return Some(format!("csi://{driver}/{handle}"));
+        // These drivers add the volume's name to the handle of a share that their class names.
+        let fields = match driver {
+            "file.csi.azure.com" | "blob.csi.azure.com" => 3,
+            "smb.csi.k8s.io" => 2,
+            _ => return Some(format!("csi://{driver}/{handle}")),
+        };
+        let share: Vec<&str> = handle.split('#').take(fields).collect();
+        return Some(format!("share://{driver}/{}", share.join("/")));
     }
     let local = [&spec["local"]["path"], &spec["hostPath"]["path"]];
     let nodes = &spec["nodeAffinity"]["required"];
@@ -116,7 +123,11 @@ mod tests {
         let csi = |handle: &str| json!({"csi": {"driver": "d", "volumeHandle": handle}});
         let local =
             |node: &str| json!({"local": {"path": "/x"}, "nodeAffinity": {"required": node}});
+        let azure =
+            |handle: &str| json!({"csi": {"driver": "file.csi.azure.com", "volumeHandle": handle}});
         for (one, other, is_same) in [
+            (azure("g#a#share##pvc-1"), azure("g#a#share##pvc-2"), true),
+            (azure("g#a#pvc-1##"), azure("g#a#pvc-2##"), false),
             (nfs("/x/a"), nfs("/x//a/"), true),
             (nfs("/x/a"), nfs("/x/b"), false),
             (driver("1", "a"), driver("2", "a"), true),

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::external::Mechanism;
 use crate::cluster::objects::hold_record::{Mark, OriginalState, merge};
+use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pause::pause_setting;
 use crate::hold::workload::{Edit, EditWithEvent, MAX_REAPPLIES, changed_while_held};
@@ -98,7 +99,9 @@ impl ExternalObject {
         let (missing, before) = (self.missing_in(&self.value), OriginalState::of(&self.value));
         // A request joins the record of another, so that the other's release does not revert the
         // marks.
-        let joins = before.as_ref().is_some_and(|r| r.requests.iter().all(|r| r != request_uid));
+        let joins = before
+            .as_ref()
+            .is_some_and(|r| r.holders.iter().all(|r| r.request_uid() != Some(request_uid)));
         if (missing.is_empty() && !joins) || self.why_unmarkable().is_some() {
             return None;
         }
@@ -131,7 +134,7 @@ impl ExternalObject {
     pub(crate) fn is_paused_by(&self, request_uid: &str) -> bool {
         let path = self.pause_setting().and_then(|setting| setting.path());
         OriginalState::of(&self.value).is_some_and(|record| {
-            record.requests.iter().any(|other| other == request_uid)
+            record.holders.iter().any(|other| other.request_uid() == Some(request_uid))
                 && record.marks.iter().any(|mark| Some(&mark.path) == path.as_ref())
         })
     }
@@ -140,8 +143,8 @@ impl ExternalObject {
         let mut record = OriginalState::of(&self.value).unwrap_or_default();
         record.uid.clone_from(&self.precondition.uid);
         record.again = record.again.saturating_add(u32::from(reverted));
-        record.requests.retain(|other| other != request_uid);
-        record.requests.push(request_uid.to_owned());
+        record.holders.retain(|other| other.request_uid() != Some(request_uid));
+        record.holders.push(Holder::request(request_uid));
         let mut fields = json!({});
         for mark in missing {
             merge(&mut fields, mark.patch(&mark.set));
@@ -156,11 +159,11 @@ impl ExternalObject {
     pub(crate) fn release(&self, request_uid: &str) -> Option<EditWithEvent> {
         let mut record = OriginalState::of(&self.value)?;
         let deleting = !self.value["metadata"]["deletionTimestamp"].is_null();
-        if deleting || record.requests.iter().all(|other| other != request_uid) {
+        if deleting || record.holders.iter().all(|other| other.request_uid() != Some(request_uid)) {
             return None;
         }
-        record.requests.retain(|other| other != request_uid);
-        if !record.requests.is_empty() {
+        record.holders.retain(|other| other.request_uid() != Some(request_uid));
+        if !record.holders.is_empty() {
             return Some((self.edit(json!({}), Some(&record)), None));
         }
         // Tenants can write the record, so only the settings of this kind are reverted.

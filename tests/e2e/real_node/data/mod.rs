@@ -5,6 +5,7 @@ mod crashes;
 mod damage;
 mod deletion;
 mod drills;
+mod no_harm;
 mod sources;
 mod storage;
 

@@ -12,10 +12,6 @@ use crate::real_node::tenant::{
 use crate::support::checks::text;
 use crate::support::user::{condition, expect_condition, steps};
 
-fn read(stage: &Stage, handle: &str, file: &str) -> Option<String> {
-    fs::read_to_string(stage.disks().join("volumes").join(handle).join("data").join(file)).ok()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all volumes"]
 async fn a_running_site_gets_its_data_back_from_the_store() {
@@ -43,7 +39,7 @@ async fn a_running_site_gets_its_data_back_from_the_store() {
     run(&["--into=part", "--path=a [b]"], 0, &["acme/part", "1 path"]);
     let part = stage.volume_of("acme", "part").1;
     assert_eq!(
-        [read(&stage, &part, "a [b]/one"), read(&stage, &part, "text")],
+        [stage.read(&part, "a [b]/one"), stage.read(&part, "text")],
         [Some("one\n".into()), None]
     );
     assert_eq!(in_files(&stage, "acme", "ls /files"), "newer");
@@ -53,7 +49,7 @@ async fn a_running_site_gets_its_data_back_from_the_store() {
     restorer.expect_line("rollback site-acme --dry-run", 0, &["copy of backup good", &wiped.0]);
     restorer.expect_line("rollback site-acme --yes", 0, &["RolledBack"]);
     assert_eq!(in_files(&stage, "acme", "cat /files/text; echo later > /files/later"), "good");
-    assert_eq!(read(&stage, &wiped.1, "newer").as_deref(), Some("newer\n"));
+    assert_eq!(stage.read(&wiped.1, "newer").as_deref(), Some("newer\n"));
 
     step("a terminating PVC is reported, and the advice keeps its own volume");
     let current = stage.volume_of("acme", "files");
@@ -76,7 +72,7 @@ async fn a_running_site_gets_its_data_back_from_the_store() {
     admin.kubectl("delete pvc files -n acme --wait=false").expect_ok();
     restorer.expect_line("rollback site-acme --backup=good --yes", 0, &["RolledBack"]);
     assert_eq!(in_files(&stage, "acme", "cat /files/text; ls /files | wc -l"), "good\n2");
-    assert_eq!(read(&stage, &current.1, "later").as_deref(), Some("later\n"));
+    assert_eq!(stage.read(&current.1, "later").as_deref(), Some("later\n"));
 
     step("a restore does not bind a volume that a rollback has replaced");
     admin.wait_until("backups", "their end", |list| !list.to_string().contains("Reconciling"));
