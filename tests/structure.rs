@@ -40,7 +40,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 52] = [
+const PURE: [&str; 53] = [
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
@@ -56,6 +56,7 @@ const PURE: [&str; 52] = [
     "cluster/objects/holder",
     "data/gateway/request",
     "data/queue",
+    "data/supply",
     "data/ticket",
     "deletion/gates",
     "deletion/plan",

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::movers::{Movers, list};
 use super::volumes::is_alias;
-use super::{disposal, handover};
+use super::{disposal, give_back, handover};
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
@@ -128,6 +128,9 @@ async fn remove(ctx: &Context, object: &Value) -> Result<bool> {
     let client = &ctx.client;
     match object["kind"].as_str() {
         _ if !object["metadata"]["deletionTimestamp"].is_null() => {}
+        Some("PersistentVolume") if give_back::has_begun(object) => {
+            return give_back::advance(ctx, object).await;
+        }
         Some("PersistentVolume") if !is_alias(object) => {
             return handover::settle(ctx, object).await;
         }
@@ -136,7 +139,7 @@ async fn remove(ctx: &Context, object: &Value) -> Result<bool> {
             untyped::delete(client, &untyped::patch(client, object, patch).await?).await?;
         }
         Some("PersistentVolume") => untyped::delete(client, object).await?,
-        Some("PersistentVolumeClaim") => disposal::delete_claim(ctx, object).await?,
+        Some("PersistentVolumeClaim") => return disposal::delete_claim(ctx, object).await,
         _ => untyped::delete(client, &untyped::in_any_version(object)).await?,
     }
     Ok(true)

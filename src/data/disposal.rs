@@ -6,9 +6,13 @@ use kube::Api;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
+use super::give_back;
 use super::job::PREFIX;
 use super::movers::live_movers;
-use super::volumes::{FILLED_FOR, FOR_DRILL, is_alias, is_new_for, is_provisioned_for};
+use super::volumes::{
+    BOUND_BY_CONTROLLER, FILLED_FOR, FOR_DRILL, is_alias, is_meant_for, is_new_for,
+    is_provisioned_for,
+};
 use crate::cluster::objects::disks::index::Volumes;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::RETAIN;
@@ -21,6 +25,7 @@ use crate::hold::volumes::bound_to;
 use crate::kinds::Reason;
 use crate::kinds::names::{ANNOTATION_KEEP_DISK, DATA_NAMESPACE, LABEL_MOVER};
 use crate::snapshots::api::storage_class;
+use crate::snapshots::objects::Owner;
 
 /// Adds to what is `known` about a volume that was requested by the PVC with this UID.
 async fn provenance(
@@ -83,7 +88,7 @@ pub(super) async fn discard_or_keep(
 /// Sets the reclaim policy of the volume of a temporary PVC, and returns the permission to delete that PVC.
 async fn prepare(ctx: &Context, claim: &Value, mut known: Provenance) -> Result<VolumeToken> {
     let mut volume = bound_to(ctx, claim).await?;
-    if let Some(live) = volume.as_mut().filter(|it| !is_alias(it)) {
+    if let Some(live) = volume.as_mut().filter(|it| !is_alias(it) && !give_back::has_begun(it)) {
         let metadata = &live["metadata"];
         let filler =
             metadata["labels"][LABEL_MOVER].as_str().map(|uid| Holder::Binding(uid.to_owned()));
@@ -101,7 +106,8 @@ async fn prepare(ctx: &Context, claim: &Value, mut known: Provenance) -> Result<
 }
 
 /// Deletes the PVC of a mover. Only its Job knows whether the volume was empty, so delete that afterwards.
-pub(super) async fn delete_claim(ctx: &Context, claim: &Value) -> Result<()> {
+/// Returns false if its volume is still to be given back.
+pub(super) async fn delete_claim(ctx: &Context, claim: &Value) -> Result<bool> {
     let (metadata, is_fill) = (&claim["metadata"], claim["spec"]["dataSource"].is_null());
     let mut mover = None;
     if is_fill && claim["status"]["phase"] != "Lost" {
@@ -109,10 +115,22 @@ pub(super) async fn delete_claim(ctx: &Context, claim: &Value) -> Result<()> {
         let mut all = live_movers(ctx, &format!("{LABEL_MOVER}={owner}")).await?;
         mover = metadata["name"].as_str().and_then(|name| all.remove(name));
     }
+    let was_available = |it: &Value| it["metadata"]["annotations"][BOUND_BY_CONTROLLER].is_string();
+    let mut is_done = true;
+    if let Some(volume) = bound_to(ctx, claim)
+        .await?
+        .filter(|it| was_available(it) && !is_alias(it) && !is_new_for(it, claim))
+        && let Some(owner) = Owner::in_label(claim, LABEL_MOVER)
+        && (mover.as_ref().is_some_and(|it| it.has_only_refused())
+            || !is_meant_for(ctx, &volume, claim).await?)
+    {
+        give_back::begin(ctx, &owner, &volume).await?;
+        is_done = false;
+    }
     let token =
         prepare(ctx, claim, of_mover(is_fill, mover.and_then(|it| it.found_empty()))).await?;
     let api = Api::<PersistentVolumeClaim>::namespaced(ctx.client.clone(), DATA_NAMESPACE);
-    delete_if_unchanged(&api, token.target()).await.map(drop)
+    delete_if_unchanged(&api, token.target()).await.map(|_| is_done)
 }
 
 /// Fails unless every PVC in a drill's scratch namespace may be deleted. Their class may say `Retain`, which would leave

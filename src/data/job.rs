@@ -88,6 +88,11 @@ impl Transfer {
         fields
     }
 
+    /// Whether the mover must wait until the operator has checked which volume its PVC has got.
+    pub(super) fn needs_admission(&self, shared: bool) -> bool {
+        self.direction != Direction::Check && !shared
+    }
+
     /// Builds the Job. A PVC that is `shared` with the tenant is attached read-only. A clone is not,
     /// because the kubelet then could not give it the Pod's SELinux label.
     pub(super) fn job(
@@ -114,7 +119,7 @@ impl Transfer {
             volumes.push(json!({ "name": VOLUME, "persistentVolumeClaim": claim }));
         }
         // The Pod cannot start without this volume. The Secret is created once the volume is checked.
-        if self.direction == Direction::Restore {
+        if self.needs_admission(shared) {
             mounts.push(
                 json!({ "name": "admitted", "mountPath": "/tmp/admitted", "readOnly": true }),
             );
@@ -185,6 +190,21 @@ impl LiveMover {
         self.pods.iter().all(|pod| pod["status"]["phase"] == "Pending")
     }
 
+    pub fn awaits_admission(&self) -> bool {
+        let mut volumes =
+            self.job["spec"]["template"]["spec"]["volumes"].as_array().into_iter().flatten();
+        volumes.any(|it| it["name"] == "admitted") && self.is_pending() && !self.has_ended()
+    }
+
+    pub fn timeout_seconds(&self) -> i64 {
+        self.job["spec"]["activeDeadlineSeconds"].as_i64().unwrap_or_default()
+    }
+
+    /// Whether its only attempt has refused the volume, so that nothing was written.
+    pub fn has_only_refused(&self) -> bool {
+        self.pods.len() == 1 && self.found_empty() == Some(false)
+    }
+
     fn reports(&self) -> impl DoubleEndedIterator<Item = Report> {
         self.pods
             .iter()
@@ -230,9 +250,8 @@ impl LiveMover {
                 .rfind(|it| matches!(it, Report::Copied(_) | Report::Salvaged(_)))
                 .unwrap_or(Report::Done),
             HookState::TimedOut => {
-                let seconds =
-                    self.job["spec"]["activeDeadlineSeconds"].as_i64().unwrap_or_default();
-                let why = format!("the mover did not finish within {}", duration(seconds));
+                let why =
+                    format!("the mover did not finish within {}", duration(self.timeout_seconds()));
                 Report::Failed(Failure::new(Cause::Timeout, why))
             }
             _ => self.problem().map_or_else(|| failed(end.message), Report::Failed),

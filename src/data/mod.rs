@@ -9,6 +9,7 @@ pub mod disposal;
 pub mod dumps;
 pub mod gateway;
 pub mod generations;
+mod give_back;
 pub mod handover;
 mod job;
 pub mod metrics;
@@ -16,6 +17,7 @@ pub mod mover;
 mod movers;
 mod queue;
 pub mod report;
+pub mod supply;
 pub mod ticket;
 pub mod volumes;
 

@@ -16,6 +16,7 @@ use super::job::{Direction, LiveMover, MoverSettings, Transfer};
 use super::metrics::DataMetrics;
 use super::queue::{MAX_START, Queue};
 use super::report::{Cause, Failure, Report, hex};
+use super::supply::describe_taken;
 use super::ticket::{Access, KEY_BYTES, TicketKey};
 use super::volumes;
 use crate::cluster::objects::disks::index::VolumeIndex;
@@ -55,7 +56,7 @@ pub struct Movers {
     pub(super) restic: Arc<Mutex<PathBuf>>,
     limit: usize,
     state: Arc<Mutex<State>>,
-    volumes: VolumeIndex,
+    pub volumes: VolumeIndex,
 }
 
 #[derive(Default)]
@@ -63,7 +64,7 @@ struct State {
     queue: Queue,
     live: HashMap<String, LiveMover>,
     listed: Option<Instant>,
-    /// Whether each Job of a restore may use its volume, once that is decided.
+    /// Whether each Job may use its volume, once that is decided.
     admitted: HashMap<String, Result<(), Failure>>,
 }
 
@@ -176,13 +177,11 @@ impl Movers {
         if let Some(mover) = state.live.get(&name) {
             let running = || Progress::Running(mover.problem().map(|it| it.message));
             let progress = mover.result().map_or_else(running, Progress::Ended);
-            let waits = transfer.direction == Direction::Restore
-                && mover.is_pending()
-                && !mover.has_ended();
+            let (waits, timeout_seconds) = (mover.awaits_admission(), mover.timeout_seconds());
             let mut admitted = state.admitted.get(&name).cloned();
             drop(state);
             if admitted.is_none() && waits {
-                admitted = self.admit(transfer).await?;
+                admitted = self.admit(&Transfer { timeout_seconds, ..transfer.clone() }).await?;
                 self.state.lock().await.admitted.extend(admitted.clone().map(|it| (name, it)));
             }
             return Ok(match admitted {
@@ -195,13 +194,23 @@ impl Movers {
         Ok(if is_turn { Progress::Turn } else { Progress::Queued })
     }
 
-    /// Lets the Pod of a restore start, unless its volume shares its storage. With `WaitForFirstConsumer`,
-    /// the volume exists only after the Pod. Returns `None` until then.
+    /// Lets a Pod start if it has the volume that was meant, and does not write to shared storage. With
+    /// `WaitForFirstConsumer`, the volume exists only after the Pod. Returns `None` until then.
     async fn admit(&self, transfer: &Transfer) -> Result<Option<Result<(), Failure>>> {
         let claim = volumes::claim_of(&transfer.name());
-        let (_, Some(live)) = volumes::claim_and_volume(&self.ctx, &claim).await? else {
+        let (Some(claim), Some(live)) = volumes::claim_and_volume(&self.ctx, &claim).await? else {
             return Ok(None);
         };
+        if !volumes::is_meant_for(&self.ctx, &live, &claim).await? {
+            let why = format!(
+                "the mover was not started, because {}",
+                describe_taken(&Volume::of(&live).name)
+            );
+            return Ok(Some(Err(Failure::new(Cause::Occupied, why))));
+        }
+        if transfer.direction == Direction::Backup {
+            return self.provide_secret(transfer).await.map(Some);
+        }
         let all = self.volumes.get(&self.ctx.client, &transfer.owner.uid).await?;
         let (volume, original) =
             (Volume::of(&live), &live["metadata"]["annotations"][volumes::ALIAS_OF]);
@@ -283,12 +292,10 @@ impl Movers {
         placement: &Placement,
         shared: bool,
     ) -> Result<Result<(), Failure>> {
-        let provided = match transfer.direction {
+        let provided = match transfer.needs_admission(shared) {
             // The Secret follows in `admit`. A missing key must fail before a volume is provisioned.
-            Direction::Restore => {
-                self.credentials(&transfer.repository, Access::Read, 0).await?.map(drop)
-            }
-            Direction::Backup | Direction::Check => self.provide_secret(transfer).await?,
+            true => self.credentials(&transfer.repository, Access::Read, 0).await?.map(drop),
+            false => self.provide_secret(transfer).await?,
         };
         if provided.is_err() {
             return Ok(provided);

@@ -7,12 +7,14 @@ use serde_json::{Value, json};
 
 use super::job::{PREFIX, Transfer};
 use super::report::LostFiles;
+use super::supply::{Supply, is_spare};
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
 use crate::kinds::names::DATA_NAMESPACE;
-use crate::snapshots::api::check_storage_class;
+use crate::snapshots::api::storage_class;
 use crate::snapshots::objects::provision_from;
 use crate::snapshots::staging::{Availability, stage};
 use crate::store::CataloguedSnapshot;
@@ -23,6 +25,7 @@ pub(super) const FILLED_FOR: &str = "reprieve.dev/filled-for";
 pub(super) const FILLED_BY: &str = "reprieve.dev/filled-by";
 /// The annotation on a filled volume that is deleted with its drill, whatever its class says.
 pub(super) const FOR_DRILL: &str = "reprieve.dev/filled-for-drill";
+pub(super) const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// The annotation on an alias with the name of the tenant's PersistentVolume.
 pub(super) const ALIAS_OF: &str = "reprieve.dev/alias-of";
 
@@ -104,53 +107,56 @@ fn claim(transfer: &Transfer, class: &Value, modes: &Value, size: &Value) -> Val
     transfer.object("v1", "PersistentVolumeClaim", json!({ "spec": spec }))
 }
 
-/// Returns access modes with which a mover can write.
-fn writable(modes: &Value) -> Value {
-    let is_writable = modes.as_array().into_iter().flatten().any(|mode| mode != "ReadOnlyMany");
-    if is_writable { modes.clone() } else { json!(["ReadWriteOnce"]) }
-}
-
-/// Provides a clone of the snapshot of the tenant's volume `source`.
+/// Provides a clone of the snapshot of the tenant's volume `source`. `unbound` has the volumes that name no PVC.
 pub async fn provide_clone(
     ctx: &Context,
     transfer: &Transfer,
     source: &Value,
     snapshot: &CataloguedSnapshot,
+    unbound: &[Volume],
 ) -> Result<Availability> {
     let (spec, client) = (&source["spec"], &ctx.client);
-    let class = spec["storageClassName"].as_str().unwrap_or_default();
-    if check_storage_class(client, class, &snapshot.driver).await?.is_some() {
-        return Ok(Availability::Missing(format!(
-            "its snapshot cannot be cloned; create the StorageClass {class:?} for the driver {}",
+    let name = spec["storageClassName"].as_str().unwrap_or_default();
+    let refuse = |why| Ok(Availability::Missing(format!("its snapshot cannot be cloned: {why}")));
+    let Some(class) =
+        storage_class(client, name).await?.filter(|it| it.provisioner == snapshot.driver)
+    else {
+        return refuse(format!(
+            "create the StorageClass {name:?} for the driver {}",
             snapshot.driver
-        )));
-    }
+        ));
+    };
     let staged = CataloguedSnapshot { claim: claim_of(&transfer.name()), ..snapshot.clone() };
+    let mut claim =
+        claim(transfer, &json!(name), &spec["accessModes"], &spec["capacity"]["storage"]);
+    provision_from(&mut claim, &transfer.owner.snapshot_name(&staged.claim), snapshot.bytes);
+    match Supply::of(&claim["spec"], Some(&class), unbound).modes(&spec["accessModes"]) {
+        Ok(modes) => claim["spec"]["accessModes"] = modes,
+        Err(why) => return refuse(why),
+    }
     let found = stage(client, &transfer.owner, &staged).await?;
     if found == Availability::Ready {
-        let modes = writable(&spec["accessModes"]);
-        let mut claim = claim(transfer, &json!(class), &modes, &spec["capacity"]["storage"]);
-        provision_from(&mut claim, &transfer.owner.snapshot_name(&staged.claim), snapshot.bytes);
         untyped::create(client, &claim).await?;
     }
     Ok(found)
 }
 
-/// Whether the mover has read a new volume. Kubernetes may bind a PVC to an existing volume instead,
-/// and then ignores its data source.
-pub async fn has_read_clone(ctx: &Context, transfer: &Transfer) -> Result<bool> {
-    let (Some(claim), Some(volume)) = claim_and_volume(ctx, &claim_of(&transfer.name())).await?
-    else {
-        return Ok(false);
-    };
-    Ok(is_new_for(&volume, &claim))
+/// Whether a mover may use the volume that its PVC has got. One may have become available since the PVC was planned.
+pub(super) async fn is_meant_for(ctx: &Context, live: &Value, claim: &Value) -> Result<bool> {
+    let volume = Volume::of(live);
+    Ok(is_alias(live) && live["metadata"]["name"] == claim["metadata"]["name"]
+        || is_new_for(live, claim)
+        || claim["spec"]["dataSource"].is_null()
+            && is_spare(&volume, storage_class(&ctx.client, &volume.class).await?.as_ref()))
 }
 
 /// Whether a provisioner has created the volume since the PVC, which is bound to it, was created.
 pub(super) fn is_new_for(volume: &Value, claim: &Value) -> bool {
     let created = |object: &Value| object["metadata"]["creationTimestamp"].to_string();
-    volume["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"].is_string()
-        && created(volume) >= created(claim)
+    // Kubernetes sets this annotation on a volume that it has chosen, however new that is.
+    let was_available = volume["metadata"]["annotations"][BOUND_BY_CONTROLLER].is_string()
+        && !is_provisioned_for(volume, &claim["metadata"]["uid"]);
+    Volume::of(volume).is_provisioned && created(volume) >= created(claim) && !was_available
 }
 
 /// Provides the tenant's volume `source` itself.
@@ -176,11 +182,11 @@ pub async fn provide_empty(
     ctx: &Context,
     transfer: &Transfer,
     wanted: &Value,
+    modes: &Value,
     size: &Value,
 ) -> Result<()> {
     let spec = &wanted["spec"];
-    let mut claim =
-        claim(transfer, &spec["storageClassName"], &writable(&spec["accessModes"]), size);
+    let mut claim = claim(transfer, &spec["storageClassName"], modes, size);
     claim["spec"]["volumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
     claim["spec"]["selector"] = spec["selector"].clone();
     untyped::create(&ctx.client, &claim).await

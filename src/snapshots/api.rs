@@ -1,6 +1,7 @@
 //! Reads objects of the snapshot API, which a cluster may not serve.
 
 use k8s_openapi::api::storage::v1::StorageClass;
+use kube::api::ListParams;
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
@@ -51,4 +52,20 @@ pub async fn storage_class(client: &Client, name: &str) -> Result<Option<Class>>
     }
     let live = Api::<StorageClass>::all(client.clone()).get_opt(name).await;
     Ok(live.during(format!("read StorageClass {name}"))?.map(|live| Class::of(&json!(live))))
+}
+
+/// Reads the class that a new PVC with this spec gets. Without a name, that is the newest default class.
+pub async fn class_for(client: &Client, spec: &Value) -> Result<Option<Class>> {
+    if let Some(name) = spec["storageClassName"].as_str() {
+        return storage_class(client, name).await;
+    }
+    let all = Api::<StorageClass>::all(client.clone()).list(&ListParams::default()).await;
+    let all = all.during("list StorageClasses")?.into_iter().map(|it| json!(it));
+    let defaults = all.filter(|it| {
+        it["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true"
+    });
+    Ok(defaults
+        .max_by_key(|it| it["metadata"]["creationTimestamp"].to_string())
+        .as_ref()
+        .map(Class::of))
 }

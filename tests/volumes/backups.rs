@@ -112,6 +112,7 @@ impl Cluster {
         entry.safety = is_safety.then_some(Safety::Site);
         let volume = self.bound().map(|name| self.volumes[&name].clone());
         let live = self.claim.iter().map(|claim| LiveClaim {
+            shared: None,
             name: CLAIM.to_owned(),
             claim: claim.clone(),
             volume: volume.clone().unwrap_or_default(),

@@ -1,6 +1,7 @@
 //! Simulates the reads and writes of restores and rollbacks. Reprieve's decisions choose the backup and the
 //! source of the data.
 
+use reprieve::cluster::objects::disks::class::Class;
 use reprieve::cluster::objects::disks::volume::Volume;
 use reprieve::cluster::objects::hold_record::merge;
 use reprieve::cluster::objects::holder::Holder;
@@ -45,7 +46,8 @@ impl Cluster {
         (facts.volume, facts.cluster.others) = (own.into_iter().next(), others);
         facts.cluster.has_movers = true;
         facts.cluster.class = Some(if self.setup.is_static { "" } else { "standard" }.to_owned());
-        facts.cluster.provisioner = (!self.setup.is_static).then(|| DRIVER.to_owned());
+        facts.cluster.storage_class =
+            (!self.setup.is_static).then(|| Class::of(&json!({"provisioner": DRIVER})));
         facts.is_damaged =
             facts.backup.copy.as_ref().is_some_and(|it| self.store.marked.contains(&it.generation));
         let recorded = self.store.archives[&entry.location].volume.clone();

@@ -44,10 +44,15 @@ func (c *controller) ControllerGetCapabilities(context.Context, *csi.ControllerG
 }
 
 // CreateVolume rounds the size up to the StorageClass parameter minimumBytes, as cloud disks do.
+// With the parameter shareName, all volumes of the class are that share, which is deleted with any of them.
 func (c *controller) CreateVolume(_ context.Context, request *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	volume, err := c.disks.volume(request.Name)
+	id := request.Name
+	if share := request.Parameters["shareName"]; share != "" {
+		id = share + "#" + id
+	}
+	volume, err := c.disks.volume(id)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +73,7 @@ func (c *controller) CreateVolume(_ context.Context, request *csi.CreateVolumeRe
 		}
 	}
 	return &csi.CreateVolumeResponse{
-		Volume: &csi.Volume{VolumeId: volume.id(), CapacityBytes: size, ContentSource: request.VolumeContentSource},
+		Volume: &csi.Volume{VolumeId: id, CapacityBytes: size, ContentSource: request.VolumeContentSource},
 	}, nil
 }
 

@@ -36,7 +36,12 @@ func openStorage(root string) (storage, error) {
 	return storage(root), nil
 }
 
-func (s storage) volume(id string) (disk, error)   { return s.disk("volumes", id) }
+// volume ignores what follows a '#', so that several handles can name one share.
+func (s storage) volume(id string) (disk, error) {
+	share, _, _ := strings.Cut(id, "#")
+	return s.disk("volumes", share)
+}
+
 func (s storage) snapshot(id string) (disk, error) { return s.disk("snapshots", id) }
 
 func (s storage) disk(kind, id string) (disk, error) {

@@ -19,6 +19,7 @@ use crate::data::report::{Cause, Failure, Report};
 use crate::data::{Direction, Movers, Progress, Rank, Transfer, cleanup, dumps, volumes};
 use crate::kinds::format::size;
 use crate::kinds::{BackupPurpose, Consistency, CopyState, DataCopy, Reason, Site, Time};
+use crate::snapshots::api::storage_class;
 use crate::snapshots::objects::{catalogued, quantity};
 use crate::snapshots::staging::Availability;
 use crate::store::{CatalogueEntry, RepositorySize};
@@ -135,7 +136,15 @@ impl Copier<'_> {
     ) -> Result<Option<(Value, Option<CataloguedSnapshot>)>> {
         if self.snapshot(copy).is_some() || !self.reads_clone(copy) {
             let volume = volumes::volume(self.ctx, name).await?;
-            return Ok(volume.map(|volume| (volume, self.snapshot(copy).cloned())));
+            let Some(volume) = volume else { return Ok(None) };
+            let mut snapshot = self.snapshot(copy).cloned();
+            // The volume of a stopped workload has the same data as its snapshot, and needs no clone.
+            if snapshot.is_some() && copy.consistency == Some(Consistency::Stopped) {
+                let class = volume["spec"]["storageClassName"].as_str().unwrap_or_default();
+                let class = storage_class(&self.ctx.client, class).await?;
+                snapshot.take_if(|_| class.is_some_and(|it| it.shares_with_mover().is_some()));
+            }
+            return Ok(Some((volume, snapshot)));
         }
         let content = claims::content_of(self.ctx, &copy.name, name).await?;
         let snapshot = content.and_then(|content| catalogued(&copy.name, &content));
@@ -162,10 +171,7 @@ impl Copier<'_> {
                 Ok(()) => return Ok(false),
                 Err(failure) => failure,
             },
-            Progress::Ended(Report::Copied(content))
-                if !self.reads_clone(copy)
-                    || volumes::has_read_clone(self.ctx, &transfer).await? =>
-            {
+            Progress::Ended(Report::Copied(content)) => {
                 (copy.state, copy.content, copy.message) = (CopyState::Stored, Some(content), None);
                 copy.time.get_or_insert(self.ctx.now());
                 return Ok(false);
@@ -189,11 +195,6 @@ impl Copier<'_> {
                     return cleanup::release(self.ctx, &transfer, false).await.map(|()| false);
                 }
             }
-            Progress::Ended(Report::Copied(_)) => Failure::new(
-                Cause::Permanent,
-                "its clone was bound to an existing PersistentVolume instead of a new one; remove the \
-                 available volumes of its StorageClass",
-            ),
         };
         self.movers.withdraw(&transfer).await;
         copy.time.get_or_insert(self.ctx.now());
@@ -240,7 +241,10 @@ impl Copier<'_> {
         let mut node = None;
         if let Some(snapshot) = &snapshot {
             copy.time = copy.time.or(snapshot.time);
-            match volumes::provide_clone(self.ctx, transfer, &source, snapshot).await? {
+            let all = self.movers.volumes.cheap(&self.ctx.client).await?;
+            match volumes::provide_clone(self.ctx, transfer, &source, snapshot, all.of(None))
+                .await?
+            {
                 Availability::Ready => {}
                 Availability::Missing(why) => return refuse(why),
                 Availability::Unknown(why) => {

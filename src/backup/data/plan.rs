@@ -35,7 +35,7 @@ pub fn plan(
         }
         let is_its =
             |it: &&SnapshotStatus| it.claim == live.name && Some(&it.volume) == volume.as_ref();
-        let snapshot = status.snapshots.iter().find(is_its);
+        let snapshot = status.snapshots.iter().find(is_its).filter(|_| live.shared.is_none());
         let is_unused = users.is_unused(&live.name);
         let mut copy = DataCopy {
             name: live.name.clone(),
@@ -118,9 +118,15 @@ fn problem(
     if is_quiet || data.is_some_and(|data| data.without_snapshot == Some(WithoutSnapshot::Live)) {
         return None;
     }
-    let why = snapshot_of(live, classes).err().unwrap_or_else(|| "it is new".to_owned());
+    let why =
+        live.shared.as_ref().map(|why| format!("cannot be cloned: {why}")).unwrap_or_else(|| {
+            format!(
+                "has no snapshot: {}",
+                snapshot_of(live, classes).err().as_deref().unwrap_or("it is new")
+            )
+        });
     Some(format!(
-        "it is in use and has no snapshot: {why}. To read it while it is being written, which is not \
+        "it is in use and {why}. To read it while it is being written, which is not \
          safe for a database, set the Site's spec.data.withoutSnapshot to Live"
     ))
 }
@@ -156,7 +162,12 @@ mod tests {
         let users = ClaimUsers([(name.clone(), vec![user])].into());
         plan(
             &facts,
-            &[LiveClaim { name, claim: it["claim"].take(), volume: it["volume"].take() }],
+            &[LiveClaim {
+                name,
+                claim: it["claim"].take(),
+                volume: it["volume"].take(),
+                shared: it["shared"].as_str().map(str::to_owned),
+            }],
             None,
             &users,
         )
@@ -172,6 +183,12 @@ mod tests {
             (json!({"status": snapshot("other")}), (Failed, None), "not a CSI volume"),
             (json!({"purpose": "BeforeDeletion"}), (Skipped, None), "in use"),
             (json!({"status": snapshot("pv")}), (Pending, Some(Snapshot)), ""),
+            (json!({"status": snapshot("pv"), "shared": "subDir"}), (Failed, None), "subDir"),
+            (
+                json!({"status": snapshot("pv"), "shared": "", "site": live}),
+                (Pending, Some(Live)),
+                "",
+            ),
             (json!({"inUse": false}), (Pending, Some(Stopped)), ""),
             (json!({"site": live}), (Pending, Some(Live)), ""),
             (json!({"site": live, "inUse": false}), (Pending, Some(Stopped)), ""),

@@ -47,7 +47,10 @@ pub fn are_missing(facts: &Facts, claims: &[LiveClaim], classes: Option<&[Value]
 }
 
 fn is_clonable(live: &LiveClaim, classes: Option<&[Value]>) -> bool {
-    live.has_volume() && !live.is_block() && plan::snapshot_of(live, classes).is_ok()
+    live.has_volume()
+        && !live.is_block()
+        && live.shared.is_none()
+        && plan::snapshot_of(live, classes).is_ok()
 }
 
 /// Plans the snapshots and waits for their turn. Returns `None` when the hooks may start.

@@ -38,7 +38,10 @@ pub async fn claims(ctx: &Context, facts: &Facts) -> Result<(Vec<LiveClaim>, Opt
             }
             None => None,
         };
-        claims.push(LiveClaim { name, claim, volume: json!(volume) });
+        let class = claim["spec"]["storageClassName"].as_str().filter(|_| facts.stores_data);
+        let class = api::storage_class(&ctx.client, class.unwrap_or_default()).await?;
+        let shared = class.and_then(|it| it.shares_with_mover());
+        claims.push(LiveClaim { name, claim, volume: json!(volume), shared });
     }
     Ok((claims, api::classes(&ctx.client).await?))
 }

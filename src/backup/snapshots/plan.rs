@@ -16,6 +16,8 @@ pub struct LiveClaim {
     pub claim: Value,
     /// Its PersistentVolume, or null.
     pub volume: Value,
+    /// Why a clone in its StorageClass would overwrite storage that is in use.
+    pub shared: Option<String>,
 }
 
 impl LiveClaim {
@@ -81,7 +83,7 @@ pub fn plan(
 }
 
 pub fn snapshot_of(live: &LiveClaim, classes: Option<&[Value]>) -> Result<SnapshotStatus, String> {
-    let LiveClaim { name, claim, volume } = live;
+    let LiveClaim { name, claim, volume, .. } = live;
     let volume_name = claim["spec"]["volumeName"].as_str().unwrap_or_default();
     if let Some(why) = live.problem() {
         return Err(why);
@@ -123,6 +125,7 @@ mod tests {
             name: "acme/data".to_owned(),
             claim: both["claim"].take(),
             volume: both["volume"].take(),
+            shared: None,
         }
     }
 

@@ -193,7 +193,7 @@ pub fn check_volume<'a>(facts: &'a Facts, claim: &str, name: &str) -> Result<&'a
         return Err(format!("the volume {name} no longer exists; choose a backup with a snapshot"));
     };
     let (reference, (namespace, claim)) = (&volume["spec"]["claimRef"], split_claim(claim));
-    if reference["namespace"] != namespace || reference["name"] != claim {
+    if !reference.is_null() && (reference["namespace"] != namespace || reference["name"] != claim) {
         return Err(format!("the volume {name} does not name this PVC in its spec.claimRef"));
     }
     let is_bound = facts.claims.values().any(|it| it["metadata"]["uid"] == reference["uid"]);

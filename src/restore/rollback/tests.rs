@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
 use super::facts::{Effect, Facts, Staged, Workload};
 use crate::cluster::ObjectVersion;
+use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::apply_patch;
@@ -140,7 +141,8 @@ impl World {
         facts.options.from = if named.is_some() { DataSource::Volume } else { DataSource::Best };
         facts.volume = named.map(|name| Volume::of(&self.volumes[&name]));
         facts.cluster.class = class.map(str::to_owned);
-        facts.cluster.provisioner = (class == Some("c")).then(|| "d".to_owned());
+        facts.cluster.storage_class =
+            (class == Some("c")).then(|| Class::of(&json!({"provisioner": "d"})));
         facts
     }
 

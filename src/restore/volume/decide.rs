@@ -10,14 +10,13 @@ use super::facts::{
     Answer, Candidate, Data, Facts, Operation, Recorded, Safety, Source, Stop, Unusable,
 };
 use super::wording;
+use crate::cluster::objects::disks::class::Sharing;
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
 use crate::cluster::objects::disks::volume::Volume;
+use crate::data::supply::{Supply, describe_taken};
 use crate::kinds::{ClaimResult, DataSource, Reason, Time, VolumeSource};
 use crate::snapshots::objects::class_problem;
 use crate::store::OtherCluster;
-
-/// The provisioner of a StorageClass whose volumes are created by hand.
-const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chosen {
@@ -40,7 +39,7 @@ pub fn sources(facts: &Facts) -> Vec<Candidate> {
     best.extend(copies(facts));
     lesser.extend(reserved(facts).filter(|_| operation == Operation::Restore));
     lesser.extend(users_snapshots(facts));
-    lesser.extend(facts.wanted.may_be_empty.then(|| candidate(Source::Empty, Ok(Data::default()))));
+    lesser.extend(facts.wanted.may_be_empty.then(|| empty(facts)));
     for it in best.iter_mut().chain(&mut lesser) {
         if let Some((_, why)) = facts.failed.iter().find(|(source, _)| *source == it.source) {
             it.data = Err(why.clone());
@@ -125,10 +124,7 @@ pub fn needs_answer(facts: &Facts) -> bool {
     let cluster = &facts.cluster;
     facts.answer == Answer::NotAsked
         && allows(facts.options.from, &Source::Snapshot)
-        && facts
-            .backup
-            .own_snapshot()
-            .is_some_and(|it| cluster.provisioner.as_ref() == Some(&it.driver))
+        && facts.backup.own_snapshot().is_some_and(|it| cluster.provisioner() == Some(&it.driver))
         && sources(facts).iter().find(is_reached).is_some_and(depends)
 }
 
@@ -290,7 +286,15 @@ fn original(facts: &Facts) -> Option<Candidate> {
     if current.is_some_and(|live| !live.is_deleting) {
         return unusable(format!("it already has the volume {name}"));
     }
-    if let Some(why) = foreign(volume, &wanted.target, &facts.site_id, wanted.was_bound) {
+    // The UID in the backup identifies a volume whose claimRef was removed.
+    let is_freed = volume.claim.is_none() && facts.backup.volume_uid.as_ref() == Some(&volume.uid);
+    let claim = volume.claim.clone().or(is_freed.then(|| wanted.target.clone()));
+    if let Some(why) = foreign(
+        &Volume { claim, ..volume.clone() },
+        &wanted.target,
+        &facts.site_id,
+        wanted.was_bound,
+    ) {
         return unusable(why);
     }
     let is_replaced = volume.is_replaced;
@@ -320,6 +324,18 @@ fn original(facts: &Facts) -> Option<Candidate> {
             true => Err(Unusable::Stop(Stop::Wait(Reason::StillTerminating, why))),
             false => return unusable(why),
         }
+    } else if is_freed && !forced {
+        let why = format!(
+            "its volume {name} has no spec.claimRef, so another PVC may have used it since; to bind it again, add --from=volume"
+        );
+        if doubt.is_some() || !facts.backup.has_data() {
+            return unusable(why);
+        }
+        let flag = if facts.backup.copy.is_some() { "store" } else { "snapshot" };
+        Err(Unusable::Stop(Stop::Failed(
+            Reason::DiskMissing,
+            format!("{why}. For the older data of the backup, add --from={flag}"),
+        )))
     } else if let Some(doubt) =
         doubt.as_ref().filter(|_| is_replaced || is_other && facts.backup.has_data())
     {
@@ -349,8 +365,6 @@ fn reattach(facts: &Facts) -> Option<Candidate> {
             "{why}; if the volume exists and no other cluster uses it, add --from=volume"
         ))
     };
-    let is_provisioned =
-        recorded.manifest["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"].is_string();
     let data = match recorded {
         Recorded { other_cluster: OtherCluster::Running, .. } => refuse(
             "another cluster is running with this backup store and may be using the volume; if that cluster \
@@ -385,7 +399,7 @@ fn reattach(facts: &Facts) -> Option<Candidate> {
         }
         _ => data_on(facts, &volume, None, true),
     };
-    let doubt = match is_provisioned {
+    let doubt = match volume.is_provisioned {
         _ if forced || matches!(data, Err(Unusable::Absent(_))) => None,
         false => Some("it was created by hand, so its disk may have been replaced"),
         true if facts.successor().is_some() => Some("the PVC has had another volume since"),
@@ -443,26 +457,41 @@ fn copies(facts: &Facts) -> Vec<Candidate> {
     }
 }
 
+/// Returns why a new PVC of the target's name would get existing storage instead of its own.
+fn occupied(facts: &Facts) -> Option<String> {
+    let cluster = &facts.cluster;
+    let has_had_storage = facts.live.is_some()
+        || facts.volume.is_some()
+        || !cluster.others.is_empty()
+        || facts
+            .recorded
+            .as_ref()
+            .is_some_and(|it| !it.is_of_this_cluster || Volume::of(&it.manifest).is_retained);
+    let harmless = if has_had_storage { Sharing::None } else { Sharing::SameNamespaceAndName };
+    let shared = cluster.storage_class.as_ref().and_then(|it| it.shares(harmless));
+    let taken = reservation(facts).map(|it| &it.name).or(cluster.available.as_ref());
+    shared.map(|why| wording::other_class(facts, &why)).or(taken.map(|it| describe_taken(it)))
+}
+
+/// A drill writes to its volumes and deletes them, so even an empty one must be its own.
+fn empty(facts: &Facts) -> Candidate {
+    let why = occupied(facts).filter(|_| facts.wanted.operation == Operation::Drill);
+    candidate(Source::Empty, why.map_or(Ok(Data::default()), blocked))
+}
+
 fn snapshot(facts: &Facts) -> Candidate {
     let (snapshot, cluster) = (facts.backup.snapshot.clone().unwrap_or_default(), &facts.cluster);
     let refuse = |why: String| {
         blocked(format!("the PVC cannot be restored from its snapshot {}: {why}", snapshot.handle))
     };
     let class = cluster.class.as_deref().unwrap_or_default();
-    let taken = reservation(facts).map(|it| &it.name).or(cluster.available.as_ref());
-    let data = match (
-        &facts.answer,
-        class_problem(class, cluster.provisioner.as_deref(), &snapshot.driver),
-        taken,
-    ) {
+    let problem = class_problem(class, cluster.provisioner(), &snapshot.driver);
+    let data = match (&facts.answer, problem.or(occupied(facts))) {
         (Answer::Missing(why), ..) => absent(format!("its snapshot cannot be used: {why}")),
         _ if !facts.options.paths.is_empty() => {
             absent("its snapshot can only be restored as a whole; leave out --path for that")
         }
-        (_, Some(why), _) => refuse(why),
-        (_, _, Some(volume)) => refuse(format!(
-            "Kubernetes would bind the PVC to the existing PersistentVolume {volume} instead; delete that first"
-        )),
+        (_, Some(why)) => refuse(why),
         (Answer::Awaited(why), ..) => {
             Err(Unusable::Stop(Stop::Wait(Reason::WaitingForSnapshots, why.clone())))
         }
@@ -480,19 +509,21 @@ fn stored(facts: &Facts) -> Vec<Candidate> {
     if !cluster.has_movers {
         return vec![candidate(Source::Store(None), refuse(crate::data::dumps::NOT_INSTALLED))];
     }
-    let new = match (cluster.class.as_deref(), cluster.provisioner.as_deref()) {
-        _ if cluster.available.is_some() || facts.is_filling => data.clone(),
-        (Some(class), None) => refuse(&format!(
+    let new = match (&cluster.supply, cluster.class.as_deref(), &cluster.storage_class) {
+        (supply, ..) if *supply == Supply::Spare || facts.is_filling => data.clone(),
+        (Supply::Shared(why), ..) => refuse(&wording::other_class(facts, why)),
+        (Supply::Taken(volume), ..) => refuse(&describe_taken(volume)),
+        (_, Some(class), None) => refuse(&format!(
             "this cluster has no StorageClass {class:?}; to use another class, add --storage-class={class}=NEW"
         )),
-        (Some(class), Some(NO_PROVISIONER)) => refuse(&format!(
+        (_, Some(class), Some(live)) if !live.provisions() => refuse(&format!(
             "StorageClass {class} has no available volume; create an empty one, or add --storage-class={class}=NEW"
         )),
         _ => data.clone(),
     };
     // Without a way to get a new volume, the PVC's own one is filled if the mover finds it empty.
     let own = match facts.wanted.operation {
-        _ if new.is_ok() => None,
+        _ if new.is_ok() || matches!(cluster.supply, Supply::Taken(_)) => None,
         Operation::Restore => facts.volume.as_ref().filter(|it| {
             it.is_retained
                 && !it.is_deleting
@@ -513,6 +544,7 @@ fn stored(facts: &Facts) -> Vec<Candidate> {
 
 fn users_snapshots(facts: &Facts) -> Vec<Candidate> {
     let archived = facts.wanted.archived_snapshot.clone().map(|found| {
+        let found = found.and_then(|found| occupied(facts).map_or(Ok(found), blocked));
         candidate(Source::ArchivedSnapshot, found.map(|(_, time)| Data { time, ..Data::default() }))
     });
     let is_users = facts.backup.snapshot.as_ref().is_some_and(|it| it.backup_uid.is_none());

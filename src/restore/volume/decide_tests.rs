@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::holder::Holder;
 use crate::kinds::DataSource::{Best, Snapshot, Store, Volume as FromVolume};
 use crate::restore::volume::facts::{LiveClaim, Wanted};
@@ -49,10 +50,18 @@ fn everything() -> Facts {
         ..CataloguedSnapshot::default()
     });
     (facts.backup.time, facts.backup.volume_uid) = (Some(at(2)), Some("pv".to_owned()));
-    (facts.cluster.class, facts.cluster.provisioner) = (Some("c".to_owned()), Some("d".to_owned()));
+    facts.cluster.class = Some("c".to_owned());
+    set_directory(&mut facts, "");
     (facts.volume, facts.cluster.has_movers) = (Some(released("pv", 0)), true);
     (facts.options.wants_latest, facts.answer) = (true, Answer::Confirmed);
     facts
+}
+
+/// Sets the directory that the StorageClass names.
+fn set_directory(facts: &mut Facts, directory: &str) {
+    let class = Class::of(&json!({"provisioner": "d", "parameters": {"subDir": directory}}));
+    facts.cluster.supply = Supply::of(&json!({}), Some(&class), &[]);
+    facts.cluster.storage_class = Some(class);
 }
 
 fn changed(changes: &[Change]) -> Facts {
@@ -75,6 +84,12 @@ fn own(facts: &mut Facts) -> &mut Volume {
 
 const NO_VOLUME: Change = |it| it.volume = None;
 const NO_SNAPSHOT: Change = |it| it.backup.snapshot = None;
+const SHARED: Change = |it| set_directory(it, "uploads");
+const BY_NAME: Change = |it| set_directory(it, "${pvc.metadata.namespace}/${pvc.metadata.name}");
+const FREED: Change = |it| {
+    (own(it).claim, own(it).claim_uid) = (None, None);
+    it.cluster.available = Some("pv".into());
+};
 const NO_COPY: Change = |it| it.backup.copy = None;
 const ACCEPTS_LOSS: Change = |it| (it.options.accepts_loss, it.wanted.may_be_empty) = (true, true);
 const RESERVED: Change = |it| {
@@ -107,7 +122,12 @@ const FILL_FAILED: Change = |it| {
 fn each_choice_of_the_user_gets_only_its_source() {
     const NONE: &str = "DiskMissing";
     // The columns are Best, Volume, Snapshot and Store.
-    let rows: [(&[Change], [&str; 4]); 22] = [
+    let rows: [(&[Change], [&str; 4]); 27] = [
+        (&[NO_VOLUME, SHARED], [NONE; 4]),
+        (&[NO_VOLUME, BY_NAME], ["Snapshot", NONE, "Snapshot", "Store"]),
+        (&[BY_NAME], ["Volume", "Volume", NONE, "Store"]),
+        (&[FREED], [NONE, "Volume", NONE, "Store"]),
+        (&[FREED, |it| own(it).uid = "another".into()], ["Store", NONE, NONE, "Store"]),
         (&[], ["Volume", "Volume", "Snapshot", "Store"]),
         (&[NO_SNAPSHOT, NO_COPY], ["Volume", "Volume", NONE, NONE]),
         (&[NO_VOLUME], ["Snapshot", NONE, "Snapshot", "Store"]),
@@ -181,6 +201,12 @@ fn every_operation_can_use_the_snapshot_and_the_copy() {
 fn a_drill_fails_with_the_copy_and_never_gets_the_tenants_volume() {
     const DRILL: Change = |it| it.wanted.operation = Operation::Drill;
     assert_eq!(outcome(&changed(&[DRILL])), "Store");
+    for lacks in [&[][..], &[NO_COPY], &[NO_COPY, NO_SNAPSHOT]] {
+        assert_eq!(
+            outcome(&changed(&[&[DRILL, SHARED, ACCEPTS_LOSS], lacks].concat())),
+            "DiskMissing"
+        );
+    }
     assert_eq!(outcome(&changed(&[DRILL, FILL_FAILED])), "DiskMissing");
     assert_eq!(outcome(&changed(&[DRILL, NO_SNAPSHOT, NO_COPY])), "DiskMissing");
 }

@@ -2,10 +2,12 @@
 
 use serde_json::Value;
 
+use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::snapshots::SNAPSHOT;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::replaced_volumes;
 use crate::cluster::{Error, describe};
+use crate::data::supply::Supply;
 use crate::kinds::{BackupPurpose, ClaimResult, DataSource, Reason, Time};
 use crate::store::{CatalogueEntry, CataloguedData, CataloguedSnapshot};
 
@@ -255,11 +257,19 @@ pub struct Cluster {
     pub available: Option<String>,
     /// The PVC's StorageClass. Without one, it gets the default class.
     pub class: Option<String>,
-    /// Unset if that class does not exist.
-    pub provisioner: Option<String>,
+    /// That class, if it exists.
+    pub storage_class: Option<Class>,
+    /// The volume that a mover's PVC would get.
+    pub supply: Supply,
     pub has_movers: bool,
     /// The CSI drivers whose volumes can have snapshots. Read only if a controller gets the volume.
     pub snapshot_drivers: Vec<String>,
+}
+
+impl Cluster {
+    pub fn provisioner(&self) -> Option<&str> {
+        self.storage_class.as_ref().map(|it| it.provisioner.as_str())
+    }
 }
 
 /// A PersistentVolume that could be created again from the backup's record.

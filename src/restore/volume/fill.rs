@@ -129,10 +129,11 @@ impl Provider<'_> {
                 return Err(waiting(format!("{filling}: {problem}")));
             }
             Progress::Turn => {
-                self.provide_volume(fill).await?;
-                let Err(failure) =
-                    movers.start(transfer, &arguments(fill), &placement, false).await?
-                else {
+                let started = match self.provide_volume(fill).await? {
+                    Ok(()) => movers.start(transfer, &arguments(fill), &placement, false).await?,
+                    Err(why) => Err(Failure::new(Cause::Permanent, why)),
+                };
+                let Err(failure) = started else {
                     return Err(waiting(filling));
                 };
                 movers.withdraw(transfer).await;
@@ -172,10 +173,14 @@ impl Provider<'_> {
         }))
     }
 
-    async fn provide_volume(&self, fill: &Fill<'_>) -> Result<(), Stop> {
+    async fn provide_volume(&self, fill: &Fill<'_>) -> Result<Result<(), String>, Stop> {
         if let Some(target) = &fill.target {
-            return Ok(volumes::provide_alias(self.ctx, &fill.transfer, target).await?);
+            return Ok(volumes::provide_alias(self.ctx, &fill.transfer, target).await.map(Ok)?);
         }
+        let modes = match fill.facts.cluster.supply.modes(&fill.manifest["spec"]["accessModes"]) {
+            Ok(modes) => modes,
+            Err(why) => return Ok(Err(why)),
+        };
         // The volume that was copied can be larger than its PVC has requested.
         let recorded = self.manifest(&fill.copy.name, fill.copy.volume.as_deref()).await?;
         let capacity =
@@ -183,7 +188,9 @@ impl Provider<'_> {
         let requested = &fill.manifest["spec"]["resources"]["requests"]["storage"];
         let bytes = |size: &Value| size.as_str().and_then(quantity);
         let size = if bytes(&capacity) > bytes(requested) { &capacity } else { requested };
-        Ok(volumes::provide_empty(self.ctx, &fill.transfer, fill.manifest, size).await?)
+        Ok(volumes::provide_empty(self.ctx, &fill.transfer, fill.manifest, &modes, size)
+            .await
+            .map(Ok)?)
     }
 
     /// Places the mover as the PVC's Pod was, so that a class with `WaitForFirstConsumer` provisions the

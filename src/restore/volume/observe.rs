@@ -1,18 +1,17 @@
 //! Reads the facts about one PVC.
 
-use k8s_openapi::api::storage::v1::StorageClass;
-use kube::Api;
 use serde_json::Value;
 
 use super::decide::choose;
 use super::facts::{Cluster, Facts, LiveClaim, Operation, Source, Stop, Wanted};
 use super::provider::{Provider, readable};
 use crate::cluster::objects::disks::volume::Volume;
+use crate::data::supply::{Supply, matches};
 use crate::data::volumes;
 use crate::hold::volumes::bound_to;
 use crate::kinds::Time;
 use crate::snapshots::api;
-use crate::snapshots::objects::{class_of, quantity};
+use crate::snapshots::objects::{class_of, provision_from};
 use crate::store::{CatalogueEntry, Mark, Repository, Safety};
 
 impl Provider<'_> {
@@ -83,20 +82,15 @@ impl Provider<'_> {
         {
             return Ok(facts);
         }
-        let class = spec["storageClassName"].as_str();
-        let requested = spec["resources"]["requests"]["storage"].as_str().and_then(quantity);
-        let fits = |it: &&Volume| {
-            Some(it.class.as_str()) == class
-                && !it.is_deleting
-                && it.is_block == (spec["volumeMode"] == "Block")
-                && it.capacity.as_deref().and_then(quantity) >= requested
-        };
-        facts.cluster.available = all.of(None).iter().find(fits).map(|it| it.name.clone());
-        facts.cluster.class = class.map(str::to_owned);
-        if let Some(class) = class.filter(|class| !class.is_empty()) {
-            let live = Api::<StorageClass>::all(self.ctx.client.clone()).get_opt(class).await?;
-            facts.cluster.provisioner = live.map(|it| it.provisioner);
-        }
+        let (class, unbound) = (api::class_for(&self.ctx.client, spec).await?, all.of(None));
+        let (mut cloned, mut empty) = (manifest.clone(), spec.clone());
+        provision_from(&mut cloned, "", facts.backup.snapshot.as_ref().and_then(|it| it.bytes));
+        empty["dataSource"].take();
+        let available = unbound.iter().find(|it| matches(it, &cloned["spec"], class.as_ref()));
+        facts.cluster.available = available.map(|it| it.name.clone());
+        facts.cluster.supply = Supply::of(&empty, class.as_ref(), unbound);
+        facts.cluster.class = spec["storageClassName"].as_str().map(str::to_owned);
+        facts.cluster.storage_class = class;
         if facts.volume.is_none() && facts.wanted.operation == Operation::Restore {
             facts.recorded = self.recorded(&facts, &all).await?;
         }

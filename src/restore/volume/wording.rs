@@ -75,6 +75,18 @@ pub fn withheld(facts: &Facts, it: &Candidate) -> String {
     }
 }
 
+/// Names the way around a class that shares its storage.
+pub fn other_class(facts: &Facts, why: &str) -> String {
+    let class = facts.cluster.class.as_deref().unwrap_or_default();
+    let command = match facts.wanted.operation {
+        Operation::Drill => "use kubectl reprieve restore-volume with",
+        _ => "add",
+    };
+    format!(
+        "{why}; to restore the data into a class that does, {command} --storage-class={class}=NEW"
+    )
+}
+
 pub fn fallback(facts: &Facts, it: &Candidate) -> String {
     format!(". If that cannot be used, it gets {}", name(facts, it).0)
 }

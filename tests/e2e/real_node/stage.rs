@@ -79,6 +79,15 @@ impl Stage {
         });
     }
 
+    /// Creates a StorageClass of the sandbox's driver, with these fields.
+    pub fn create_class(&self, name: &str, mut fields: Value) {
+        (fields["apiVersion"], fields["kind"]) =
+            (json!("storage.k8s.io/v1"), json!("StorageClass"));
+        (fields["metadata"], fields["provisioner"]) =
+            (json!({"name": name}), json!("csi.sandbox.reprieve.dev"));
+        self.admin.create(&fields).expect_ok();
+    }
+
     /// Applies a merge patch to the spec of a Site.
     pub fn patch_site(&self, name: &str, spec: &Value) {
         self.patch(&format!("site/{name}"), &json!({"spec": spec}).to_string());

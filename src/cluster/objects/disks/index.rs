@@ -55,6 +55,7 @@ impl Volumes {
 struct Listed {
     user: String,
     at: Instant,
+    took: Duration,
     volumes: Arc<Volumes>,
 }
 
@@ -65,15 +66,32 @@ impl VolumeIndex {
     /// Returns a recent list. A list that was made for another `user`, such as an earlier Restore, is
     /// not reused, because someone may have created a volume in between.
     pub async fn get(&self, client: &Client, user: &str) -> Result<Arc<Volumes>> {
+        self.list_unless(client, user, |it| it.user == user && it.at.elapsed() < MAX_AGE).await
+    }
+
+    /// Returns a list for callers that check their result later. They spend at most a twentieth of the time on listing.
+    pub async fn cheap(&self, client: &Client) -> Result<Arc<Volumes>> {
+        self.list_unless(client, "", |it| it.at.elapsed() < it.took * 20).await
+    }
+
+    async fn list_unless(
+        &self,
+        client: &Client,
+        user: &str,
+        is_fresh: impl Fn(&&Listed) -> bool,
+    ) -> Result<Arc<Volumes>> {
         let mut last = self.0.lock().await;
-        if let Some(listed) =
-            last.as_ref().filter(|it| it.user == user && it.at.elapsed() < MAX_AGE)
-        {
+        if let Some(listed) = last.as_ref().filter(is_fresh) {
             return Ok(listed.volumes.clone());
         }
+        let started = Instant::now();
         let volumes = Arc::new(Volumes::list(client).await?);
-        *last =
-            Some(Listed { user: user.to_owned(), at: Instant::now(), volumes: volumes.clone() });
+        *last = Some(Listed {
+            user: user.to_owned(),
+            at: Instant::now(),
+            took: started.elapsed(),
+            volumes: volumes.clone(),
+        });
         Ok(volumes)
     }
 }

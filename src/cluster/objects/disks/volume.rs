@@ -1,5 +1,7 @@
 //! Summarizes a PersistentVolume for decisions. Pure.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
@@ -27,6 +29,12 @@ pub struct Volume {
     pub class: String,
     pub capacity: Option<String>,
     pub is_block: bool,
+    pub modes: Vec<String>,
+    pub attributes_class: String,
+    /// Read only if it names no PVC, because only then can a selector match it.
+    pub labels: BTreeMap<String, String>,
+    /// Whether a provisioner has created it.
+    pub is_provisioned: bool,
     /// The CSI driver.
     pub driver: Option<String>,
     /// Identifies the disk or directory. Two PersistentVolumes with the same value share their files.
@@ -64,6 +72,14 @@ impl Volume {
             class: text(&spec["storageClassName"]).unwrap_or_default(),
             capacity: text(&spec["capacity"]["storage"]),
             is_block: spec["volumeMode"] == "Block",
+            modes: serde_json::from_value(spec["accessModes"].clone()).unwrap_or_default(),
+            attributes_class: text(&spec["volumeAttributesClassName"]).unwrap_or_default(),
+            labels: reference
+                .is_null()
+                .then(|| serde_json::from_value(metadata["labels"].clone()).ok())
+                .flatten()
+                .unwrap_or_default(),
+            is_provisioned: metadata["annotations"]["pv.kubernetes.io/provisioned-by"].is_string(),
             driver: text(&spec["csi"]["driver"]),
             storage: storage_of(spec),
             is_formatted: matches!(

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{WITH_DATA, store_only};
 use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{claim, create_files, in_files, scale_files};
+use crate::support::files::paths_below;
 use crate::support::user::{condition, steps};
 
 fn policy(stage: &Stage, volume: &str) -> Value {
@@ -56,4 +57,94 @@ async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
     stage.expect_no_leak();
     assert_eq!(policy(&stage, &kept.0), "Retain");
     assert_eq!(stage.read(&kept.1, "text").as_deref(), Some("newer\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
+    let step = steps();
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let (admin, restorer) = (&stage.admin, &stage.restorer);
+    stage.create_class(
+        "share",
+        json!({"reclaimPolicy": "Retain", "parameters": {"shareName": "company"}}),
+    );
+    stage.create_site("acme", &json!({"data": {"snapshots": true, "store": true}}));
+    create_files(&stage, "acme", "share", "good");
+
+    step("a backup refuses the clone, and the ways that it names work");
+    stage.start_backup("acme", "in-use");
+    let refusal = condition(&stage.ended_backup("in-use"), "DataStored");
+    assert!(refusal.contains("shareName") && refusal.contains("withoutSnapshot"), "{refusal}");
+    scale_files(&stage, "acme", false);
+    stage.back_up("acme", "stopped");
+    scale_files(&stage, "acme", true);
+    stage.patch_site("acme", &json!({"data": {"withoutSnapshot": "Live"}}));
+    stage.back_up("acme", "live");
+    in_files(&stage, "acme", "echo newer > /files/text");
+
+    step("the data is restored only into another class");
+    let (beside, advice) =
+        ("restore-volume site-acme --claim=acme/files --into=old", "--storage-class=share=");
+    restorer.expect_line(beside, 3, &[advice]);
+    restorer.expect_line("rollback site-acme --from=snapshot --yes", 3, &[advice]);
+    restorer.expect_line(&format!("{beside} {advice}standard --from=store"), 0, &[]);
+    assert_eq!(stage.read(&stage.volume_of("acme", "old").1, "text").as_deref(), Some("good\n"));
+    stage.expect_only_tenant_volumes(&["company".to_owned()].into());
+    assert!(admin.get("pv")["items"][2].is_null());
+    assert_eq!(stage.read("company", "text").as_deref(), Some("newer\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn a_mover_leaves_the_available_volume_of_another_tenant_alone() {
+    let step = steps();
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let (admin, restorer) = (&stage.admin, &stage.restorer);
+    for site in ["acme", "bolt"] {
+        stage.create_site(site, &store_only());
+        create_files(&stage, site, "standard", site);
+    }
+    stage.back_up("acme", "older");
+    in_files(&stage, "acme", "head -c 2000000 /dev/urandom > /files/private");
+    let volume = format!("pv/{}", stage.volume_of("acme", "files").0);
+    let set_policy = |policy| {
+        stage
+            .patch(&volume, &json!({"spec": {"persistentVolumeReclaimPolicy": policy}}).to_string())
+    };
+    let available = || {
+        admin.wait_until(&volume, "available", |live| {
+            live["status"]["phase"] == "Available"
+                && live["metadata"]["labels"]["reprieve.dev/mover"].is_null()
+        })
+    };
+    set_policy("Retain");
+    admin.kubectl("delete deployment/files pvc/files -n acme").expect_ok();
+
+    step("a volume that becomes available after the mover's PVC exists is given back unread");
+    admin.kubectl("cordon -l kubernetes.io/hostname").expect_ok();
+    stage.start_backup("bolt", "raced");
+    admin.wait_until("pvc -n reprieve-data", "the clone", |list| list["items"][0].is_object());
+    stage.patch(&volume, r#"{"spec":{"claimRef":null}}"#);
+    available();
+    set_policy("Delete");
+    admin.kubectl("uncordon -l kubernetes.io/hostname").expect_ok();
+    let refusal = condition(&stage.ended_backup("raced"), "DataStored");
+    assert!(refusal.contains("not started") && refusal.contains("reserve it"), "{refusal}");
+    let given_back = available();
+    assert_eq!(given_back["spec"]["persistentVolumeReclaimPolicy"], "Delete");
+
+    step("later movers do not bind it");
+    stage.back_up("bolt", "good");
+    restorer.expect_line("rollback site-bolt --yes", 0, &["RolledBack"]);
+    assert_eq!(in_files(&stage, "bolt", "cat /files/*"), "bolt");
+    assert_eq!(admin.get(&volume), given_back);
+    let stored = paths_below(&stage.bucket().join("data/site-bolt"));
+    assert!(stored.iter().flat_map(|it| it.metadata()).map(|it| it.len()).sum::<u64>() < 1_000_000);
+
+    step("its own PVC gets it back on request");
+    restorer.expect_line("restore site site-acme", 3, &["--from=volume", "--from=store"]);
+    restorer.expect_line("restore site site-acme --from=volume", 0, &[]);
+    scale_files(&stage, "acme", true);
+    assert_eq!(in_files(&stage, "acme", "wc -c < /files/private"), "2000000");
 }

@@ -13,11 +13,7 @@ async fn retaining_classes_quotas_and_several_volumes_change_nothing() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
     let admin = &stage.admin;
-    let class = json!({
-        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "kept"},
-        "provisioner": "csi.sandbox.reprieve.dev", "reclaimPolicy": "Retain", "volumeBindingMode": "Immediate",
-    });
-    admin.create(&class).expect_ok();
+    stage.create_class("kept", json!({"reclaimPolicy": "Retain"}));
     stage.create_site("acme", &store_only());
     create_files(&stage, "acme", "kept", "first");
     for name in ["empty", "more"] {
