@@ -40,7 +40,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 53] = [
+const PURE: [&str; 54] = [
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
@@ -94,6 +94,7 @@ const PURE: [&str; 53] = [
     "site/watch/rows",
     "site/watch/table",
     "snapshots/objects",
+    "store/documents/earlier_owners",
 ];
 
 /// Tokens that give access to the cluster, a runtime or a clock.

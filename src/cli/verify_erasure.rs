@@ -42,7 +42,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
         println!("Its backups were erased early by DeletionRequest {request}.");
     }
     println!(
-        "Signed by {}. The backup store has no archive, key or data of this ID.",
+        "Signed by {}. The backup store has no archive, key or repository of this Site.",
         signed_by.as_deref().unwrap_or("a trusted key")
     );
     println!("Not erased:");
@@ -57,10 +57,10 @@ async fn verify(args: &Args) -> Result<Erasure> {
             "the backup store records no purge of a Site with the ID {id:?}. Check it with `reprieve history`"
         );
     };
-    if let Some(doubt) = site.doubt {
+    if let Some(doubt) = &site.doubt {
         bail!("the data of {id} is not erased: {doubt}");
     }
-    let files = site.files + store.data_files(id).await?;
+    let files = site.files + store.data_files(&site).await?;
     if files > 0 {
         bail!(
             "the data of {id} is not erased: the backup store has {} in {}. See docs/erasure.md",

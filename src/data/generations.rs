@@ -73,9 +73,22 @@ fn failed(error: StoreError) -> Error {
 }
 
 impl Movers {
-    pub async fn generation(&self, site_id: &str, need: &Need) -> Result<String> {
+    /// Selects a generation. It never takes one that a Site of another name has used, because an erasure deletes only
+    /// whole generations.
+    pub async fn generation(&self, site: &str, site_id: &str, need: &Need) -> Result<String> {
         let (store, now) = (&self.store, self.ctx.now());
-        let all = store.generations(Some(site_id)).await.map_err(failed)?;
+        let mut all = store.generations(Some(site_id)).await.map_err(failed)?;
+        for entry in store
+            .backups_of(site_id)
+            .await
+            .map_err(failed)?
+            .iter()
+            .filter(|it| it.site.name != site)
+        {
+            all.retain(|it| {
+                entry.data.iter().all(|data| data.generation != it.repository.generation)
+            });
+        }
         let is_open = |it: &Generation| it.marks.iter().all(|mark| *mark == Mark::Interrupted);
         for Generation { repository, marks } in all.into_iter().rev().filter(is_open) {
             let key = match store.data_key(&repository).await {

@@ -52,6 +52,8 @@ pub enum Direction {
     Restore,
     /// Reads the repository, without a volume.
     Check,
+    /// Empties a half-filled volume, without the repository.
+    Clear,
 }
 
 /// One volume or dump on its way to or from the store.
@@ -90,7 +92,7 @@ impl Transfer {
 
     /// Whether the mover must wait until the operator has checked which volume its PVC has got.
     pub(super) fn needs_admission(&self, shared: bool) -> bool {
-        self.direction != Direction::Check && !shared
+        matches!(self.direction, Direction::Backup | Direction::Restore) && !shared
     }
 
     /// Builds the Job. A PVC that is `shared` with the tenant is attached read-only. A clone is not,
@@ -107,6 +109,7 @@ impl Transfer {
             Direction::Backup => &["DAC_OVERRIDE"],
             Direction::Restore => &["DAC_OVERRIDE", "CHOWN", "FOWNER", "FSETID", "MKNOD"],
             Direction::Check => &[],
+            Direction::Clear => &["DAC_OVERRIDE", "FOWNER"],
         };
         let mut mounts = vec![json!({ "name": "tmp", "mountPath": "/tmp" })];
         let mut volumes = vec![json!({ "name": "tmp", "emptyDir": {} })];
@@ -132,7 +135,7 @@ impl Transfer {
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
             "args": (["move".to_owned()].iter().chain(args).collect::<Vec<_>>()),
-            "envFrom": [{ "secretRef": { "name": name } }],
+            "envFrom": [{ "secretRef": { "name": name, "optional": self.direction == Direction::Clear } }],
             "env": [{ "name": "RESTIC_CACHE_DIR", "value": "/tmp/cache" }],
             "resources": settings.resources,
             "volumeMounts": mounts,

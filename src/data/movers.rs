@@ -220,6 +220,11 @@ impl Movers {
             );
             return Ok(Some(Err(Failure::new(Cause::Occupied, why))));
         }
+        if let Some(name) = original.as_str()
+            && let Some(target) = volumes::volume(&self.ctx, name).await?
+        {
+            volumes::set_half_filled(&self.ctx, &target, Some(transfer)).await?;
+        }
         self.provide_secret(transfer).await.map(Some)
     }
 
@@ -293,6 +298,7 @@ impl Movers {
         shared: bool,
     ) -> Result<Result<(), Failure>> {
         let provided = match transfer.needs_admission(shared) {
+            _ if transfer.direction == Direction::Clear => Ok(()),
             // The Secret follows in `admit`. A missing key must fail before a volume is provisioned.
             true => self.credentials(&transfer.repository, Access::Read, 0).await?.map(drop),
             false => self.provide_secret(transfer).await?,

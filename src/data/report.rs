@@ -37,6 +37,9 @@ pub struct Failure {
     /// Whether the mover had found its volume empty before it failed.
     #[serde(default, rename = "wasEmpty", skip_serializing_if = "std::ops::Not::not")]
     pub was_empty: bool,
+    /// Whether the mover has seen that its volume has no files of an unfinished restore.
+    #[serde(default, rename = "isClean", skip_serializing_if = "std::ops::Not::not")]
+    pub is_clean: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +57,7 @@ pub enum Cause {
 
 impl Failure {
     pub fn new(cause: Cause, message: impl Into<String>) -> Self {
-        Self { cause, message: message.into(), was_empty: false }
+        Self { cause, message: message.into(), was_empty: false, is_clean: false }
     }
 }
 

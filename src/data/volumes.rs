@@ -13,7 +13,7 @@ use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
-use crate::kinds::names::DATA_NAMESPACE;
+use crate::kinds::names::{ANNOTATION_HALF_FILLED, DATA_NAMESPACE};
 use crate::snapshots::api::storage_class;
 use crate::snapshots::objects::provision_from;
 use crate::snapshots::staging::{Availability, stage};
@@ -55,8 +55,13 @@ pub async fn mark_filled(
     volume: &Value,
     lost: &LostFiles,
 ) -> Result<()> {
-    let patch =
-        json!({ "metadata": { "annotations": { (FILLED_BY): filled_by(transfer, lost) } } });
+    let patch = json!({ "metadata": { "annotations": { (FILLED_BY): filled_by(transfer, lost), (ANNOTATION_HALF_FILLED): null } } });
+    untyped::patch(&ctx.client, volume, patch).await.map(drop)
+}
+
+/// Records on the tenant's volume that a transfer may write to it from now on, or that it has no partial data.
+pub async fn set_half_filled(ctx: &Context, volume: &Value, by: Option<&Transfer>) -> Result<()> {
+    let patch = json!({ "metadata": { "annotations": { (ANNOTATION_HALF_FILLED): by.map(Transfer::name) } } });
     untyped::patch(&ctx.client, volume, patch).await.map(drop)
 }
 

@@ -60,6 +60,8 @@ pub const ANNOTATION_FORMER: &str = "reprieve.dev/former";
 /// works, and a reason is recommended. While it is set, the previous reclaim policy is not restored
 /// when the backup expires.
 pub const ANNOTATION_KEEP_DISK: &str = "reprieve.dev/keep-disk";
+/// On a PersistentVolume: the mover that may have written only a part of a copy to it.
+pub(crate) const ANNOTATION_HALF_FILLED: &str = "reprieve.dev/half-filled";
 /// On a StorageClass: `true` declares that its PVCs can get the same share or directory.
 pub(crate) const ANNOTATION_SHARED_STORAGE: &str = "reprieve.dev/shared-storage";
 

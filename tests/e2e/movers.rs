@@ -257,3 +257,26 @@ async fn backups_and_expiry_work_under_an_object_lock() {
     store.delete_generation(&repository).await.expect("delete the generation");
     assert_eq!(count(), 0);
 }
+
+#[test]
+fn a_resumed_copy_reuses_only_packs_that_it_has_read_back() -> std::io::Result<()> {
+    for is_changed in [false, true] {
+        let Some((gateway, source)) = start() else { return Ok(()) };
+        fs::write(source.join("data/table"), noise(3, MIB))?;
+        gateway.mover("acme", &source, &[], &["backup"]).copied();
+        // An interrupted copy leaves only its packs.
+        for directory in ["index", "snapshots"] {
+            fs::remove_dir_all(gateway.files("acme").join(directory))?;
+        }
+        if is_changed {
+            flip_bit(&gateway.files("acme").join("data"));
+        }
+        let copy =
+            gateway.mover("acme", &source, &[], &["backup", "--resume", "--part=1"]).copied();
+        assert_eq!(copy.uploaded_bytes > MIB as i64, is_changed);
+        let target = volume(&gateway);
+        gateway.mover("acme", &target, &[], &["restore", &copy.id]).restored();
+        assert_eq!(describe(&target.join("data")), describe(&source.join("data")));
+    }
+    Ok(())
+}

@@ -79,7 +79,8 @@ impl Data<'_> {
             || data.copies.iter().any(|it| it.state == CopyState::Pending);
         if let Some(site) = facts.site.as_ref().filter(|_| is_needed && data.generation.is_none()) {
             let need = need(facts, site, self.ctx.now());
-            data.generation = Some(movers.generation(&site.spec.id, &need).await?);
+            data.generation =
+                Some(movers.generation(&site.name_any(), &site.spec.id, &need).await?);
         }
         if data_of(facts) == Some(&data) {
             return Ok(());

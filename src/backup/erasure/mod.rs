@@ -36,7 +36,7 @@ pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
     if !due.is_empty() {
         let time = expiry::time(ctx, "record erasures").await?;
         let (disks, labelled) = (disks(ctx).await?, labelled(ctx).await?);
-        for PurgedSite { purge, order, .. } in due {
+        for PurgedSite { purge, order, earlier, .. } in due {
             let labelled = labelled.get(&purge.name).map_or(&[][..], Vec::as_slice);
             let Some(not_erased) = decide::not_erased(&purge, &disks, labelled) else { continue };
             let erasure = Erasure {
@@ -44,7 +44,7 @@ pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
                 time,
                 purge,
                 erased_early_by: order.map(|order| order.request),
-                not_erased,
+                not_erased: earlier.describe().into_iter().chain(not_erased).collect(),
                 signed_by: store.signed_by(),
             };
             store.record_erasure(&erasure).await.map_err(failed)?;
@@ -77,7 +77,7 @@ async fn without_files(ctx: &Context, store: &Store, done: &[Erasure]) -> Result
             && site.files == 0
             && site.doubt.is_none()
             && site.erasure.is_none()
-            && store.data_files(&id).await.map_err(failed)? == 0
+            && store.data_files(&site).await.map_err(failed)? == 0
             && find_by_id(&ctx.client, &id).await?.is_empty()
         {
             due.push(site);

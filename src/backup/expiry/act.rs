@@ -55,13 +55,18 @@ pub async fn delete_leftover(store: &Store, location: &str) -> Result<()> {
 }
 
 /// Deletes the App records of a Site that has no backup left. They are useless without a backup.
-pub async fn delete_newer_apps(ctx: &Context, store: &Store, directory: &str) -> Result<()> {
+pub async fn delete_newer_apps(
+    ctx: &Context,
+    store: &Store,
+    directory: &str,
+    is_own: impl Fn(&str) -> bool,
+) -> Result<()> {
     let failed = |error| Error::other("list the records of lost Apps", error);
     let newer = store.newer_apps(directory).await.map_err(failed)?;
     if newer.is_empty() || running_restore(ctx).await?.is_some() {
         return Ok(());
     }
-    for location in newer {
+    for location in newer.into_iter().filter(|it| is_own(it)) {
         store.delete_archive(&location).await.map_err(delete_error(&location))?;
     }
     Ok(())

@@ -38,17 +38,20 @@ async fn erase(ctx: &Context, store: &Store, order: &EraseOrder) -> Result<()> {
     let backups = backups_of(ctx, id).await?.into_iter().filter_map(|it| it.0.ok()).collect();
     let facts = Facts { owner: Owner::default(), needed: Needed::default(), site: None, backups };
     let mut entries: Vec<_> = archives.listing.entries.iter().collect();
-    // Delete references before the archive that they refer to.
-    entries.sort_by_key(|entry| entry.objects_location.is_none());
-    for (index, entry) in entries.iter().enumerate() {
+    let is_own = |location: &str| !site.earlier.have(location);
+    // Delete references before the archive that they refer to. The backups of earlier owners remain.
+    entries.sort_by_key(|entry| (!is_own(&entry.location), entry.objects_location.is_none()));
+    for (index, entry) in entries.iter().enumerate().filter(|(_, it)| is_own(&it.location)) {
         act::expire(ctx, store, &facts, entry, &entries[index + 1..]).await?;
     }
     let files = archives.files.iter().map(|file| &file.location).chain(&archives.expired);
-    for location in files.filter(|at| entries.iter().all(|entry| entry.location != **at)) {
+    for location in
+        files.filter(|at| is_own(at) && entries.iter().all(|entry| entry.location != **at))
+    {
         act::delete_leftover(store, location).await?;
     }
-    for generation in &generations {
+    for generation in generations.iter().filter(|it| is_own(&it.repository.key_location())) {
         store.mark_generation(&generation.repository, Mark::Retired).await.map_err(failed)?;
     }
-    act::delete_newer_apps(ctx, store, &directory).await
+    act::delete_newer_apps(ctx, store, &directory, is_own).await
 }

@@ -77,7 +77,7 @@ impl Sweep<'_> {
         let read = async {
             let archives = self.store.site_archives(directory).await.map_err(expiry_error)?;
             if archives.is_empty() {
-                act::delete_newer_apps(self.ctx, self.store, directory).await?;
+                act::delete_newer_apps(self.ctx, self.store, directory, |_| true).await?;
             }
             Ok(archives)
         };

@@ -54,6 +54,25 @@ pub fn run(restic: &Restic, args: &Args) -> Result<Report, Failure> {
         }
         filled.map_err(|failure| Failure { was_empty: true, ..failure })
     })
+    .map_err(|failure| Failure { is_clean: matches!(has_marker(&volume), Ok(false)), ..failure })
+}
+
+/// Empties a volume that has the marker of this token. Fails if it has another one.
+pub fn clear(volume: &Path, token: &str) -> Result<Report, Failure> {
+    let marker = volume.join(format!("{MARKER}{token}"));
+    if marker.symlink_metadata().is_ok() {
+        flushing(volume, || empty(volume, &marker).map_err(unwritable))?;
+    }
+    match has_marker(volume).map_err(|error| unreadable(&error))? {
+        true => Err(Failure::new(Cause::Occupied, "the files are from another restore")),
+        false => Ok(Report::Done),
+    }
+}
+
+fn has_marker(volume: &Path) -> io::Result<bool> {
+    fs::read_dir(volume)?.try_fold(false, |found, entry| {
+        Ok(found || entry?.file_name().to_string_lossy().starts_with(MARKER))
+    })
 }
 
 fn fill(restic: &Restic, args: &Args, paths: &[String], marker: &Path) -> Result<Report, Failure> {
@@ -125,8 +144,7 @@ fn occupy(volume: &Path, token: &str) -> Result<PathBuf, Failure> {
         }
         fs::remove_file(&marker).map_err(unwritable)?;
     }
-    let is_marker = |entry: fs::DirEntry| entry.file_name().to_string_lossy().starts_with(MARKER);
-    let advice = match fs::read_dir(volume).into_iter().flatten().flatten().any(is_marker) {
+    let advice = match has_marker(volume).unwrap_or_default() {
         true => "; it has the files of an unfinished restore, so check them and empty it",
         false => "",
     };
@@ -280,7 +298,9 @@ mod tests {
         fs::create_dir_all(volume.join("a/b")).unwrap();
         std::os::unix::fs::symlink(other, volume.join("link")).unwrap();
         assert!(occupy(volume, "two").unwrap_err().message.contains("unfinished restore"));
-        empty(volume, &marker).unwrap();
+        assert!(clear(volume, "two").is_err() && marker.exists());
+        clear(volume, "one").unwrap();
+        clear(other, "one").unwrap();
         assert!(occupy(volume, "two").is_ok() && other.join("file").exists());
     }
 

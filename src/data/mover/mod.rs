@@ -6,6 +6,7 @@
 mod fill;
 mod inventory;
 pub(super) mod restic;
+mod resume;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -47,6 +48,8 @@ enum Task {
     Backup(BackupArgs),
     /// Fill an empty volume from a restic snapshot, and check it.
     Restore(fill::Args),
+    /// Remove the files of an unfinished restore that had this token, and no others.
+    Clear { token: String },
     /// Read all data in the repository.
     Check,
     /// Find the dump with this tag, and read all of it back.
@@ -82,6 +85,7 @@ pub fn main(args: &Args) -> ExitCode {
     let result = match &args.task {
         Task::Backup(args) => back_up(&restic, args),
         Task::Restore(args) => fill::run(&restic, args),
+        Task::Clear { token } => fill::clear(&args.root.join(VOLUME), token),
         Task::Check => check_all(&restic),
         Task::CheckDump { tag, name } => check_dump(&restic, tag, name),
         Task::FetchDump { id, name, directory } => fetch_dump(&restic, id, name, directory),
@@ -104,9 +108,7 @@ pub fn main(args: &Args) -> ExitCode {
 fn back_up(restic: &Restic, args: &BackupArgs) -> Result<Report, Failure> {
     let BackupArgs { parent, part, parts, live, resume } = args;
     if *resume {
-        // restic indexes its uploads only every ten minutes. This command writes the missing index, and
-        // then fails, because the gateway does not let it delete the older ones.
-        let _ = restic.run(&["repair", "index"]);
+        resume::adopt_packs(restic)?;
     }
     let volume = restic.directory.join(VOLUME);
     let inventory = || (!live).then(|| Inventory::of(&volume)).transpose();

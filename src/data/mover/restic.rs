@@ -14,9 +14,9 @@ use std::collections::BTreeSet;
 /// and the mode of the volume's root.
 pub const VOLUME: &str = "data";
 
-const UNAVAILABLE: &str = "the gateway or the backup store is unavailable; see kubectl logs \
+pub const UNAVAILABLE: &str = "the gateway or the backup store is unavailable; see kubectl logs \
     deployment/reprieve-gateway -n reprieve-system";
-const DAMAGED: &str = "the data in the backup store is damaged or missing";
+pub const DAMAGED: &str = "the data in the backup store is damaged or missing";
 pub const WRONG_VOLUME: &str = "the names, owners, modes or attributes on the new volume differ from the \
     backup; use a StorageClass whose volumes start empty and can keep them (--storage-class)";
 const UNREADABLE: &str = "a file on the volume cannot be read";
@@ -109,6 +109,13 @@ impl Restic {
     ) -> (Result<Vec<Value>, Failure>, BTreeSet<String>) {
         let mut failed = BTreeSet::new();
         (self.execute(args, &mut failed), failed)
+    }
+
+    /// Returns everything that restic prints for people, whether or not it succeeds.
+    pub fn transcript(&self, args: &[&str]) -> Result<String, Failure> {
+        let output = Command::new(&self.program).args(args).current_dir(&self.directory).output();
+        let output = output.map_err(|error| cannot_run(&self.program, &error))?;
+        Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].join(&b'\n')).into_owned())
     }
 
     fn execute(

@@ -61,8 +61,11 @@ pub(super) fn decide(
     let (ordered, planned) =
         (with(EntityPhase::Purging).count(), with(EntityPhase::Planned).count());
     if ordered + planned == 0 {
-        let message =
-            format!("the backups of {names} were erased; to verify: reprieve verify-erasure ID");
+        let kept = facts.purged.values().find_map(|site| site.earlier.describe());
+        let kept = kept.map(|what| format!("; not erased: {what}")).unwrap_or_default();
+        let message = format!(
+            "the backups of {names} were erased{kept}; to verify: reprieve verify-erasure ID"
+        );
         let ending = Ending { state: RequestState::Completed, reason: Reason::Erased, message };
         return end(facts, status, ending, input.now);
     }

@@ -107,6 +107,7 @@ fn an_erasure_is_ordered_only_while_the_site_stays_purged() {
             legal_hold,
             tenant,
             backups: 2,
+            earlier: Default::default(),
             files: 4,
             order: None,
             erasure: None,

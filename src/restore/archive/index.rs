@@ -195,7 +195,7 @@ impl IndexBuilder {
             self.add_derived(entry);
             return;
         }
-        if let Some((reason, why)) = why_left_out(entry) {
+        if let Some((reason, why)) = why_left_out(entry, &self.rules) {
             self.add_notice(entry, reason, why);
             self.ended.insert(key.clone());
             return;

@@ -6,7 +6,7 @@ use super::rules::{self, Live};
 use crate::cluster::objects::external::owns_external_data;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, readiness};
-use crate::kinds::Reason;
+use crate::kinds::{Reason, StatusRule};
 use crate::store::RawEntry;
 
 /// Whether this kind starts running when it is created. Such an object is skipped if it was being
@@ -16,7 +16,13 @@ fn runs(key: &ObjectKey) -> bool {
 }
 
 /// Returns why an archived object is skipped, or `None` if it is restored.
-pub fn why_left_out(entry: &RawEntry) -> Option<(Reason, &'static str)> {
+pub fn why_left_out(entry: &RawEntry, site: &[StatusRule]) -> Option<(Reason, &'static str)> {
+    if rules::is_restore_command(&entry.key, site) {
+        return Some((
+            Reason::NotRunAgain,
+            "not restored, because its operator would run it again and overwrite the data",
+        ));
+    }
     // Without its status, a finished object would run again. A Job with a TTL would be deleted
     // immediately.
     let job = rules::is_job(&entry.key) && entry.live.is_some();
@@ -106,6 +112,22 @@ mod tests {
     }
 
     #[test]
+    fn another_operators_restore_is_created_only_if_the_site_asks_for_it() {
+        for (group, kind, status) in [
+            ("pxc.percona.com", "PerconaXtraDBClusterRestore", json!({"state": "Succeeded"})),
+            ("pgv2.percona.com", "PerconaPGRestore", json!({"state": "Running"})),
+            ("example.com", "RestoreSession", json!(null)),
+        ] {
+            let entry = entry(kind, group, ObjectState::Ready, json!({"status": status}));
+            assert_eq!(why_left_out(&entry, &[]).unwrap().0, Reason::NotRunAgain);
+            for restore in [true, false] {
+                let rule = StatusRule { group: group.into(), kind: kind.into(), restore };
+                assert_eq!(why_left_out(&entry, &[rule]).is_none(), restore);
+            }
+        }
+    }
+
+    #[test]
     fn reports_skipped_and_changed_objects() {
         let terminating = json!({"metadata": {"deletionTimestamp": "2026-11-22T17:00:00Z"}});
         let (ready, not_ready) = (ObjectState::Ready, ObjectState::NotReady);
@@ -136,7 +158,7 @@ mod tests {
             ),
         ];
         for (entry, left_out, expected) in rows {
-            let why = why_left_out(&entry).map(|(reason, _)| reason);
+            let why = why_left_out(&entry, &[]).map(|(reason, _)| reason);
             assert_eq!(why, left_out, "{}", entry.key);
             if left_out.is_none() {
                 let notices = notices_for(&entry);

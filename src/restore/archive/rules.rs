@@ -8,6 +8,7 @@
 //! | Job | The Job and its progress. A finished Job stays finished |
 //! | Custom resource | The object and its status |
 //! | Finished custom resource | The object and its status, if one request can write both. Otherwise nothing, because it would briefly have no status and run again |
+//! | Another operator's restore | Nothing, because it would overwrite the data ([`is_restore_command`]) |
 //! | Pod | The Pod, without ephemeral containers and fields that admission computes ([`without_computed`]) |
 //! | Object that was being deleted | The object, with a notice |
 //! | HorizontalPodAutoscaler that had scaled to zero | The object and its `ScaledToZero` condition |
@@ -54,7 +55,8 @@ const BUILT_IN: [&str; 24] = [
 ];
 
 /// Status fields in which run-once custom resources record their end time.
-const ENDED_AT: [&str; 9] = [
+const ENDED_AT: [&str; 10] = [
+    "completed",
     "completedAt",
     "completionTime",
     "completionTimestamp",
@@ -67,12 +69,15 @@ const ENDED_AT: [&str; 9] = [
 ];
 
 /// Run-once kinds that report their end in a status field: group, kind, field and final values.
-const ENDED_BY: [(&str, &str, &str, &[&str]); 5] = [
+const ENDED_BY: [(&str, &str, &str, &[&str]); 8] = [
     ("acme.cert-manager.io", "Challenge", "state", &["valid", "invalid", "expired", "errored"]),
     ("acme.cert-manager.io", "Order", "state", &["valid", "invalid", "expired", "errored"]),
     ("argoproj.io", "AnalysisRun", "phase", &["Successful", "Failed", "Error", "Inconclusive"]),
     ("argoproj.io", "Experiment", "phase", &["Successful", "Failed", "Error", "Inconclusive"]),
     ("operators.coreos.com", "InstallPlan", "phase", &["Complete", "Failed"]),
+    ("pgv2.percona.com", "PerconaPGBackup", "state", &["Succeeded", "Failed"]),
+    ("psmdb.percona.com", "PerconaServerMongoDBBackup", "state", &["ready", "error"]),
+    ("pxc.percona.com", "PerconaXtraDBClusterBackup", "state", &["Succeeded", "Failed"]),
 ];
 
 /// Run-once kinds that report their end with a true condition: group, kind and condition types.
@@ -80,13 +85,13 @@ const ENDED_WHEN: [(&str, &str, &[&str]); 10] = [
     ("batch", "Job", &["Complete", "Failed"]),
     ("cert-manager.io", "CertificateRequest", &["Ready", "Denied", "InvalidRequest"]),
     ("k8s.mariadb.com", "Backup", &["Complete"]),
-    ("k8s.mariadb.com", "Restore", &["Complete"]),
     ("k8s.mariadb.com", "SqlJob", &["Complete"]),
     ("k8up.io", "Archive", &["Completed"]),
     ("k8up.io", "Backup", &["Completed"]),
     ("k8up.io", "Check", &["Completed"]),
     ("k8up.io", "Prune", &["Completed"]),
-    ("k8up.io", "Restore", &["Completed"]),
+    ("pgv2.percona.com", "PerconaPGUpgrade", &["Succeeded"]),
+    ("postgres-operator.crunchydata.com", "PGUpgrade", &["Succeeded"]),
 ];
 
 /// The parts of an archived live object that the rules need.
@@ -151,10 +156,21 @@ pub fn restorable_status(key: &ObjectKey, mut status: Value) -> Value {
     if fields.is_empty() { Value::Null } else { status }
 }
 
+fn is_requested(key: &ObjectKey, site: &[StatusRule]) -> bool {
+    site.iter().any(|rule| key.is(&rule.group, &rule.kind) && rule.restore)
+}
+
+/// Whether creating this object would make its operator restore an older backup over the data. The status does not
+/// matter, because each operator reports the end in its own way.
+pub fn is_restore_command(key: &ObjectKey, site: &[StatusRule]) -> bool {
+    let endings = ["Restore", "RestoreAction", "RestoreJob", "RestoreRequest", "RestoreSession"];
+    endings.iter().any(|it| key.kind.ends_with(it)) && !is_requested(key, site)
+}
+
 /// Whether this status shows a finished object. A Site rule that restores the kind overrides the
 /// check.
 pub fn has_ended(key: &ObjectKey, status: &Value, site: &[StatusRule]) -> bool {
-    if site.iter().any(|rule| key.is(&rule.group, &rule.kind) && rule.restore) {
+    if is_requested(key, site) {
         return false;
     }
     let by = ENDED_BY.iter().find(|(group, kind, ..)| key.is(group, kind));

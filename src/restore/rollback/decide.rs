@@ -280,6 +280,10 @@ impl Decider<'_> {
                 let stopping = format!("waiting for the Pods of PVC {} to stop", planned.claim);
                 return Step::Wait(self.awaited().map_or(stopping, |(_, why)| why));
             }
+            if let Some((_, why)) = facts.half_filled(planned).filter(|_| reverts) {
+                let progress = self.awaited().map(|(_, it)| format!("; {it}")).unwrap_or_default();
+                return Step::Wait(format!("the workloads stay stopped, because {why}{progress}"));
+            }
             let goal =
                 if reverts { original(planned) } else { replace::rolled_back(facts, planned) };
             replace::step(facts, plan, &planned.claim, &goal)

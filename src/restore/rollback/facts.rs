@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
 use crate::cluster::objects::holder::Holder;
 use crate::hold::gate::VolumeToken;
@@ -99,6 +100,12 @@ impl Facts {
     /// The ID of this rollback in hold records.
     pub fn holder(&self) -> Holder {
         Holder::Rollback(self.owner().uid)
+    }
+
+    /// Returns the volume that a PVC had before the rollback, if no workload may start on it, and the reason.
+    pub fn half_filled(&self, planned: &RollbackVolume) -> Option<(&Value, String)> {
+        let volume = self.named_by(&original(planned))?;
+        Some((volume, Volume::of(volume).half_filled()?))
     }
 
     /// Returns the volume that a PVC or its manifest names.

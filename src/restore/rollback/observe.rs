@@ -19,7 +19,9 @@ use crate::cluster::owned_namespaces;
 use crate::cluster::{During, Error, Result};
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
-use crate::kinds::{DataSource, Restore, RollbackStage, RollbackStatus, RollbackVolume, Site};
+use crate::kinds::{
+    DataSource, Reason, Restore, RollbackStage, RollbackStatus, RollbackVolume, Site,
+};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::source::selection::SourceError;
@@ -43,10 +45,18 @@ pub async fn observe(
     };
     let (site, wanted): (_, Vec<Wanted>) = match (&started, &source) {
         (Some(plan), _) => {
-            let all = plan
-                .volumes
-                .iter()
-                .map(|it| (it.claim.clone(), [it.volume.clone(), it.kept_volume.clone()]));
+            let all = plan.volumes.iter().map(|it| {
+                (
+                    it.claim.clone(),
+                    [
+                        it.volume.clone(),
+                        original(it)["spec"]["volumeName"]
+                            .as_str()
+                            .map(str::to_owned)
+                            .or(it.kept_volume.clone()),
+                    ],
+                )
+            });
             (Some(plan.site.clone()), all.collect())
         }
         (_, Some(Ok(source))) => {
@@ -193,6 +203,15 @@ async fn stage(
             Err(Stop::Failed(_, why)) => Staged::Missing(why),
         }
     };
+    for planned in plan.volumes.iter().filter(|_| plan.stage == RollbackStage::Reverting) {
+        // A Pod that was started against the rollback's will may have added files.
+        if let Some((volume, _)) =
+            facts.half_filled(planned).filter(|_| facts.users.is_unused(&planned.claim))
+        {
+            let progress = provider.clear(&planned.claim, volume).await?;
+            all.insert(planned.claim.clone(), Staged::Waiting(Reason::RollingBack, progress));
+        }
+    }
     let is_cancelled =
         facts.restore.spec.cancel || facts.restore.metadata.deletion_timestamp.is_some();
     for planned in plan.volumes.iter().filter(|it| it.volume.is_none() && !is_cancelled) {

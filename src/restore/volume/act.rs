@@ -52,7 +52,16 @@ impl Provider<'_> {
                     self.take_over(&facts, &provided.binding).await?;
                     return Ok(provided);
                 }
-                Err(why) => facts.failed.push((chosen.source, why)),
+                Err(why) => {
+                    // The mover's report decides whether the volume may still be used as it is.
+                    if let Source::Store(Some(name)) = &chosen.source
+                        && let Some(live) = volumes::volume(self.ctx, name).await?
+                    {
+                        let known = facts.volume.iter_mut().chain(&mut facts.cluster.others);
+                        known.filter(|it| it.name == *name).for_each(|it| *it = Volume::of(&live));
+                    }
+                    facts.failed.push((chosen.source, why));
+                }
             }
         }
     }

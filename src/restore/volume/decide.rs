@@ -161,7 +161,9 @@ pub fn present(facts: &Facts) -> VolumeSource {
     let is_users_choice =
         live.data_source != wanted.seed && !is_reserved_name(&live.data_source.clone().into());
     match live {
-        _ if live.is_lost => VolumeSource::Unknown,
+        _ if live.is_lost || live.volume.as_ref().is_some_and(|it| it.half_filled_by.is_some()) => {
+            VolumeSource::Unknown
+        }
         _ if is_original => VolumeSource::Original,
         _ if live.is_from_snapshot && (replaces || is_users_choice) => VolumeSource::Snapshot,
         _ if replaces => VolumeSource::Supplied,
@@ -222,6 +224,9 @@ fn data_on(
     time: Option<Time>,
     is_newer: bool,
 ) -> Result<Data, Unusable> {
+    if let Some(why) = volume.half_filled() {
+        return absent(why);
+    }
     let data =
         Data { time: if is_newer { time } else { facts.backup.time }, is_newer, safety: None };
     let Some(controller) =

@@ -122,7 +122,11 @@ const FILL_FAILED: Change = |it| {
 fn each_choice_of_the_user_gets_only_its_source() {
     const NONE: &str = "DiskMissing";
     // The columns are Best, Volume, Snapshot and Store.
-    let rows: [(&[Change], [&str; 4]); 27] = [
+    let rows: [(&[Change], [&str; 4]); 28] = [
+        (
+            &[|it| own(it).half_filled_by = Some("mover".into())],
+            ["Snapshot", NONE, "Snapshot", "Store"],
+        ),
         (&[NO_VOLUME, SHARED], [NONE; 4]),
         (&[NO_VOLUME, BY_NAME], ["Snapshot", NONE, "Snapshot", "Store"]),
         (&[BY_NAME], ["Volume", "Volume", NONE, "Store"]),

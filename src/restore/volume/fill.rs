@@ -18,10 +18,15 @@ use crate::store::{CataloguedData, Mark, Placement, Repository};
 
 /// A mover gets this time, and one second for each unit of work. That is about a hundred times what it
 /// usually needs.
-const BASE_TIMEOUT_SECONDS: i64 = 3600;
+pub(super) const BASE_TIMEOUT_SECONDS: i64 = 3600;
 
 fn waiting(why: impl Into<String>) -> Stop {
     Stop::Wait(Reason::FillingVolumes, why.into())
+}
+
+/// Identifies the transfer that fills the existing volume `into` for a PVC, or else a new one.
+pub(super) fn subject(claim: &str, into: Option<&str>) -> String {
+    into.map_or(claim.to_owned(), |name| format!("{claim} on {name}"))
 }
 
 struct Fill<'a> {
@@ -57,8 +62,7 @@ impl Provider<'_> {
     ) -> Result<Result<Filled, Unusable>, Stop> {
         let copy = facts.backup.copy.as_ref().expect("the store is a source only with a copy");
         let claim = &facts.wanted.target;
-        let transfer =
-            self.transfer(&into.map_or(claim.clone(), |name| format!("{claim} on {name}")), copy);
+        let transfer = self.transfer(&subject(claim, into), copy);
         let (target, done) = match into {
             None => (None, handed_over(self.ctx, &transfer).await?),
             Some(name) => {
@@ -139,7 +143,12 @@ impl Provider<'_> {
                 movers.withdraw(transfer).await;
                 return Ok(Err(failure));
             }
-            Progress::Ended(Report::Failed(failure)) => return Ok(Err(failure)),
+            Progress::Ended(Report::Failed(failure)) => {
+                if let Some(target) = fill.target.as_ref().filter(|_| failure.is_clean) {
+                    volumes::set_half_filled(self.ctx, target, None).await?;
+                }
+                return Ok(Err(failure));
+            }
             Progress::Ended(Report::Salvaged(lost)) => lost,
             // The Pod was deleted with its result.
             Progress::Ended(_) if fill.salvages => LostFiles {

@@ -6,6 +6,7 @@
 
 mod act;
 pub mod claim;
+mod clear;
 pub mod decide;
 pub mod facts;
 mod fill;

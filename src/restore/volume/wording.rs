@@ -275,6 +275,9 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
 pub fn other_data(facts: &Facts) -> String {
     let (live, old) =
         (facts.live.clone().unwrap_or_default(), facts.wanted.data_name().unwrap_or_default());
+    if let Some(why) = live.volume.as_ref().and_then(|it| it.half_filled()) {
+        return why;
+    }
     match &live.volume_name {
         Some(now) if now == old && live.is_lost => format!("the PVC has lost its volume {old}"),
         Some(now) if now == old => format!(

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
+use super::earlier_owners::EarlierOwners;
 use super::ledger::Purge;
 use crate::kinds::{TargetKind, Time};
 use crate::store::backend::Store;
@@ -53,7 +54,9 @@ pub struct PurgedSite {
     pub legal_hold: Option<String>,
     pub tenant: String,
     pub backups: usize,
-    /// The number of the ID's archives, catalogue entries, retention documents and keys.
+    /// What `backups` and `files` leave out.
+    pub earlier: EarlierOwners,
+    /// The number of the Site's archives, catalogue entries, retention documents and keys.
     pub files: usize,
     pub order: Option<EraseOrder>,
     pub erasure: Option<Erasure>,
@@ -67,8 +70,11 @@ impl Store {
         if let Some(error) = purges.refused.into_iter().chain(restored.refused).next() {
             return Err(error);
         }
-        let of_sites = purges.good.into_iter().filter(|purge| purge.kind == TargetKind::Site);
-        let Some(purge) = of_sites.max_by_key(|purge| purge.time) else { return Ok(None) };
+        let of_sites: Vec<_> =
+            purges.good.into_iter().filter(|purge| purge.kind == TargetKind::Site).collect();
+        let Some(purge) = of_sites.iter().max_by_key(|purge| purge.time).cloned() else {
+            return Ok(None);
+        };
         let listing = self.listing_of(id).await?;
         let doubt = if purge.details.released {
             Some(format!("DeletionRequest {} released the Site without deleting it", purge.request))
@@ -86,25 +92,38 @@ impl Store {
         if let (None, Some(entry)) = (&tenant, listing.entries.last()) {
             tenant = self.tenant_of(entry).await?.map(|tenant| tenant.name);
         }
-        let mut files = 0;
-        for directory in [layout::SITES, layout::DATA_KEYS, "retention"] {
-            files += self.list(&format!("{directory}/{}", layout::segment(id))).await?.len();
+        let (mut entries, mut files) = (vec![], vec![]);
+        for entry in &listing.entries {
+            let is_earlier = entry.site.uid != purge.uid;
+            let tenant = if is_earlier { self.tenant_of(entry).await } else { Ok(None) };
+            // A tenant that today's keys cannot decrypt matches no other.
+            entries.push((entry, tenant.map_or(Some(String::new()), |it| it.map(|it| it.name))));
         }
+        for directory in [layout::SITES, layout::DATA_KEYS, "retention"] {
+            let all = self.list(&format!("{directory}/{}", layout::segment(id))).await?;
+            files.extend(
+                all.into_iter().map(|it| (it.location.to_string(), it.last_modified.into())),
+            );
+        }
+        let earlier = EarlierOwners::of(&purge, &of_sites, &entries, &files);
         Ok(Some(PurgedSite {
             doubt,
             legal_hold: self.legal_hold(id).await?,
             tenant: tenant.unwrap_or_else(|| purge.name.clone()),
-            backups: listing.entries.len(),
-            files,
+            backups: listing.entries.len() - earlier.backups,
+            files: files.iter().filter(|it| !earlier.have(&it.0)).count(),
+            earlier,
             order: self.document(&of_purge(ERASE_ORDERS, id, &purge.uid)).await?,
             erasure: self.document(&of_purge(ERASURES, id, &purge.uid)).await?,
             purge,
         }))
     }
 
-    /// Counts the files of the ID's restic repositories, including any whose key is gone.
-    pub async fn data_files(&self, id: &str) -> Result<usize, StoreError> {
-        Ok(self.list(&format!("{}/{}", layout::DATA, layout::segment(id))).await?.len())
+    /// Counts the files of the Site's restic repositories, including any whose key is gone.
+    pub async fn data_files(&self, site: &PurgedSite) -> Result<usize, StoreError> {
+        let all =
+            self.list(&format!("{}/{}", layout::DATA, layout::segment(&site.purge.id))).await?;
+        Ok(all.iter().filter(|it| !site.earlier.have(it.location.as_ref())).count())
     }
 
     pub async fn order_erasure(&self, order: &EraseOrder) -> Result<(), StoreError> {

@@ -3,6 +3,7 @@
 //! document cannot replace another.
 
 pub mod drills;
+mod earlier_owners;
 pub mod erasure;
 pub mod history;
 pub mod ledger;

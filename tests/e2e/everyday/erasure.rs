@@ -159,3 +159,29 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     assert!(!is_ok && why.contains("signature"), "{why}");
     office.0.sandbox.stop().expect("the sandbox stops");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn an_erasure_keeps_the_backups_of_an_earlier_owner_of_the_id() {
+    let Some(office) = Office::start().await else { return };
+    let admin = &office.admin;
+    let policy = r#"{"spec":{"retention":{"defaultSeconds":10},"quorum":{"overrideApprovals":2}}}"#;
+    admin.kubectl(&format!("patch deletionpolicy default --type=merge -p {policy}")).expect_ok();
+    let carry_out = |verb: &str| {
+        office.run("alice", &format!("{verb} site site-7 --reason=x --name={verb} --yes"), 0, &[]);
+        office.approve(verb);
+        admin.wait_for_state(verb, "Completed")
+    };
+    office.site("first", 7, false);
+    office.run("oncall", "backup site-7", 0, &[]);
+    carry_out("release");
+    let kept = office.stored("sites/site-7");
+    office.site("second", 7, false);
+    carry_out("request");
+    assert!(!kept.is_empty() && office.stored("sites/site-7").len() > kept.len());
+    expect_condition(&carry_out("erase"), "Succeeded", &["not erased", "Site first"]);
+    assert_eq!(office.stored("sites/site-7"), kept);
+    admin.wait_until("dreq request", "the record", |live| live["status"]["erased"][0].is_object());
+    let (is_verified, record) = office.verify("site-7");
+    assert!(is_verified && record.contains("Site first"), "{record}");
+}

@@ -45,6 +45,8 @@ pub struct Volume {
     pub is_recreated: bool,
     /// Whether it belongs to a mover.
     pub is_temporary: bool,
+    /// The mover that has begun to fill it and has not finished.
+    pub half_filled_by: Option<String>,
 }
 
 impl Volume {
@@ -87,8 +89,18 @@ impl Volume {
                 Some("ext2" | "ext3" | "ext4" | "xfs" | "btrfs")
             ),
             is_recreated: metadata["annotations"][names::ANNOTATION_RECREATED_FROM].is_string(),
+            half_filled_by: text(&metadata["annotations"][names::ANNOTATION_HALF_FILLED]),
             is_temporary: metadata["labels"][names::LABEL_MOVER].is_string(),
         }
+    }
+
+    /// Returns why no workload may start on it.
+    pub fn half_filled(&self) -> Option<String> {
+        let (name, annotation) = (&self.name, names::ANNOTATION_HALF_FILLED);
+        self.half_filled_by.is_some().then(|| format!(
+            "the volume {name} may have only a part of a restored copy; if its root has no file .reprieve-restore-*, run \
+             `kubectl annotate pv {name} {annotation}-`"
+        ))
     }
 
     /// Whether a user has reserved it for a PVC that has not taken it yet.

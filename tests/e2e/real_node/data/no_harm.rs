@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{WITH_DATA, store_only};
-use crate::real_node::stage::Stage;
-use crate::real_node::tenant::{claim, create_files, in_files, scale_files};
+use crate::real_node::stage::{Stage, eventually};
+use crate::real_node::tenant::{claim, create_files, create_static_volume, in_files, scale_files};
 use crate::support::files::paths_below;
 use crate::support::user::{condition, steps};
 
@@ -147,4 +147,27 @@ async fn a_mover_leaves_the_available_volume_of_another_tenant_alone() {
     restorer.expect_line("restore site site-acme --from=volume", 0, &[]);
     scale_files(&stage, "acme", true);
     assert_eq!(in_files(&stage, "acme", "wc -c < /files/private"), "2000000");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn no_workload_starts_on_a_volume_whose_fill_was_cancelled() {
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    stage.create_site("acme", &json!({"data": {"store": true, "withoutSnapshot": "Live"}}));
+    let disk = create_static_volume(&stage, "acme", "disk");
+    create_files(&stage, "acme", "", "good");
+    stage.back_up("acme", "good");
+    in_files(&stage, "acme", "rm /files/text");
+    // Without the gateway, the mover claims the volume and then waits.
+    stage
+        .admin
+        .kubectl("scale deployment reprieve-gateway -n reprieve-system --replicas=0")
+        .expect_ok();
+    stage.restorer.expect_line("rollback site-acme --yes --no-wait", 0, &[]);
+    eventually("the mover's marker", || paths_below(&disk).len() > 1);
+    std::fs::write(disk.join("text"), "go").expect("write half of the file");
+    stage.admin.kubectl("delete restore --all --timeout=150s").expect_ok();
+    stage.admin.kubectl("rollout status deployment files -n acme").expect_ok();
+    assert_eq!(in_files(&stage, "acme", "ls -A /files"), "");
+    stage.expect_no_leak();
 }
