@@ -32,8 +32,8 @@ pub struct Recipient<'a> {
 
 /// Whether no PVC has taken a volume since it was filled.
 fn is_untaken(volume: &Value) -> bool {
-    let uid = &volume["spec"]["claimRef"]["uid"];
-    uid.is_null() || *uid == volume["metadata"]["annotations"][FILLED_FOR]
+    let (uid, metadata) = (&volume["spec"]["claimRef"]["uid"], &volume["metadata"]);
+    [&Value::Null, &metadata["labels"][LABEL_MOVER], &metadata["annotations"][FILLED_FOR]].contains(&uid)
 }
 
 /// Returns the volume that was filled and handed over, and that no other PVC has taken.
@@ -64,12 +64,14 @@ pub async fn hand_over(
         return Ok(None);
     }
     let (namespace, name) = split_claim(&transfer.subject);
+    // No PVC has the UID of the Restore. With that of the mover's PVC, Kubernetes would bind the two again.
+    let placeholder = to.replaces_claim.then_some(&transfer.owner.uid);
     let mut patch = json!({
         "metadata": { "annotations": {
             (FILLED_FOR): uid, (FILLED_BY): filled_by(transfer, lost), (FOR_DRILL): to.is_drill.then_some("true"),
         } },
         "spec": { "accessModes": to.manifest["spec"]["accessModes"], "claimRef": {
-            "namespace": namespace, "name": name, "uid": to.replaces_claim.then_some(uid), "resourceVersion": null,
+            "namespace": namespace, "name": name, "uid": placeholder, "resourceVersion": null,
         } },
     });
     merge(&mut patch["metadata"], transfer.owner.marks(LABEL_MOVER));
