@@ -40,7 +40,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 54] = [
+const PURE: [&str; 56] = [
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
@@ -80,12 +80,14 @@ const PURE: [&str; 54] = [
     "restore/dry_run/tally",
     "restore/estimate",
     "restore/objects/diff",
+    "restore/rollback/outcome",
     "restore/rollback/plan",
     "restore/rollback/replace",
     "restore/rollback/rivals",
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",
+    "restore/verdict",
     "restore/volume/claim",
     "restore/volume/wording",
     "site/app/status",

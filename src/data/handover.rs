@@ -33,7 +33,8 @@ pub struct Recipient<'a> {
 /// Whether no PVC has taken a volume since it was filled.
 fn is_untaken(volume: &Value) -> bool {
     let (uid, metadata) = (&volume["spec"]["claimRef"]["uid"], &volume["metadata"]);
-    [&Value::Null, &metadata["labels"][LABEL_MOVER], &metadata["annotations"][FILLED_FOR]].contains(&uid)
+    [&Value::Null, &metadata["labels"][LABEL_MOVER], &metadata["annotations"][FILLED_FOR]]
+        .contains(&uid)
 }
 
 /// Returns the volume that was filled and handed over, and that no other PVC has taken.

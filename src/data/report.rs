@@ -49,10 +49,18 @@ pub enum Cause {
     Permanent,
     /// The repository is damaged.
     Damage,
+    /// Its index is damaged. That can be rebuilt, so no file needs to be lost.
+    IndexDamage,
     /// The volume to fill has other files, or shares its storage. Nothing was written.
     Occupied,
     /// The Job has reached its deadline.
     Timeout,
+}
+
+impl Cause {
+    pub fn is_damage(self) -> bool {
+        matches!(self, Self::Damage | Self::IndexDamage)
+    }
 }
 
 impl Failure {

@@ -271,7 +271,7 @@ pub fn report_result(restore: &Restore, reader: &Reader) -> Exit {
 }
 
 /// Lists the failures and notices, followed by the summary.
-fn describe_result(status: &RestoreStatus) -> String {
+pub fn describe_result(status: &RestoreStatus) -> String {
     let summary = status.conditions.get(ConditionType::Succeeded);
     let mut text = String::new();
     for entry in status.failures.iter().chain(&status.notices) {

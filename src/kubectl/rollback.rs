@@ -8,7 +8,7 @@ use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
 use super::output::{print, say, show};
-use super::restore::{DataArgs, follow, report_result};
+use super::restore::{DataArgs, describe_result, follow, report_result};
 use super::restore_object::create;
 use super::session::{Session, with_operation};
 use super::view::reader::Reader;
@@ -18,8 +18,8 @@ use crate::cli::times;
 use crate::kinds::ClaimSource;
 use crate::kinds::format::quoted;
 use crate::kinds::{
-    Backup, Consistency, Restore, RollbackStage, RollbackStatus, RollbackVolume, TargetKind, Time,
-    names,
+    Backup, Consistency, Restore, RestoreStatus, RollbackStage, RollbackStatus, RollbackVolume,
+    TargetKind, Time, names,
 };
 
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -177,7 +177,8 @@ async fn review(session: &Session, name: &str, args: &Args) -> Result<Option<Exi
     let Some(plan) = plan_of(&live) else {
         bail!("timed out waiting for the plan. Check `kubectl reprieve doctor`");
     };
-    show!("{}", describe(&plan, &session.reader));
+    let notices = RestoreStatus { conditions: vec![], ..live.status.clone().unwrap_or_default() };
+    show!("{}{}", describe(&plan, &session.reader), describe_result(&notices));
     if args.dry_run {
         print(&[live])?;
         return Ok(Some(Exit::Success));
@@ -232,9 +233,12 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
     let notes: String = plan.volumes.iter().filter_map(note).collect();
     let stopped =
         if plan.workloads.is_empty() { "none".to_owned() } else { plan.workloads.join(", ") };
+    let undo = match plan.volumes.iter().any(|it| it.kept_volume.is_some()) {
+        true => "The current data stays on the kept volumes, so the rollback can be undone.\n",
+        false => "",
+    };
     format!(
-        "Rollback of Site {} (ID {})\n\n{table}\n{notes}\nWorkloads that stop and start again: {stopped}\n\
-         The current data stays on the kept volumes, so the rollback can be undone.\n",
+        "Rollback of Site {} (ID {})\n\n{table}\n{notes}\nWorkloads that stop and start again: {stopped}\n{undo}",
         plan.site,
         quoted(&plan.site_id, 60)
     )

@@ -25,6 +25,7 @@ mod rollback;
 mod scheduler;
 mod site;
 mod source;
+mod verdict;
 /// Public for the seeded test in `tests/volumes`.
 pub mod volume;
 

@@ -14,6 +14,7 @@ use super::site::context::RestoreContext;
 use super::source::Facts;
 use super::source::selection::SourceError;
 use super::source::single::{self, Source};
+use super::verdict::{Asked, Claim, Got, Outcome, Verdict, verdict};
 use super::volume::decide::predict;
 use super::volume::facts::{self as volume, Operation, Stop, Wanted};
 use crate::cluster::client::request;
@@ -89,10 +90,24 @@ async fn source(context: &RestoreContext, facts: &Facts) -> Result<Source, Stop>
 async fn advance(context: &RestoreContext, facts: &Facts) -> Result<ClaimResult, Stop> {
     let spec = facts.restore.spec.volume.clone().unwrap_or_default();
     let (live, _) = claim_and_volume(&context.cluster, &key(&spec).claim_name()).await?;
-    if let Some((_, result)) =
-        live.as_ref().and_then(ClaimResult::recorded_on).filter(|(by, _)| *by == context.uid)
-    {
-        return Ok(result);
+    let claim =
+        Claim::of(&key(&spec).claim_name(), Asked::Replacement, live.as_ref(), &context.uid);
+    if let Got::Restored(result) = claim.got.clone() {
+        return match verdict(&Outcome {
+            claims: vec![claim],
+            accepts_loss: context.accept_data_loss,
+            ..Outcome::default()
+        }) {
+            Verdict::Verified => Ok(result),
+            Verdict::Waiting(why) if facts.restore.spec.cancel => {
+                Err(Stop::Failed(Reason::CancelledByUser, why))
+            }
+            Verdict::Waiting(why) => Err(Stop::Wait(Reason::Progressing, why)),
+            Verdict::Failed(all) => Err(Stop::Failed(
+                Reason::DiskMissing,
+                all.into_iter().map(|it| it.message).collect(),
+            )),
+        };
     }
     if facts.restore.spec.cancel {
         return Err(Stop::Failed(

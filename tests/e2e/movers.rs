@@ -280,3 +280,39 @@ fn a_resumed_copy_reuses_only_packs_that_it_has_read_back() -> std::io::Result<(
     }
     Ok(())
 }
+
+#[test]
+fn a_salvage_counts_every_lost_file_and_a_damaged_index_costs_none() -> std::io::Result<()> {
+    let Some((gateway, source)) = start() else { return Ok(()) };
+    fs::create_dir(source.join("data/old"))?;
+    for number in 0..5 {
+        fs::write(source.join(format!("data/old/{number}")), noise(number, 64 << 10))?;
+    }
+    let first = gateway.mover("acme", &source, &[], &["backup"]).copied();
+    let files =
+        |kind| paths_below(&gateway.files("acme").join(kind)).into_iter().filter(|it| it.is_file());
+    let (index, packs) = (files("index").next().expect("an index"), files("data"));
+    fs::write(source.join("data/new"), "text")?;
+    let copy = gateway
+        .mover("acme", &source, &[], &["backup", &format!("--parent={}", first.id)])
+        .copied();
+    let salvage = |target: &Path| {
+        gateway.mover("acme", target, &[], &["restore", &copy.id, "--salvage", "--files=6"])
+    };
+
+    flip_bit(&index);
+    expect_failure(salvage(&volume(&gateway)), Cause::IndexDamage, "restic repair index");
+    fs::remove_file(index)?;
+    expect_failure(salvage(&volume(&gateway)), Cause::IndexDamage, "restic repair index");
+    crate::tools::run_checked(gateway.direct("acme").args(["repair", "index"]));
+    let target = volume(&gateway);
+    assert_eq!(salvage(&target).run().1, Report::Salvaged(Default::default()));
+    assert_eq!(describe(&target.join("data")), describe(&source.join("data")));
+
+    packs.into_iter().try_for_each(fs::remove_file)?;
+    let target = volume(&gateway);
+    let (_, report, log) = salvage(&target).run();
+    assert!(matches!(&report, Report::Salvaged(lost) if lost.count == 5), "{log}");
+    assert_eq!(fs::read_to_string(target.join("data/new"))?, "text");
+    Ok(())
+}

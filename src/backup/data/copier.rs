@@ -199,7 +199,7 @@ impl Copier<'_> {
         self.movers.withdraw(&transfer).await;
         copy.time.get_or_insert(self.ctx.now());
         let (mark, advice) = match failure.cause {
-            Cause::Damage => (Some(Mark::Damaged), ""),
+            Cause::Damage | Cause::IndexDamage => (Some(Mark::Damaged), ""),
             Cause::Timeout => (
                 Some(Mark::Interrupted),
                 "; the next backup continues it, or raise the Site's spec.data.copyTimeoutSeconds",
@@ -210,7 +210,7 @@ impl Copier<'_> {
         if let Some(mark) = mark {
             self.store.mark_generation(&self.repository, mark).await.map_err(unavailable)?;
         }
-        Ok(failure.cause == Cause::Damage)
+        Ok(failure.cause.is_damage())
     }
 
     /// Limits repeated Jobs, each of which has its own deadline.

@@ -6,23 +6,14 @@ use crate::backup::claim::Claim;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::kinds::format::{counted, size};
 use crate::kinds::{BackupPurpose, ClaimContent, ClaimRule};
+use crate::store::catalogue::data::has_shrunk;
 use crate::store::{CatalogueEntry, CopyPeak, Summary};
 
 /// How long the fullest recent backup is used for comparison, in seconds.
 pub const PEAK_SECONDS: i64 = 7 * 86_400;
-/// A copy may shrink by less than this, unless it becomes empty.
-const MIN_LOST_BYTES: i64 = 4096;
 
 /// The descriptions of what is lost, by the location of the backup that still has it.
 pub type Losses = BTreeMap<String, Vec<String>>;
-
-/// Whether more than a quarter of the files or half of the bytes are gone. The size of a database varies
-/// more than its number of files.
-fn has_shrunk((files, bytes): (i64, i64), (files_now, bytes_now): (i64, i64)) -> bool {
-    let lost = bytes - bytes_now;
-    (files - files_now) * 4 > files
-        || lost * 2 > bytes && (lost >= MIN_LOST_BYTES || bytes_now == 0)
-}
 
 /// Returns what the `new` backup lacks, and the peaks to compare the next one with.
 pub fn compare(

@@ -40,6 +40,9 @@ pub struct Args {
     /// If the repository is damaged, keep the intact files and list the others.
     #[arg(long)]
     salvage: bool,
+    /// The number of files in the copy, from which the lost ones are counted.
+    #[arg(long, value_name = "NUMBER")]
+    files: Option<i64>,
 }
 
 pub fn run(restic: &Restic, args: &Args) -> Result<Report, Failure> {
@@ -92,7 +95,18 @@ fn fill(restic: &Restic, args: &Args, paths: &[String], marker: &Path) -> Result
     {
         return Err(permanent(WRONG_VOLUME));
     }
-    let lost = list_lost(&volume, &lost).map_err(unwritable)?;
+    // restic names a damaged directory once, however many files it had.
+    let missing = match args.files.filter(|_| paths.is_empty() && !lost.is_empty()) {
+        Some(files) => Some(
+            files
+                - Inventory::without(&volume, Some(marker))
+                    .map_err(|error| unreadable(&error))?
+                    .files,
+        ),
+        None => None,
+    };
+    let mut lost = list_lost(&volume, &lost).map_err(unwritable)?;
+    lost.count = missing.filter(|it| *it > 0).unwrap_or(lost.count);
     vacate(&volume, marker).map_err(unwritable)?;
     Ok(if args.salvage { Report::Salvaged(lost) } else { Report::Done })
 }

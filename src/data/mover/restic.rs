@@ -23,7 +23,7 @@ const UNREADABLE: &str = "a file on the volume cannot be read";
 
 /// Texts in restic's errors, and what they mean. The first row that matches any line wins. An outage
 /// comes before damage, because restic also reports a file that it cannot download as damaged.
-const CAUSES: [(&[&str], Cause, &str); 9] = [
+const CAUSES: [(&[&str], Cause, &str); 10] = [
     (
         &["no space left on device", "disk quota exceeded"],
         Cause::Permanent,
@@ -62,11 +62,22 @@ const CAUSES: [(&[&str], Cause, &str); 9] = [
     ),
     (
         &[
+            "Unknown blob",
+            "unknown blob",
+            "not found in repository",
+            "not found in index",
+            "<index/",
+        ],
+        Cause::IndexDamage,
+        "an index of the repository is damaged or missing, so its files may all be intact; rebuild it with \
+         `restic repair index` (docs/volume-data.md#damaged-copies)",
+    ),
+    (
+        &[
             "ciphertext verification failed",
             "repository contains errors",
             "invalid data returned",
             "wrong password",
-            "not found in repository",
             "> does not exist",
             "(416)",
         ],
@@ -102,7 +113,8 @@ impl Restic {
         self.run_and_list(args).0
     }
 
-    /// Like [`Restic::run`], but also returns the paths that restic could not restore.
+    /// Like [`Restic::run`], but also returns the paths that restic could not restore. There are none unless restic has
+    /// reached its summary, because it does not name the files that it never got to.
     pub fn run_and_list(
         &self,
         args: &[impl AsRef<OsStr>],
@@ -146,8 +158,14 @@ impl Restic {
             (values, errors.join().expect("reading lines does not panic"))
         });
         let status = restic.wait().map_err(|error| cannot_run(&self.program, &error))?;
+        if values.iter().all(|it| it["message_type"] != "summary") {
+            failed.clear();
+        }
         match cause.map(|row| CAUSES[row]) {
             _ if status.success() => Ok(values),
+            _ if status.code().is_none() => {
+                Err(Failure::new(Cause::Transient, format!("restic ended with {status}")))
+            }
             Some((_, cause, message)) => Err(Failure::new(cause, message)),
             None => Err(Failure::new(Cause::Transient, format!("restic ended with {status}"))),
         }

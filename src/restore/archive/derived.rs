@@ -81,6 +81,14 @@ pub fn owner_among(key: &ObjectKey, owners: &[Value]) -> Option<ObjectKey> {
     owner_keys(key.namespace.as_deref(), owner).into_iter().flatten().next()
 }
 
+/// Returns the owners of an object, the nearest first.
+pub fn ancestors<F: Fn(&ObjectKey) -> Option<ObjectKey>>(
+    key: &ObjectKey,
+    owner_of: &F,
+) -> impl Iterator<Item = ObjectKey> {
+    std::iter::successors(owner_of(key), owner_of).take(MAX_DEPTH)
+}
+
 /// Follows owners up to the first one that the restore creates itself, or to the last known one.
 pub fn root_of(
     owner: Option<&ObjectKey>,

@@ -1,7 +1,7 @@
 //! Indexes an archive without keeping its objects, at a few hundred bytes per object. The index is
 //! built by reading the whole archive, and every later pass is checked against it. Pure.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -12,6 +12,7 @@ use super::drill_pods::DrillPod;
 use super::item::{Item, digest_without_addresses};
 use super::notices::{notices_for, why_left_out};
 use super::revisions::Revisions;
+use super::serving::{Serving, ServingPods};
 use super::transform::owner_keys;
 use crate::cluster::objects::apply_order::{REVISIONS, rank};
 use crate::cluster::objects::disks::snapshots::{self, GROUP, SNAPSHOT};
@@ -49,6 +50,8 @@ pub struct Index {
     stateful_sets: HashMap<ObjectKey, Vec<String>>,
     pub snapshots: HashMap<ObjectKey, Vec<ObjectKey>>,
     pub claims: HashMap<ObjectKey, ClaimUse>,
+    /// The custom resources whose operator runs Pods for them.
+    pub serving: BTreeMap<ObjectKey, Serving>,
     /// Whether the objects are stored in restore order, so that one pass is enough.
     pub ordered: bool,
     /// The differences that are known before anything is created.
@@ -92,6 +95,18 @@ impl Index {
             bytes,
             counted_time,
         })
+    }
+
+    pub fn owner_of(&self, key: &ObjectKey) -> Option<ObjectKey> {
+        match self.items.get(key) {
+            Some(item) => owner_among(key, &item.owners),
+            None => self.derived.get(key)?.owner.clone(),
+        }
+    }
+
+    /// Returns the objects that must not be created without this PVC.
+    pub fn workloads_of(&self, claim: &ObjectKey) -> impl Iterator<Item = &ObjectKey> {
+        self.claims.get(claim).into_iter().flat_map(|it| &it.workloads)
     }
 
     /// Whether a StatefulSet would create this PVC if it were missing.
@@ -138,6 +153,7 @@ pub struct IndexBuilder {
     rules: Vec<StatusRule>,
     revisions: Revisions,
     claim_users: ClaimUsers,
+    serving: ServingPods,
     /// Services without a selector. Their endpoints are user data, because no controller derives
     /// them.
     without_selector: HashSet<ObjectKey>,
@@ -156,6 +172,7 @@ impl IndexBuilder {
             stateful_sets: HashMap::new(),
             snapshots: HashMap::new(),
             claims: HashMap::new(),
+            serving: BTreeMap::new(),
             ordered: true,
             notices: vec![],
             not_proved: vec![],
@@ -173,6 +190,7 @@ impl IndexBuilder {
             rules: vec![],
             revisions: Revisions::default(),
             claim_users: ClaimUsers::default(),
+            serving: ServingPods::default(),
             without_selector: HashSet::new(),
             ended: HashSet::new(),
             last_rank: 0,
@@ -182,6 +200,7 @@ impl IndexBuilder {
 
     pub fn add(&mut self, entry: &RawEntry) {
         self.claim_users.record(entry, true);
+        self.serving.record(entry, true);
         self.add_object(entry);
     }
 
@@ -230,6 +249,7 @@ impl IndexBuilder {
     /// Adds an object that only an earlier backup has.
     pub fn add_earlier(&mut self, entry: &RawEntry, backup: &str, time: Time) {
         self.claim_users.record(entry, false);
+        self.serving.record(entry, false);
         self.add_object(entry);
         if self.index.items.contains_key(&entry.key) {
             self.index.earlier_times.insert(entry.key.clone(), time);
@@ -364,15 +384,17 @@ impl IndexBuilder {
         let Index { derived, items, .. } = &mut self.index;
         derived.retain(|key, _| !items.contains_key(key));
         let index = &self.index;
-        let owner_of = |key: &ObjectKey| match index.items.get(key) {
-            Some(item) => owner_among(key, &item.owners),
-            None => index.derived.get(key)?.owner.clone(),
-        };
+        let owner_of = |key: &ObjectKey| index.owner_of(key);
         let claims = index.items.keys().filter(|key| key.is_pvc()).map(|claim| {
             let sets = index.stateful_sets.keys().filter(|set| index.would_create(set, claim));
             (claim.clone(), self.claim_users.of(claim, sets, owner_of))
         });
-        self.index.claims = claims.collect();
+        let claims: HashMap<_, _> = claims.collect();
+        let has_data =
+            |key: &ObjectKey| claims.values().any(|it| it.controller.as_ref() == Some(key));
+        self.index.serving =
+            self.serving.finish(|key| index.items.contains_key(key), owner_of, has_data);
+        self.index.claims = claims;
         self.index.site.is_some().then_some(self.index)
     }
 }

@@ -12,6 +12,7 @@ mod notices;
 pub mod plan;
 mod revisions;
 pub mod rules;
+mod serving;
 pub mod storage_classes;
 pub mod transform;
 

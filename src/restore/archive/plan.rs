@@ -14,6 +14,8 @@ use super::transform::{self, owner_keys};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::readiness::ObjectState;
+use crate::kinds::VolumeSource;
 use crate::kinds::{NamespaceRef, ObjectSelector, Reason, RestoreFailure, names};
 use crate::restore::job::failure;
 use crate::store::{Entry, RawEntry};
@@ -127,7 +129,7 @@ impl Plan {
         if include.is_empty() {
             selected.insert(self.index.site_key.clone());
         }
-        // The garbage collector has deleted what a named object owned.
+        // The garbage collector has deleted what a named object owned, and a workload needs its PVCs.
         while !include.is_empty() {
             let is_owned = |(key, item): &(&ObjectKey, &Item)| {
                 let mut owners = item
@@ -139,7 +141,8 @@ impl Plan {
                     && !excluded(key)
                     && !is_container(key)
                     && !self.index.is_revision(key)
-                    && owners.any(|owner| selected.contains(&owner))
+                    && (owners.any(|owner| selected.contains(&owner))
+                        || self.index.workloads_of(key).any(|it| selected.contains(it)))
             };
             let owned: Vec<ObjectKey> =
                 self.index.items.iter().filter(is_owned).map(|(key, _)| key.clone()).collect();
@@ -163,6 +166,38 @@ impl Plan {
         }
         self.only = Some(selected);
         Ok(())
+    }
+
+    /// Returns the PVCs of the plan, and those that its workloads use.
+    pub fn affected_claims(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.index.claims.keys().filter(|claim| {
+            self.kept_claims.contains(claim)
+                || self.index.workloads_of(claim).chain([*claim]).any(|it| self.item(it).is_some())
+        })
+    }
+
+    /// Whether a PVC had data in the backup, and the tenant must not run without it.
+    pub fn needs_data(&self, claim: &ObjectKey) -> bool {
+        let had_data = |it: &Item| {
+            it.data_name().is_some() && (it.state == ObjectState::Ready || it.volume_name.is_none())
+        };
+        self.index.items.get(claim).is_some_and(had_data)
+            && self.claims.lacks_data(&claim.claim_name(), VolumeSource::Empty)
+    }
+
+    /// Returns why a workload must not be created while these objects are `missing`.
+    pub fn blocked_by<'a>(
+        &self,
+        workload: &ObjectKey,
+        missing: impl Iterator<Item = &'a ObjectKey>,
+    ) -> Option<String> {
+        let claim = missing.filter(|key| key.is_pvc()).find(|claim| {
+            self.index.would_create(workload, claim)
+                || self.needs_data(claim) && self.index.workloads_of(claim).any(|it| it == workload)
+        })?;
+        Some(format!(
+            "not restored, because {claim} is missing and the workload would lack its data; restore that PVC too"
+        ))
     }
 
     pub fn leave_out(&mut self, key: &ObjectKey) {

@@ -24,6 +24,7 @@ use crate::restore::site::context::RestoreContext;
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::revert::NO_PVC;
 use crate::restore::site::{namespaces, results, verify, volumes};
+use crate::restore::verdict::{self, verdict};
 use crate::restore::volume::decide::predict;
 use crate::restore::volume::facts::Stop;
 
@@ -85,6 +86,11 @@ pub async fn site(
     };
     let mut preview =
         Preview { context, writer: &writer, plan: &plan, created: HashSet::new(), volumes: vec![] };
+    let missing_claims = context.missing_claims(&plan).await?;
+    let problems = match verdict(&context.results(job, &plan).await?.1) {
+        verdict::Verdict::Failed(all) if prepared.is_ok() => all,
+        _ => vec![],
+    };
     let mut reader = context.open(job, &plan).await?;
     while let Some(entry) = reader.next().await? {
         let key = entry.key.clone();
@@ -98,11 +104,20 @@ pub async fn site(
             continue;
         }
         let (outcome, message) = match (seen.get(&key), writer.kind(&item.api_version, &key)) {
+            (Some(_), _)
+                if let Some(it) =
+                    problems.iter().find(|it| key.is_pvc() && it.claim == key.claim_name()) =>
+            {
+                (Refuse, it.message.clone())
+            }
             (Some(seen), _) if seen.same => (Unchanged, String::new()),
             (_, Err(WriteError::Failed(_, why) | WriteError::Retry(_, why))) => (Refuse, why),
             (Some(_), Ok(kind)) => preview.existing(kind, &desired).await?,
             (None, _) if purged.contains(&key) => {
                 (Skip, "its App was purged after the backup".to_owned())
+            }
+            (None, _) if let Some(why) = plan.blocked_by(&key, missing_claims.iter()) => {
+                (Refuse, why)
             }
             (None, Ok(kind)) => preview.missing(kind, &desired).await?,
         };

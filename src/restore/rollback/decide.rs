@@ -8,6 +8,7 @@ use kube::ResourceExt;
 use serde_json::Value;
 
 use super::facts::{Effect, Facts, Staged, awaits_fill_in_place, original};
+use super::outcome::{left_alone, outcome};
 use super::plan::{check_site, check_volume, plan};
 use super::replace::{self, Step};
 use super::rivals::{Turn, turn};
@@ -27,6 +28,7 @@ use crate::kinds::{
 };
 use crate::restore::decide::set_final_conditions;
 use crate::restore::source::selection::SourceError;
+use crate::restore::verdict::{Verdict, verdict};
 use crate::restore::volume::claim::Binding;
 
 /// The longest time in one stage, except for `Reverting`.
@@ -104,7 +106,9 @@ impl Decider<'_> {
     fn plan(&self) -> Decision {
         let Self { facts, now } = *self;
         let planned = match (self.stop_cause(), &facts.source) {
-            (None, Some(Ok(source))) => plan(facts, source, now),
+            (None, Some(Ok(source))) => {
+                plan(facts, source, now).and_then(|it| Ok((left_alone(facts, source, &it)?, it)))
+            }
             (None, Some(Err(SourceError::Waiting(_, why)))) => {
                 let waiting = self.running(facts.plan().cloned(), Reason::StoreUnavailable, why);
                 return Decision { requeue: PLAN_INTERVAL / 3, ..waiting };
@@ -112,10 +116,17 @@ impl Decider<'_> {
             (None, Some(Err(SourceError::Refused(_, why)))) => Err(why.clone()),
             (cause, _) => Err(cause.unwrap_or_default()),
         };
-        let planned = match planned {
+        let (notices, planned) = match planned {
             Ok(planned) => planned,
             Err(why) => return self.refuse(&why),
         };
+        let mut decision = self.confirm(planned);
+        decision.status.notices = notices;
+        decision
+    }
+
+    fn confirm(&self, planned: RollbackStatus) -> Decision {
+        let facts = self.facts;
         if let Some(why) = self.rival(&planned) {
             return self.refuse(&why);
         }
@@ -397,20 +408,31 @@ impl Decider<'_> {
                 format!(" without {} (see status.volumes)", counted::<i64>(count, "damaged file"))
             }
         };
-        match (self.not_ready(plan), stop_cause) {
-            (None, _) => {
+        let warning = facts.warnings.first().map(|it| format!("; {it}")).unwrap_or_default();
+        match (verdict(&outcome(facts, plan)), stop_cause) {
+            (Verdict::Failed(problems), _) => {
+                let why =
+                    problems.first().map_or("one of the workloads was deleted", |it| &it.message);
+                self.end(
+                    Reason::PartiallyFailed,
+                    format!("the PVCs were replaced, but {why}{undo}"),
+                )
+            }
+            (Verdict::Verified, _) => {
                 let claims: Vec<String> = plan.volumes.iter().map(|it| it.claim.clone()).collect();
                 self.end(
                     Reason::RolledBack,
                     format!("rolled back {}{lost}{undo}", listed(&claims, MAX_NAMED)),
                 )
             }
-            (Some(why), None) => self.running(Some(plan.clone()), Reason::WaitingForReady, &why),
-            (Some(why), Some(_)) => {
+            (Verdict::Waiting(why), None) => {
+                self.running(Some(plan.clone()), Reason::WaitingForReady, &(why + &warning))
+            }
+            (Verdict::Waiting(why), Some(_)) => {
                 let rival = self.rival(plan).map(|why| format!("; now {why}")).unwrap_or_default();
                 self.end(
                     Reason::WaitingForReady,
-                    format!("the PVCs were replaced, but {why}{rival}{undo}"),
+                    format!("the PVCs were replaced, but {why}{warning}{rival}{undo}"),
                 )
             }
         }
@@ -443,24 +465,6 @@ impl Decider<'_> {
             );
         }
         text
-    }
-
-    /// A PVC that no Pod uses may stay unbound. Its snapshot is kept until then.
-    fn not_ready(&self, plan: &RollbackStatus) -> Option<String> {
-        let facts = self.facts;
-        let workload = facts.workloads.iter().filter(|it| plan.workloads.contains(&it.held.path()));
-        let workload = workload.filter_map(|it| {
-            Some(format!("{} is not ready: {}", it.held.describe(), it.waiting_for.as_ref()?))
-        });
-        let is_unbound = |claim: &&String| {
-            facts
-                .claims
-                .get(*claim)
-                .is_none_or(|it| it["status"]["phase"] != "Bound" && !facts.users.is_unused(claim))
-        };
-        let claims = plan.volumes.iter().map(|it| &it.claim).filter(is_unbound);
-        let why = workload.chain(claims.map(|claim| format!("PVC {claim} is not bound"))).next()?;
-        Some(facts.warnings.first().map_or(why.clone(), |warning| format!("{why}; {warning}")))
     }
 
     fn marks_site(&self) -> bool {

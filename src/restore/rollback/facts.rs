@@ -29,8 +29,8 @@ pub struct Facts {
     pub site: Option<Site>,
     /// The namespaces that the Site owns. Read only for planning.
     pub owned: Vec<String>,
-    /// The PVCs that are being deleted in the namespaces of the rollback. Read only for planning.
-    pub terminating: Vec<String>,
+    /// All PVCs in the namespaces of the Site while it is planned, and in those of the rollback while it starts.
+    pub all_claims: BTreeMap<String, Value>,
     /// The existing PVCs of the rollback, by `namespace/name`.
     pub claims: BTreeMap<String, Value>,
     /// The existing PersistentVolumes that these PVCs have, had or get, by name.

@@ -8,6 +8,7 @@ mod act;
 mod decide;
 mod facts;
 mod observe;
+mod outcome;
 mod plan;
 mod replace;
 mod rivals;

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original};
 use super::plan::{manifest_of, requested, with_mapped_class};
-use crate::cluster::objects::disks::users::{ClaimUsers, claims_in};
+use crate::cluster::objects::disks::users::{ClaimUsers, mounted_by};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::readiness::readiness;
@@ -83,7 +83,7 @@ pub async fn observe(
             None => None,
         },
         owned: vec![],
-        terminating: vec![],
+        all_claims: BTreeMap::new(),
         claims: BTreeMap::new(),
         volumes: BTreeMap::new(),
         data: BTreeMap::new(),
@@ -94,22 +94,22 @@ pub async fn observe(
     };
     if let Some(site) = facts.site.as_ref().filter(|_| started.is_none()) {
         facts.owned = owned_namespaces(client, site).await?;
-        for namespace in namespaces.iter().filter(|it| facts.owned.contains(it)) {
-            let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace);
-            let all = api
-                .list(&ListParams::default())
-                .await
-                .during(format!("list PVCs in {namespace}"))?;
-            let deleted = all.iter().filter(|it| it.metadata.deletion_timestamp.is_some());
-            facts.terminating.extend(deleted.map(|it| format!("{namespace}/{}", it.name_any())));
-        }
+    }
+    let is_starting = started.as_ref().is_some_and(|plan| plan.stage == RollbackStage::Starting);
+    for namespace in facts.owned.iter().chain(namespaces.iter().filter(|_| is_starting)) {
+        let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace);
+        let all =
+            api.list(&ListParams::default()).await.during(format!("list PVCs in {namespace}"))?;
+        facts
+            .all_claims
+            .extend(all.iter().map(|it| (format!("{namespace}/{}", it.name_any()), json!(it))));
     }
     for (claim, volumes) in wanted {
         let (namespace, name) = split_claim(&claim);
         let live = untyped::get(client, "PersistentVolumeClaim", Some(namespace), name).await?;
         let current =
             live.as_ref().and_then(|it| it["spec"]["volumeName"].as_str()).map(str::to_owned);
-        if started.as_ref().is_some_and(|plan| plan.stage == RollbackStage::Starting) {
+        if is_starting {
             let warning = volume_warnings(client, namespace).await.about(name, current.as_deref());
             facts.warnings.extend(warning.map(|why| format!("PVC {claim}: {why}")));
         }
@@ -133,8 +133,7 @@ pub async fn observe(
 }
 
 fn workload(held: HeldObject, live: &Value) -> Workload {
-    let owner = live["spec"].get("jobTemplate").unwrap_or(live);
-    let claims = claims_in(&owner["spec"]["template"]["spec"]).map(str::to_owned).collect();
+    let claims = mounted_by(live).map(str::to_owned).collect();
     Workload { held, claims, waiting_for: readiness(live).waiting_for().map(str::to_owned) }
 }
 

@@ -96,7 +96,6 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
             "name at most {MAX_CLAIMS} PVCs in spec.rollback.claims, each of them once"
         ));
     }
-    check_terminating(facts, &distinct)?;
     let (mut volumes, mut workloads) = (vec![], BTreeSet::new());
     for claim in &claims {
         let about = |why: String| format!("PVC {}: {why}", claim.claim);
@@ -127,20 +126,6 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
         workloads: workloads.into_iter().collect(),
         revert_cause: None,
     })
-}
-
-/// Fails if a workload that must stop has a terminating PVC that is not in the plan. That PVC would disappear,
-/// and the workload could start again on an empty one.
-fn check_terminating(facts: &Facts, planned: &BTreeSet<&String>) -> Result<(), String> {
-    let stopped = || facts.workloads.iter().filter(|it| planned.iter().any(|claim| it.uses(claim)));
-    let is_at_risk =
-        |claim: &&String| !planned.contains(claim) && stopped().any(|it| it.uses(claim));
-    let others: Vec<&String> = facts.terminating.iter().filter(is_at_risk).collect();
-    let Some(first) = others.first() else { return Ok(()) };
-    let flags: String = planned.iter().chain(&others).map(|it| format!(" --claim {it}")).collect();
-    Err(format!(
-        "PVC {first} is being deleted, and would be gone as soon as its Pods stop; name all of these PVCs:{flags}"
-    ))
 }
 
 fn plan_volume(

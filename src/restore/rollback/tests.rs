@@ -175,12 +175,7 @@ impl World {
             claims: self.claims.clone(),
             volumes: self.volumes.clone(),
             owned: vec!["acme".to_owned()],
-            terminating: self
-                .claims
-                .iter()
-                .filter(|(_, it)| it["metadata"]["deletionTimestamp"].is_string())
-                .map(|(name, _)| name.clone())
-                .collect(),
+            all_claims: self.claims.clone(),
             workloads: vec![Workload {
                 held,
                 claims: vec![],
@@ -353,6 +348,25 @@ fn calls_a_volume_kept_only_after_reading_it_back() {
         "{outcome}"
     );
     assert_eq!(facts.plan().unwrap().volumes[0].kept_volume, None);
+}
+
+#[test]
+fn leaves_out_a_pvc_of_the_workload_only_on_request_and_says_so() {
+    let mut world = World::new();
+    let decision = |world: &World| {
+        let mut facts = world.facts();
+        let entry = &mut facts.source.as_mut().unwrap().as_mut().unwrap().entry;
+        entry.failed.extend(entry.storage.as_mut().unwrap().snapshots.pop().map(|it| it.claim));
+        decide(&facts, world.now)
+    };
+    let refusal = decision(&world).event.unwrap().note;
+    assert!(
+        ["wal-db-0", "partial", "--claim acme/data-db-0"].iter().all(|it| refusal.contains(it)),
+        "{refusal}"
+    );
+    world.restore.spec.rollback =
+        serde_json::from_value(json!({"claims": [{"claim": CLAIMS[0]}]})).unwrap();
+    assert!(decision(&world).status.notices[0].object.as_ref().unwrap().ends_with(CLAIMS[1]));
 }
 
 #[test]

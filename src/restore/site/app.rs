@@ -125,9 +125,14 @@ impl RestoreContext {
         let created = progress.created.get_or_insert_default();
         finish_two_phase(self, &writer, job, plan, created, progress.wait_expired).await?;
         let mut verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
-        let failures =
-            [created.refused.clone(), recreated::check(self, &writer, job, plan, created).await?]
-                .concat();
+        let not_serving =
+            super::operators::check(&writer, plan, created, progress.wait_expired).await?;
+        let failures = [
+            created.refused.clone(),
+            not_serving,
+            recreated::check(self, &writer, job, plan, created).await?,
+        ]
+        .concat();
         if !failures.is_empty() {
             return Err(Interrupted::Failed(failures));
         }

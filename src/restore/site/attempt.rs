@@ -143,6 +143,13 @@ pub struct Created {
     pub at: Option<Instant>,
 }
 
+impl Created {
+    /// Whether this Restore has created an object of its plan.
+    pub fn is_new(&self, key: &ObjectKey) -> bool {
+        [&self.existed, &self.kept, &self.left_out].iter().all(|keys| !keys.contains(key))
+    }
+}
+
 /// An object that existed before the attempt created anything.
 #[derive(Debug)]
 pub struct Seen {

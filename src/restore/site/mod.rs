@@ -9,6 +9,7 @@ pub mod hooks;
 pub mod leftovers;
 pub mod namespaces;
 pub mod newer_apps;
+pub mod operators;
 pub mod prepare;
 pub mod read_back;
 pub mod reader;
@@ -92,16 +93,7 @@ impl RestoreContext {
             attempt = recorded.await.and(attempt);
         }
         if !matches!(attempt, Err(Interrupted::Waiting(..))) {
-            match self.results(job, &plan).await {
-                Ok((results, terminating)) => {
-                    progress.volumes = results;
-                    if attempt.as_ref().is_ok_and(|it| it.left_out == 0) && !terminating.is_empty()
-                    {
-                        attempt = Err(Interrupted::Failed(terminating));
-                    }
-                }
-                Err(waiting) => attempt = attempt.and(Err(waiting)),
-            }
+            attempt = self.conclude(job, &plan, progress, attempt).await;
         }
         (attempt, plan.notices)
     }
@@ -221,9 +213,12 @@ impl RestoreContext {
             };
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();
+        let not_serving = operators::check(&writer, plan, &outcome, progress.wait_expired).await?;
         let before = plan.notices.clone();
         match recreated::check(self, &writer, job, plan, &outcome).await {
             Ok(failures) => {
+                // Both checks report an operator that has created no Pod.
+                let failures = if failures.is_empty() { not_serving } else { failures };
                 verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
                 progress
                     .created

@@ -18,6 +18,7 @@ use crate::restore::archive::{Item, Plan};
 use crate::restore::estimate::work_of;
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::WriteError;
+use crate::restore::verdict::{Verdict, verdict};
 
 const PAGE: u32 = 500;
 
@@ -307,9 +308,10 @@ impl RestoreContext {
         plan: &Plan,
         changed: &[String],
     ) -> Result<Option<VerifiedSite>, Interrupted> {
-        let (claims, terminating) = self.results(job, plan).await?;
-        if !terminating.is_empty() {
-            return Err(Interrupted::Failed(terminating));
+        let (claims, outcome) = self.results(job, plan).await?;
+        let problems = if let Verdict::Failed(all) = verdict(&outcome) { all } else { vec![] };
+        if problems.iter().any(|it| it.reason == Reason::ClaimTerminating) {
+            return Err(Interrupted::Failed(super::results::failures(job, problems)));
         }
         let volumes = self.volumes(job, plan).await?;
         let lacking: Vec<_> =
@@ -349,6 +351,9 @@ impl RestoreContext {
                 job.backup.name
             );
             return Err(Interrupted::failed(job, Reason::SiteLives, why));
+        }
+        if !problems.is_empty() {
+            return Err(Interrupted::Failed(super::results::failures(job, problems)));
         }
         // The data was supplied, or its loss is accepted.
         if self.marks(job) {

@@ -121,8 +121,7 @@ fn expected(plan: &Plan, created: &Created) -> Rooted {
             ObjectKey::new("", "Namespace", None, key.namespace.as_deref().unwrap_or_default());
         let root =
             root.as_ref().filter(|root| index.items.contains_key(*root)).unwrap_or(&namespace);
-        let others = [&created.existed, &created.kept, &created.left_out];
-        plan.item(root).is_some() && !others.iter().any(|keys| keys.contains(root))
+        plan.item(root).is_some() && created.is_new(root)
     };
     rooted.filter(is_expected).collect()
 }

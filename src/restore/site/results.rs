@@ -1,12 +1,18 @@
-//! Reads what each PVC of a site has got, for the Restore's status.
+//! Reads what each PVC of a site has got, and asks for the verdict.
 
-use super::attempt::Interrupted;
+use super::attempt::{Attempt, AttemptProgress, Interrupted};
 use super::context::RestoreContext;
-use super::volumes::terminating;
+use super::volumes::{claim_key, terminating};
+use crate::cluster::objects::key::ObjectKey;
 use crate::hold::volumes::release_bound;
-use crate::kinds::{ClaimResult, ClaimSource, Reason, RestoreFailure, Time};
-use crate::restore::archive::Plan;
-use crate::restore::job::Job;
+use crate::kinds::format::{counted, size};
+use crate::kinds::{
+    ClaimContent, ClaimResult, ClaimSource, Reason, RestoreFailure, Time, site_command,
+};
+use crate::restore::archive::{Plan, notice};
+use crate::restore::job::{Job, JobScope};
+use crate::restore::verdict::{Asked, Claim, Got, Outcome, Problem, Verdict, verdict};
+use crate::store::CatalogueEntry;
 
 /// Describes a PVC that a Restore leaves as it is.
 pub fn existing(claim: String, live: &serde_json::Value, now: Time) -> ClaimResult {
@@ -22,36 +28,122 @@ pub fn existing(claim: String, live: &serde_json::Value, now: Time) -> ClaimResu
     }
 }
 
+/// Describes an existing PVC whose newest copy lacks much of what the job's backup has.
+fn diminished(job: &Job, entries: &[CatalogueEntry], result: &ClaimResult) -> Option<String> {
+    let (claim, used) =
+        (&result.claim, entries.iter().find(|it| it.location == job.backup.location)?);
+    let (then, now) =
+        (used.copy_of(claim)?, entries.iter().rev().find_map(|it| it.copy_of(claim))?);
+    let [had, has] = [then, now]
+        .map(|it| format!("{} in {}", size(it.content.bytes), counted(it.content.files, "file")));
+    (now.volume == result.volume && now.has_shrunk_since(then)).then(|| {
+        format!(
+            "the PVC exists, so it was not changed. It had {had} in backup {}, and only {has} at {}. To get them back, \
+             run `{} --at {} --claim {claim}`",
+            used.backup, now.time, site_command("rollback", &job.site.id), used.time
+        )
+    })
+}
+
+pub fn failures(job: &Job, problems: Vec<Problem>) -> Vec<RestoreFailure> {
+    problems
+        .into_iter()
+        .map(|it| notice(&job.name, &claim_key(&it.claim), "v1", it.reason, it.message))
+        .collect()
+}
+
 impl RestoreContext {
-    /// Returns the result of every PVC that exists, and a failure for each one that is being deleted.
+    /// Returns the missing PVCs that the plan's workloads need, and that the plan does not restore.
+    pub async fn missing_claims(&self, plan: &Plan) -> Result<Vec<ObjectKey>, Interrupted> {
+        let mut missing = vec![];
+        for key in
+            plan.affected_claims().filter(|key| plan.item(key).is_none() && plan.needs_data(key))
+        {
+            missing
+                .extend(self.read_claim(&key.claim_name()).await?.is_none().then(|| key.clone()));
+        }
+        Ok(missing)
+    }
+
+    /// Returns the result of every PVC that exists, and what the verdict needs to know about all of them.
     pub async fn results(
         &self,
         job: &Job,
         plan: &Plan,
-    ) -> Result<(Vec<ClaimResult>, Vec<RestoreFailure>), Interrupted> {
-        let (mut results, mut failures, provider) = (vec![], vec![], self.provider(job));
-        for key in
-            plan.items().map(|(key, _)| key).filter(|key| key.is_pvc()).chain(&plan.kept_claims)
-        {
-            let Some(live) = self.read_claim(&key.claim_name()).await? else { continue };
-            if let Some(why) = terminating(&provider, &job.site.name, key, &live).await? {
-                failures.push(plan.notice(key, Reason::ClaimTerminating, why));
-                continue;
+    ) -> Result<(Vec<ClaimResult>, Outcome), Interrupted> {
+        let (mut results, mut claims, mut entries, provider) =
+            (vec![], vec![], None, self.provider(job));
+        for key in plan.affected_claims() {
+            let (name, asked) =
+                (key.claim_name(), if plan.needs_data(key) { Asked::Data } else { Asked::Nothing });
+            let live = self.read_claim(&name).await?;
+            let mut claim = Claim::of(&name, asked, live.as_ref(), &self.uid);
+            if let Some(live) = &live {
+                if let Some(why) = terminating(&provider, &job.site.name, key, live).await? {
+                    claim.got = Got::Terminating(why);
+                } else if let Got::Restored(result) = &claim.got {
+                    if matches!(
+                        result.source,
+                        ClaimSource::Volume | ClaimSource::Reserved | ClaimSource::Store
+                    ) {
+                        release_bound(&self.cluster, live, &self.uid).await?;
+                    }
+                    results.push(result.clone());
+                } else {
+                    let is_compared = !self.options.wants_latest
+                        && plan.claims.content(&name) == ClaimContent::Data;
+                    let result = existing(name, live, self.cluster.now());
+                    if is_compared && entries.is_none() {
+                        let all = self.store.backups_of(&job.site.id).await;
+                        entries = Some(all.map_err(|error| Interrupted::unreadable(job, &error))?);
+                    }
+                    let why = entries
+                        .as_ref()
+                        .filter(|_| is_compared)
+                        .and_then(|all| diminished(job, all, &result));
+                    claim.got = why.map_or(claim.got, Got::Diminished);
+                    results.push(result);
+                }
             }
-            let restored = ClaimResult::recorded_on(&live).filter(|(by, _)| *by == self.uid);
-            let result = restored.map_or_else(
-                || existing(key.claim_name(), &live, self.cluster.now()),
-                |(_, it)| it,
-            );
-            if matches!(
-                result.source,
-                ClaimSource::Volume | ClaimSource::Reserved | ClaimSource::Store
-            ) {
-                release_bound(&self.cluster, &live, &self.uid).await?;
-            }
-            results.push(result);
+            claims.push(claim);
         }
         results.sort_by(|a, b| a.claim.cmp(&b.claim));
-        Ok((results, failures))
+        Ok((results, Outcome { claims, accepts_loss: self.accept_data_loss, ..Outcome::default() }))
+    }
+
+    /// Applies the verdict to an attempt that has ended.
+    pub async fn conclude(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        progress: &mut AttemptProgress,
+        attempt: Attempt,
+    ) -> Attempt {
+        let outcome = self.results(job, plan).await.map(|(results, outcome)| {
+            progress.volumes = results;
+            outcome
+        });
+        let mut verified = attempt?;
+        let mut found = match verdict(&Outcome { lacks_objects: verified.left_out > 0, ..outcome? })
+        {
+            Verdict::Verified => return Ok(verified),
+            Verdict::Waiting(why) => {
+                return Err(Interrupted::Waiting(Reason::WaitingForReady, why));
+            }
+            Verdict::Failed(problems) => failures(job, problems),
+        };
+        let refused = &mut progress.created.get_or_insert_default().refused;
+        found.retain(|it| {
+            refused.iter().all(|known| known.object != it.object) || verified.left_out == 0
+        });
+        // A Site whose PVC only lacks files returns to service, so that its backups continue.
+        let may_serve = job.scope == JobScope::Site
+            && found.iter().all(|it| it.reason == Reason::FilesLost.as_str());
+        if verified.left_out == 0 && !may_serve {
+            return Err(Interrupted::Failed(found));
+        }
+        verified.left_out += found.len() as i64;
+        refused.extend(found);
+        Ok(verified)
     }
 }

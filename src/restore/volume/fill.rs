@@ -91,7 +91,7 @@ impl Provider<'_> {
         }
         let is_damaged = match &ended {
             Ok(filled) => filled.lost.count > 0,
-            Err(failure) => failure.cause == Cause::Damage,
+            Err(failure) => failure.cause.is_damage(),
         };
         // A cluster that does not own the store cannot mark it.
         if is_damaged
@@ -231,6 +231,8 @@ fn arguments(Fill { facts, copy, transfer, salvages, .. }: &Fill<'_>) -> Vec<Str
     args.extend(
         facts.options.paths.iter().map(|path| format!("--path={}", path.replace('$', "$$"))),
     );
-    args.extend(salvages.then(|| "--salvage".to_owned()));
+    if *salvages {
+        args.extend(["--salvage".to_owned(), format!("--files={}", copy.content.files)]);
+    }
     args
 }

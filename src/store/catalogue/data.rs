@@ -59,3 +59,23 @@ impl Placement {
         *self == Self::default()
     }
 }
+
+/// A copy may shrink by less than this, unless it becomes empty.
+const MIN_LOST_BYTES: i64 = 4096;
+
+/// Whether more than a quarter of the files or half of the bytes are gone. The size of a database varies
+/// more than its number of files.
+pub fn has_shrunk((files, bytes): (i64, i64), (files_now, bytes_now): (i64, i64)) -> bool {
+    let lost = bytes - bytes_now;
+    (files - files_now) * 4 > files
+        || lost * 2 > bytes && (lost >= MIN_LOST_BYTES || bytes_now == 0)
+}
+
+impl CataloguedData {
+    pub fn has_shrunk_since(&self, earlier: &Self) -> bool {
+        has_shrunk(
+            (earlier.content.files, earlier.content.bytes),
+            (self.content.files, self.content.bytes),
+        )
+    }
+}

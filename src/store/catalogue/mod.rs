@@ -1,7 +1,7 @@
 //! The catalogue: a small entry next to each archive, so that the backups of all sites can be
 //! listed from the store alone.
 
-pub(super) mod data;
+pub(crate) mod data;
 pub(super) mod entry;
 pub(super) mod retention;
 mod sealed;

@@ -100,3 +100,50 @@ async fn an_owner_comes_back_with_what_it_owned_and_a_repair_keeps_its_source() 
         &["acme/invoices", "runs again"],
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_restore_waits_for_pods_in_a_surviving_namespace_and_below_an_operator() {
+    let Some(cluster) = TestCluster::start().await else { return };
+    let admin = &cluster.admin;
+    admin.set_up(WIDGETS);
+    admin.set_up(&sample(SITE, "acme", 1));
+    ready(admin, "site/acme");
+    admin.set_up(OBJECTS);
+    // The test acts as the operator of the Widget.
+    let create_pod = || {
+        let widget =
+            admin.wait_until("widget one -n acme", "its creation", |live| live.is_object());
+        let owner = json!({"apiVersion": "example.com/v1", "kind": "Widget", "name": "one", "uid": widget["metadata"]["uid"], "controller": true});
+        let metadata = json!({"name": "one-0", "namespace": "acme", "ownerReferences": [owner]});
+        let spec = json!({"containers": [{"name": "db", "image": "example.invalid/db"}]});
+        admin
+            .create(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
+            .expect_ok();
+    };
+    admin.kubectl("create deployment web -n acme --image=example.invalid/web").expect_ok();
+    admin.kubectl("rollout status deployment web -n acme").expect_ok();
+    create_pod();
+    ready(admin, "pod/one-0 -n acme");
+    back_up(admin, "good", "acme");
+    for (kind, name) in [("Deployment", "web"), ("Widget", "one")] {
+        admin.kubectl(&format!("delete {kind} {name} -n acme --cascade=foreground")).expect_ok();
+        admin.kubectl("cordon -l !none").expect_ok();
+        let spec = json!({"source": {"backupRefs": [{"name": "good"}]}});
+        admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": name}, "spec": spec})).expect_ok();
+        let cause = if kind == "Widget" {
+            create_pod();
+            "Pod/acme/one-0"
+        } else {
+            "Deployment.apps/acme/web"
+        };
+        let restore = format!("restore {name}");
+        let waiting = admin
+            .wait_until(&restore, "the wait", |live| live["status"].to_string().contains(cause));
+        assert!(waiting["status"]["completionTime"].is_null(), "{waiting}");
+        admin.kubectl("uncordon -l !none").expect_ok();
+        admin
+            .kubectl(&format!("wait --for=condition=Verified {restore} --timeout=120s"))
+            .expect_ok();
+    }
+}

@@ -61,6 +61,12 @@ pub fn claims_in(pod_spec: &Value) -> impl Iterator<Item = &str> {
     volumes.filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str())
 }
 
+/// Returns the names of the PVCs that a Pod mounts, or the Pods of a workload.
+pub fn mounted_by(object: &Value) -> impl Iterator<Item = &str> {
+    let owner = object["spec"].get("jobTemplate").unwrap_or(object);
+    claims_in(&owner["spec"].get("template").unwrap_or(owner)["spec"])
+}
+
 fn uses(pod: &Value) -> Vec<(String, ClaimUser)> {
     let metadata = &pod["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

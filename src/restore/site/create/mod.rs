@@ -42,6 +42,7 @@ pub async fn create(
 ) -> Result<Created, Interrupted> {
     let inputs = Inputs { context, writer, job, plan, seen };
     let mut results = Results::new(inputs, done, wait_expired);
+    results.missing_claims = context.missing_claims(plan).await?;
     object_pass::run(inputs, &mut results).await?;
     owner_pass::run(inputs, &mut results).await?;
     let mut created = results.finish()?;

@@ -166,11 +166,7 @@ impl ObjectPass<'_, '_> {
             self.results.leave_out(key, reason, why.to_owned());
             return true;
         }
-        let Some(claim) = self.results.missing_pvc_of(key) else { return false };
-        let why = format!(
-            "not restored, because {claim} is missing and the StatefulSet would create an empty \
-             one"
-        );
+        let Some(why) = self.results.blocked_by_claim(key) else { return false };
         self.results.refuse(key, Reason::DiskMissing, why);
         true
     }

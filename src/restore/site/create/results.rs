@@ -64,6 +64,8 @@ pub struct Results<'a> {
     /// The first [`Verdict::Deferred`].
     deferred: Option<(Reason, String)>,
     pub owners: Owners,
+    /// The PVCs outside the plan that do not exist.
+    pub missing_claims: Vec<ObjectKey>,
     /// Set during the owner pass, whose objects have already been counted and reported.
     in_owner_pass: bool,
 }
@@ -71,8 +73,12 @@ pub struct Results<'a> {
 impl<'a> Results<'a> {
     pub fn new(inputs: Inputs<'a>, done: &'a AtomicI64, wait_expired: bool) -> Self {
         let Inputs { context, job, plan, seen, .. } = inputs;
-        let existed =
-            seen.into_iter().flat_map(HashMap::keys).filter(|key| plan.is_in_running_part(key));
+        // An earlier attempt of this Restore may have created some of them.
+        let existed = seen
+            .into_iter()
+            .flatten()
+            .filter(|(key, it)| plan.is_in_running_part(key) && !it.is_ours)
+            .map(|(key, _)| key);
         // The Site already exists.
         done.store(1, Ordering::Relaxed);
         Self {
@@ -92,6 +98,7 @@ impl<'a> Results<'a> {
                 ..Created::default()
             },
             failures: vec![],
+            missing_claims: vec![],
             unusable_namespaces: HashSet::new(),
             blocked: None,
             deferred: None,
@@ -238,10 +245,11 @@ impl<'a> Results<'a> {
         key.namespace.as_ref().is_some_and(|name| self.unusable_namespaces.contains(name))
     }
 
-    /// Finds a PVC that was not restored and that this workload would create empty.
-    pub fn missing_pvc_of(&self, workload: &ObjectKey) -> Option<&ObjectKey> {
-        let index = &self.inputs.plan.index;
-        self.created.left_out.iter().find(|key| key.is_pvc() && index.would_create(workload, key))
+    /// Returns why a workload cannot be created without one of its PVCs.
+    pub fn blocked_by_claim(&self, workload: &ObjectKey) -> Option<String> {
+        self.inputs
+            .plan
+            .blocked_by(workload, self.created.left_out.iter().chain(&self.missing_claims))
     }
 
     /// Interrupts the attempt after a [`Verdict::Blocked`].

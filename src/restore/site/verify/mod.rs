@@ -54,8 +54,9 @@ pub async fn find_existing(
 pub fn must_be_ready(plan: &Plan, created: &Created, key: &ObjectKey, item: &Item) -> bool {
     (item.state == ObjectState::Ready || item.ready_pods > 0)
         && key.group != names::GROUP
-        && !created.kept.contains(key)
-        && !plan.is_in_running_part(key)
+        && created.is_new(key)
+// The workload of such a PVC may have been stopped since. The verdict waits for the PVC if it names a volume.
+&& !(key.is_pvc() && plan.is_in_running_part(key))
 }
 
 /// Returns why a live object is less ready than it was in the backup.

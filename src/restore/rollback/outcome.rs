@@ -1,0 +1,121 @@
+//! Describes the PVCs and workloads of a rollback for the verdict, and names the PVCs that it leaves alone. Pure.
+
+use serde_json::Value;
+
+use super::facts::Facts;
+use crate::cluster::objects::disks::data::ClaimData;
+use crate::kinds::{Reason, RestoreFailure, RollbackStatus, site_command};
+use crate::restore::job::failure;
+use crate::restore::source::single::Source;
+use crate::restore::verdict::{Asked, Claim, Outcome, Verdict, verdict};
+
+const MAX_NOTICES: usize = 50;
+
+fn is_planned(plan: &RollbackStatus, claim: &str) -> bool {
+    plan.volumes.iter().any(|it| it.claim == claim)
+}
+
+fn names_claims(facts: &Facts) -> bool {
+    facts.restore.spec.rollback.as_ref().is_some_and(|it| !it.claims.is_empty())
+}
+
+/// Whether a PVC outside the plan has data that the Site's backups should save.
+fn has_data(facts: &Facts, claim: &str, live: &Value) -> bool {
+    ClaimData::of(live).is_some()
+        && facts.site.iter().all(|it| !it.spec.is_scratch(claim) && !it.spec.excludes(claim))
+}
+
+/// Returns the PVCs outside the plan that its workloads use. Those with data are `asked` for this.
+fn others(facts: &Facts, plan: &RollbackStatus, asked: Asked) -> Vec<Claim> {
+    let is_used = |claim| {
+        facts.workloads.iter().any(|it| plan.workloads.contains(&it.held.path()) && it.uses(claim))
+    };
+    let all =
+        facts.all_claims.iter().filter(|(claim, _)| !is_planned(plan, claim) && is_used(claim));
+    all.map(|(claim, live)| {
+        let asked = if has_data(facts, claim, live) { asked } else { Asked::Nothing };
+        Claim::of(claim, asked, Some(live), &facts.owner().uid)
+    })
+    .collect()
+}
+
+/// Returns a notice for each PVC of the Site that stays as it is. Fails if the plan could not succeed: a workload would
+/// lose a terminating PVC, or get only some of its volumes without the user having asked for that.
+pub fn left_alone(
+    facts: &Facts,
+    source: &Source,
+    plan: &RollbackStatus,
+) -> Result<Vec<RestoreFailure>, String> {
+    let entry = &source.entry;
+    let why = |claim: &String| match () {
+        () if names_claims(facts) => "the rollback does not name it".to_owned(),
+        () if entry.failed.contains(claim) => {
+            format!("backup {} is partial and has no data of it", entry.backup)
+        }
+        () => format!("backup {} has no snapshot or copy of it", entry.backup),
+    };
+    let claims =
+        others(facts, plan, if names_claims(facts) { Asked::Data } else { Asked::Replacement });
+    if let Verdict::Failed(problems) = verdict(&Outcome { claims, ..Outcome::default() }) {
+        let deleted: Vec<_> =
+            problems.iter().filter(|it| it.reason == Reason::ClaimTerminating).collect();
+        let all = plan.volumes.iter().map(|it| &it.claim).chain(deleted.iter().map(|it| &it.claim));
+        let flags: String = all.map(|it| format!(" --claim {it}")).collect();
+        return Err(match (deleted.first(), &problems[0]) {
+            (Some(it), _) => format!(
+                "{}, and would be gone as soon as its Pods stop; name all of these PVCs:{flags}",
+                it.message
+            ),
+            (None, it) if names_claims(facts) => it.message.clone(),
+            (None, it) => format!(
+                "PVC {} would keep its current data while the other PVCs of its workload go back, because {}. Choose another \
+                 backup with --at. To roll back only the others, run `{} --at {}{flags}`",
+                it.claim,
+                why(&it.claim),
+                site_command("rollback", &plan.site_id),
+                entry.time
+            ),
+        });
+    }
+    let notice = |claim: &String| {
+        let object = Some(format!("v1 PersistentVolumeClaim {claim}"));
+        failure(
+            &plan.site,
+            object,
+            Reason::Excluded,
+            format!("keeps its current data, because {}", why(claim)),
+        )
+    };
+    Ok(facts
+        .all_claims
+        .keys()
+        .filter(|claim| !is_planned(plan, claim))
+        .take(MAX_NOTICES)
+        .map(notice)
+        .collect())
+}
+
+/// Describes a rollback that has started its workloads again.
+pub fn outcome(facts: &Facts, plan: &RollbackStatus) -> Outcome {
+    let planned = plan.volumes.iter().map(|it| {
+        let live = facts.claims.get(&it.claim);
+        let mut claim = Claim::of(&it.claim, Asked::Replacement, live, &facts.owner().uid);
+        // A PVC that no Pod uses may stay unbound. Its snapshot is kept until then.
+        claim.is_binding |= live.is_some_and(|it| it["status"]["phase"] != "Bound")
+            && !facts.users.is_unused(&it.claim);
+        claim
+    });
+    let mut started = facts.workloads.iter().filter(|it| plan.workloads.contains(&it.held.path()));
+    let deleted = plan
+        .workloads
+        .iter()
+        .find(|path| facts.workloads.iter().all(|it| it.held.path() != **path));
+    Outcome {
+        claims: planned.chain(others(facts, plan, Asked::Data)).collect(),
+        not_ready: started.find_map(|it| {
+            Some(format!("{} is not ready: {}", it.held.describe(), it.waiting_for.as_ref()?))
+        }),
+        lacks_objects: deleted.is_some(),
+        accepts_loss: facts.restore.spec.accept_data_loss,
+    }
+}
