@@ -153,6 +153,14 @@ pub async fn publish(
     let (summary, loss) =
         loss::compare(store, &job, &entry, &read.tally, uids).await.map_err(unavailable)?;
     entry.summary = Some(summary);
+    if job.follows_repair
+        && entry.safety.is_none()
+        && loss::is_worse_than_default(store, &job, &entry, &read.tally)
+            .await
+            .map_err(unavailable)?
+    {
+        entry.safety = Some(Safety::Site);
+    }
     result.loss = loss;
     result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
     store.add_to_catalogue(&entry).await.map_err(unavailable)?;

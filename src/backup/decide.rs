@@ -151,6 +151,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
         predecessor: facts.last.as_ref().and_then(|last| last.status.as_ref()?.location.clone()),
         last_restore: status.and_then(|status| status.last_restore.clone()).map(Box::new),
         claim_rules: live.spec.claims.clone(),
+        follows_repair: backup.annotations().contains_key(crate::kinds::names::ANNOTATION_REPAIR),
         saves_data: facts.takes_snapshots || facts.stores_data || has_dumps(facts),
         entry: CatalogueEntry {
             format: catalogue::FORMAT.to_owned(),

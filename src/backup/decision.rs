@@ -35,6 +35,8 @@ pub struct Job {
     pub claim_rules: Vec<ClaimRule>,
     /// Whether the backup takes snapshots or copies data.
     pub saves_data: bool,
+    /// Whether a Restore has asked for the backup, so that the Site may have other damage.
+    pub follows_repair: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

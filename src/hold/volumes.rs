@@ -9,7 +9,7 @@ use super::write::apply_edit;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
-use crate::kinds::site_command;
+use crate::kinds::Command;
 
 pub fn held(volume: &Value, site_id: &str) -> HeldObject {
     let held = parse_workload(HeldKind::Volume, "PersistentVolume", volume);
@@ -59,11 +59,11 @@ pub async fn release_bound(ctx: &Context, claim: &Value, restore_uid: &str) -> R
 /// one of them would let its others disappear.
 pub fn describe_terminating(all: &[(&str, &str)], site_id: &str) -> String {
     let describe = |(claim, volume): &(&str, &str)| format!("{claim} (volume {volume})");
-    let flags: String = all.iter().map(|(claim, _)| format!(" --claim {claim}")).collect();
+    let claims = all.iter().map(|(claim, _)| (*claim).to_owned()).collect();
     format!(
         "PVC {} is being deleted, so its Pods cannot start again. Each volume is retained. To recreate \
-         each PVC with its volume, run: {}{flags} --from=volume",
+         each PVC with its volume, run: {}",
         all.iter().map(describe).collect::<Vec<_>>().join(", "),
-        site_command("rollback", site_id)
+        Command::Rebind { id: site_id, at: None, claims }
     )
 }

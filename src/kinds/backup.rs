@@ -10,7 +10,7 @@ use super::hook::HookStatus;
 use super::names;
 use super::nullable;
 use super::reason::released::Reason;
-use super::restore::restore_site_command;
+use super::restore::command::{Command, PLUGIN};
 use super::snapshots::SnapshotStatus;
 use super::time::Time;
 
@@ -354,9 +354,16 @@ impl HeldBackup {
     /// Describes the loss, with the commands that restore and release the backup.
     pub fn describe(&self, site_id: &str) -> String {
         let Self { name, time, message, .. } = self;
+        // The message of a hold from an earlier release has no command.
+        let repair = match message.contains(PLUGIN) {
+            true => String::new(),
+            false => format!(
+                ". To restore it, run `{}`",
+                Command::Restore { id: site_id, at: Some(*time) }
+            ),
+        };
         format!(
-            "{message}. The backup {name} does not expire. To restore from it: {}. To let it expire: kubectl reprieve backup release {name}",
-            restore_site_command(site_id, Some(*time))
+            "{message}{repair}. The backup {name} does not expire. To let it expire: {PLUGIN} backup release {name}"
         )
     }
 

@@ -66,6 +66,7 @@ pub use notifier::{
 pub use reason::Reason;
 pub use references::{NamespaceRef, ObjectRef, PlanBackup};
 pub use restore::claims::{ClaimResult, ClaimSource, VolumeRestore};
+pub(crate) use restore::command::Command;
 pub use restore::data::{
     DataSource, RestoreData, Rollback, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume,
 };
@@ -85,7 +86,6 @@ pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
     RestoreSpec, RestoreStatus, RestoreStore,
 };
-pub(crate) use restore::{restore_site_command, site_command};
 pub use site::{
     BackupSchedule, Deletion, DeletionPhase, Inventory, LastBackup, LastDrill, LastRestore,
     RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule, Tenant,

@@ -62,6 +62,8 @@ pub const ANNOTATION_FORMER: &str = "reprieve.dev/former";
 pub const ANNOTATION_KEEP_DISK: &str = "reprieve.dev/keep-disk";
 /// On a PersistentVolume: the mover that may have written only a part of a copy to it.
 pub(crate) const ANNOTATION_HALF_FILLED: &str = "reprieve.dev/half-filled";
+/// On a Backup: the UID of the Restore that has asked for it.
+pub(crate) const ANNOTATION_REPAIR: &str = "reprieve.dev/repair";
 /// On a StorageClass: `true` declares that its PVCs can get the same share or directory.
 pub(crate) const ANNOTATION_SHARED_STORAGE: &str = "reprieve.dev/shared-storage";
 

@@ -16,6 +16,7 @@ pub fn new(site: &Site, when: &str, uid: &str, keep_until: Time, is_safety: bool
     let spec =
         BackupSpec { site_ref, purpose: BackupPurpose::Manual, keep_until_time: Some(keep_until) };
     let mut backup = Backup::new(&name, spec);
+    backup.annotations_mut().insert(names::ANNOTATION_REPAIR.to_owned(), uid.to_owned());
     if is_safety {
         backup.labels_mut().insert(names::LABEL_SAFETY.to_owned(), "true".to_owned());
     }

@@ -49,7 +49,8 @@ pub async fn reconcile(context: &RestoreContext, facts: Facts) -> Result<Action>
         return Ok(Action::await_change());
     }
     let outcome = advance(context, &facts).await;
-    let (status, event) = status(restore, &outcome, ctx.now());
+    let (mut status, event) = status(restore, &outcome, ctx.now());
+    status.notices = super::source::notices(&facts);
     write_status(
         &Api::<Restore>::all(ctx.client.clone()),
         restore,

@@ -13,7 +13,7 @@ struct Backup {
     /// The PVC at that time.
     claim: Option<Claim>,
     is_partial: bool,
-    /// Whether it only repeats an earlier backup, to which a rollback has returned.
+    /// Whether it follows a rollback to the default backup or to its files, so that this may stay the default.
     is_repetition: bool,
     has_snapshot: bool,
     has_intact_copy: bool,
@@ -118,7 +118,7 @@ impl<S: System> Model<S> {
         self.is_in_service &=
             !matches!(event, Event::LoseNamespace | Event::LoseCluster { .. } | Event::Purge);
         let count = self.backups.len();
-        self.record(before.claim, false);
+        self.record(before.claim, None);
         if matches!(event, Event::BackUp) {
             self.check(self.backups.len() > count, "the backup is not in the store");
         }
@@ -133,7 +133,7 @@ impl<S: System> Model<S> {
     }
 
     /// Adds the PVC's disk and the new backups, which must have saved `claim`.
-    fn record(&mut self, claim: Option<Claim>, is_after_rollback: bool) {
+    fn record(&mut self, claim: Option<Claim>, rollback: Option<Request>) {
         let disk = self.seen.claim.as_ref().and_then(|it| it.disk.clone());
         self.history.extend(disk.filter(|it| self.history.last() != Some(it)));
         let newest = self.backups.last().map(|it| it.time);
@@ -145,7 +145,11 @@ impl<S: System> Model<S> {
             let has_same = |it: &&Backup| {
                 it.claim.as_ref().map(|it| &it.files) == claim.as_ref().map(|it| &it.files)
             };
-            let is_repetition = is_after_rollback && self.candidates(None).iter().any(has_same);
+            let is_repetition = rollback.is_some_and(|request| {
+                self.candidates(None)
+                    .iter()
+                    .any(|it| has_same(it) || request.at.is_none_or(|at| at == it.time))
+            });
             if let Some(last) = self.backups.last_mut().filter(|it| !it.is_partial && !is_partial) {
                 // Without a copy, nothing shows what a volume contains.
                 let is_visible = self.setup.store || self.setup.snapshots && claim.is_none();
@@ -238,7 +242,7 @@ impl<S: System> Model<S> {
             self.replaced.remove(disk);
         }
         (self.is_in_service, self.is_purged, self.has_recovered_since_backup) = (true, false, true);
-        self.record(self.seen.claim.clone(), request.is_rollback);
+        self.record(self.seen.claim.clone(), request.is_rollback.then_some(request));
         self.check_expiry();
     }
 

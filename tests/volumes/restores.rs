@@ -7,7 +7,7 @@ use reprieve::cluster::objects::hold_record::merge;
 use reprieve::cluster::objects::holder::Holder;
 use reprieve::hold::gate::Action;
 use reprieve::hold::volumes::edit_for;
-use reprieve::kinds::{BackupPurpose, ClaimResult, ClaimSource, Reason, names};
+use reprieve::kinds::{BackupPurpose, ClaimResult, Reason, names};
 use reprieve::restore::volume::claim::{Binding, Provided};
 use reprieve::restore::volume::decide::{choose, needs_answer, passed_over, predict};
 use reprieve::restore::volume::facts::{
@@ -231,7 +231,7 @@ impl Cluster {
         self.claim.as_mut().expect("a PVC")["metadata"]["annotations"]
             [names::ANNOTATION_REPLACES_VOLUME] = json!(replaced);
         let is_default = self.backup_for(Request { at: None, ..request })?.0 == entry;
-        self.back_up(BackupPurpose::Manual, is_default && result.source != ClaimSource::Volume);
+        self.back_up(BackupPurpose::Manual, is_default);
         Ok(Some(result))
     }
 }

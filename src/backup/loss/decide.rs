@@ -8,7 +8,7 @@ use super::data;
 use crate::backup::claim::Claim;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{ClaimContent, ClaimRule, Reason, names};
+use crate::kinds::{ClaimContent, ClaimRule, Command, Reason, names};
 use crate::store::{CatalogueEntry, Summary};
 
 /// The objects of an empty namespace: the Namespace, two ServiceAccounts and a RoleBinding.
@@ -18,13 +18,8 @@ const MAX_NAMED: usize = 5;
 /// Fewer missing objects are a loss of their kind only if none is left.
 const MIN_LOST_OF_KIND: u64 = 5;
 
-/// Counts the objects that are expected to last.
-fn size(summary: &Summary) -> u64 {
-    summary.lasting().map(|(_, count)| count).sum()
-}
-
 fn is_empty(summary: &Summary) -> bool {
-    size(summary) <= 1 + PER_NAMESPACE * summary.kinds.get("Namespace").copied().unwrap_or(0)
+    summary.size() <= 1 + PER_NAMESPACE * summary.kinds.get("Namespace").copied().unwrap_or(0)
 }
 
 /// An earlier backup, with its summary.
@@ -73,9 +68,9 @@ pub fn compare(new: New<'_>, last: Past<'_>, peak: Option<Past<'_>>) -> Compared
     let objects = objects.or_else(|| objects_lost(peak?.summary, new.summary).map(of(peak?)));
     let (data, copy_peaks) =
         data::compare(new.entry, new.summary, new.claims, new.rules, (last.entry, last.summary));
-    let fullest = peak.into_iter().chain([last]).max_by_key(|it| size(it.summary));
+    let fullest = peak.into_iter().chain([last]).max_by_key(|it| it.summary.size());
     let fullest = fullest.filter(|it| {
-        objects.is_none() && volumes.is_none() && size(it.summary) > size(new.summary)
+        objects.is_none() && volumes.is_none() && it.summary.size() > new.summary.size()
     });
     let data = data.into_iter().map(|(fuller, all)| Loss {
         reason: Reason::VolumeLost,
@@ -90,6 +85,45 @@ pub fn compare(new: New<'_>, last: Past<'_>, peak: Option<Past<'_>>) -> Compared
     Compared { summary: Summary { peak, copy_peaks, ..new.summary.clone() }, losses }
 }
 
+/// Returns the existing PVCs that have another volume or far fewer files than in the `fuller` backup.
+fn damaged_claims(new: New<'_>, fuller: Past<'_>) -> Vec<String> {
+    let is_damaged = |claim: &&Claim| {
+        let name = &claim.name;
+        let Some(old) = fuller.summary.volumes.get(name) else { return false };
+        let uids = fuller.summary.volume_uids.get(name).zip(new.summary.volume_uids.get(name));
+        let is_other = claim.data_name() != Some(old) || uids.is_some_and(|(old, now)| old != now);
+        is_other && !claim.replaces.contains(old) && fuller.entry.has_data_of(name)
+            || new
+                .entry
+                .copy_of(name)
+                .zip(fuller.entry.copy_of(name))
+                .is_some_and(|(now, old)| now.has_shrunk_since(old))
+    };
+    new.claims.iter().filter(is_damaged).map(|it| it.name.clone()).collect()
+}
+
+/// Names the commands that bring back what the `fuller` backup has. A restore does not change an existing PVC.
+pub fn repair(new: New<'_>, fuller: Past<'_>) -> String {
+    let restore = Command::Restore { id: &fuller.entry.site.id, at: Some(fuller.entry.time) };
+    let claims = damaged_claims(new, fuller);
+    if claims.is_empty() {
+        return format!("To restore it, run `{restore}`");
+    }
+    let rollback = fuller.entry.rollback(claims);
+    match fuller.summary.lost_in(new.summary).is_empty() {
+        true => format!("To get the files back, run `{rollback}`"),
+        false => format!(
+            "For the missing objects, run `{restore}`. To get the files back, then run `{rollback}`"
+        ),
+    }
+}
+
+/// Whether a backup has any damage that the `default` backup does not have.
+pub fn has_other_damage(new: New<'_>, default: Past<'_>) -> bool {
+    !default.summary.lost_in(new.summary).is_empty()
+        || !compare(new, default, None).losses.is_empty()
+}
+
 /// Whether a kind has lost all of its objects, or most of many. PVCs are compared by their data instead.
 fn is_kind_lost(kind: &str, lost: u64, before: &Summary) -> bool {
     let had = before.kinds[kind];
@@ -100,7 +134,7 @@ fn is_kind_lost(kind: &str, lost: u64, before: &Summary) -> bool {
 /// Each kind is counted separately, so that new objects of one kind cannot hide the loss of another.
 fn objects_lost(before: &Summary, now: &Summary) -> Option<(Reason, String)> {
     let kinds = before.lost_in(now);
-    let (lost, total) = (kinds.iter().map(|(lost, _)| lost).sum::<u64>(), size(before));
+    let (lost, total) = (kinds.iter().map(|(lost, _)| lost).sum::<u64>(), before.size());
     let emptied = is_empty(now) && !is_empty(before)
         || kinds.iter().any(|(lost, kind)| is_kind_lost(kind, *lost, before));
     let kinds: Vec<String> =

@@ -15,6 +15,7 @@ use super::decision::Job;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::transient::is_transient;
 use crate::kinds::{HeldBackup, Reason, names};
 use crate::store::{CatalogueEntry, Expected, Hold, Safety, Store, StoreError, Summary, layout};
 
@@ -22,6 +23,7 @@ use crate::store::{CatalogueEntry, Expected, Hold, Safety, Store, StoreError, Su
 #[derive(Default)]
 pub struct Tally {
     kinds: BTreeMap<String, u64>,
+    transient: BTreeMap<String, u64>,
     pub claims: Vec<Claim>,
 }
 
@@ -35,6 +37,12 @@ impl Tally {
         object: impl FnOnce() -> Value,
     ) {
         *self.kinds.entry(key.qualified_kind()).or_default() += 1;
+        // Most objects are built in and have no owner, so they need not be parsed.
+        let candidate =
+            live.filter(|it| key.group.contains('.') || it.get().contains("\"ownerReferences\""));
+        if candidate.and_then(JsonText::read).is_some_and(|live| is_transient(key, &live)) {
+            *self.transient.entry(key.qualified_kind()).or_default() += 1;
+        }
         if key.is_pvc() {
             let object = live.and_then(JsonText::read).unwrap_or_else(object);
             self.claims.push(Claim::of(key.claim_name(), &object, state == ObjectState::Ready));
@@ -44,7 +52,12 @@ impl Tally {
     fn summary(&self) -> Summary {
         let named = |claim: &Claim| Some((claim.name.clone(), claim.data_name()?.to_owned()));
         let volumes = self.claims.iter().filter_map(named).collect();
-        Summary { kinds: self.kinds.clone(), volumes, ..Summary::default() }
+        Summary {
+            kinds: self.kinds.clone(),
+            transient: self.transient.clone(),
+            volumes,
+            ..Summary::default()
+        }
     }
 }
 
@@ -88,12 +101,16 @@ pub async fn compare(
         // The fuller backup may have expired.
         let fuller =
             readable(store.entry_of(&fuller).await)?.flatten().unwrap_or_else(|| last.clone());
+        let repair = decide::repair(
+            new,
+            Past { entry: &fuller, summary: fuller.summary.as_ref().unwrap_or(&before) },
+        );
         let held = HeldBackup {
             name: fuller.backup.clone(),
             time: fuller.time,
             objects: fuller.as_backup().objects,
             reason: reason.to_string(),
-            message: format!("backup {} {detail}", entry.backup),
+            message: format!("backup {} {detail}. {repair}", entry.backup),
         };
         if locations.insert(fuller.location.clone()) {
             store.hold(&Hold::new(&fuller.site.id, &fuller.location, held.clone())).await?;
@@ -101,6 +118,26 @@ pub async fn compare(
         }
     }
     Ok((summary, first))
+}
+
+/// Whether a backup after a repair must not become the default, because it lacks something that the default has.
+pub async fn is_worse_than_default(
+    store: &Store,
+    job: &Job,
+    entry: &CatalogueEntry,
+    tally: &Tally,
+) -> Result<bool, StoreError> {
+    let all = store.backups_of(&entry.site.id).await?;
+    let Some((default, summary)) =
+        CatalogueEntry::newest(all.iter(), None).zip(entry.summary.as_ref())
+    else {
+        return Ok(false);
+    };
+    let new = New { entry, summary, claims: &tally.claims, rules: &job.claim_rules };
+    Ok(decide::has_other_damage(
+        new,
+        Past { entry: default, summary: &summary_of(store, default, entry).await? },
+    ))
 }
 
 /// Turns permanent damage into `None`. A damaged predecessor must not stop new backups.
@@ -196,4 +233,33 @@ async fn purged_apps(
         }
     }
     Ok(purged)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn counts_only_what_a_restore_would_deliver() {
+        let owned_by = |version, kind| json!({"metadata": {"ownerReferences": [{"apiVersion": version, "kind": kind}]}});
+        for (kind, live, is_lost) in [
+            ("CiliumEndpoint.cilium.io", owned_by("v1", "Pod"), false),
+            ("Report.example.com", owned_by("apps/v1", "ReplicaSet"), false),
+            ("Workflow.argoproj.io", json!({"status": {"finishedAt": "t"}}), false),
+            ("Secret", owned_by("example.com/v1", "Database"), true),
+            ("Database.example.com", json!({}), true),
+        ] {
+            let (mut tally, key) = (Tally::default(), format!("{kind}/acme/x").parse().unwrap());
+            tally.add(&key, ObjectState::Ready, Some(&JsonText::of(&live)), Value::default);
+            assert_eq!(
+                tally.summary().lost_in(&Summary::default()).len(),
+                usize::from(is_lost),
+                "{kind}"
+            );
+            let released = Summary { transient: BTreeMap::new(), ..tally.summary() };
+            assert_eq!(released.lost_in(&tally.summary()), [], "an upgrade loses nothing");
+        }
+    }
 }

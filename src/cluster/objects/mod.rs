@@ -19,5 +19,6 @@ pub mod pause;
 pub mod readiness;
 pub mod references;
 pub mod site_objects;
+pub mod transient;
 pub(crate) mod unapproved_delete;
 pub(crate) mod untyped;

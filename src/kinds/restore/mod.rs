@@ -1,6 +1,7 @@
 //! The Restore kind: restores deleted Sites and Apps, lost namespaces and individual objects.
 
 pub mod claims;
+pub(crate) mod command;
 pub mod data;
 pub mod drill;
 pub mod dry_run;
@@ -493,16 +494,4 @@ pub struct RestoreStatus {
     /// When the restore finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
-}
-
-/// Returns a plugin command for the Site with this ID.
-pub(crate) fn site_command(command: &str, id: &str) -> String {
-    let is_plain = id.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c));
-    let id = if is_plain { id.to_owned() } else { format!("'{}'", id.replace('\'', r"'\''")) };
-    format!("kubectl reprieve {command} {id}")
-}
-
-/// Returns the plugin command that restores a Site, optionally to a point in time.
-pub(crate) fn restore_site_command(id: &str, at: Option<Time>) -> String {
-    site_command("restore site", id) + &at.map(|at| format!(" --at {at}")).unwrap_or_default()
 }

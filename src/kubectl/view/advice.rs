@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 use serde_json::{Value, json};
 
-use crate::kinds::{DeletionRequest, RestoreDrill, RestoreSource, restore_site_command};
+use crate::kinds::{Command, DeletionRequest, RestoreDrill, RestoreSource};
 
 /// An object name, or a placeholder such as `<name>`.
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
@@ -114,7 +114,7 @@ fn restore_command(spec: &Value) -> Option<String> {
     let source: RestoreSource = serde_json::from_value(spec["source"].clone()).ok()?;
     let mut command = match (&source.sites, &source.deletion_request_ref, &source.backup_refs) {
         (Some(sites), None, None) if sites.ids.len() == 1 => {
-            restore_site_command(&sites.ids[0], sites.at_time)
+            Command::Restore { id: &sites.ids[0], at: sites.at_time }.to_string()
         }
         (None, Some(request), None) => format!("kubectl reprieve restore request {}", request.name),
         (None, None, Some(backups)) if backups.len() == 1 => {

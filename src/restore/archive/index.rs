@@ -20,6 +20,7 @@ use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::transient::follows_pods;
 use crate::kinds::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
 use crate::restore::job::{DrillHooks, Earlier, failure};
 use crate::store::RawEntry;
@@ -356,12 +357,9 @@ impl IndexBuilder {
         let derived = |(key, item): &(&ObjectKey, &Item)| {
             let is_recreated = |owner| {
                 let mut keys = owner_keys(key.namespace.as_deref(), owner).into_iter().flatten();
-                keys.all(|of| {
-                    let kind = of.is("", "Pod") || of.is("apps", "ReplicaSet");
-                    kind && !items.contains_key(&of) && !ended.contains(&of)
-                })
+                keys.all(|of| !items.contains_key(&of) && !ended.contains(&of))
             };
-            !item.owners.is_empty() && item.owners.iter().all(is_recreated)
+            follows_pods(&item.owners) && item.owners.iter().all(is_recreated)
         };
         let derived: Vec<ObjectKey> =
             items.iter().filter(derived).map(|(key, _)| key.clone()).collect();

@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use crate::cluster::objects::canonical::SNAPSHOT_SOURCE_FINALIZER;
 use crate::cluster::objects::disks::snapshots;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::transient::{is_finished_run, is_restore_kind};
 use crate::kinds::{StatusRule, names};
 use crate::store::RawEntry;
 
@@ -52,46 +53,6 @@ const BUILT_IN: [&str; 24] = [
     "scheduling.k8s.io",
     "storage.k8s.io",
     "storagemigration.k8s.io",
-];
-
-/// Status fields in which run-once custom resources record their end time.
-const ENDED_AT: [&str; 10] = [
-    "completed",
-    "completedAt",
-    "completionTime",
-    "completionTimestamp",
-    "endTime",
-    "finishTime",
-    "finishedAt",
-    "stopTimestamp",
-    "stoppedAt",
-    "terminationTime",
-];
-
-/// Run-once kinds that report their end in a status field: group, kind, field and final values.
-const ENDED_BY: [(&str, &str, &str, &[&str]); 8] = [
-    ("acme.cert-manager.io", "Challenge", "state", &["valid", "invalid", "expired", "errored"]),
-    ("acme.cert-manager.io", "Order", "state", &["valid", "invalid", "expired", "errored"]),
-    ("argoproj.io", "AnalysisRun", "phase", &["Successful", "Failed", "Error", "Inconclusive"]),
-    ("argoproj.io", "Experiment", "phase", &["Successful", "Failed", "Error", "Inconclusive"]),
-    ("operators.coreos.com", "InstallPlan", "phase", &["Complete", "Failed"]),
-    ("pgv2.percona.com", "PerconaPGBackup", "state", &["Succeeded", "Failed"]),
-    ("psmdb.percona.com", "PerconaServerMongoDBBackup", "state", &["ready", "error"]),
-    ("pxc.percona.com", "PerconaXtraDBClusterBackup", "state", &["Succeeded", "Failed"]),
-];
-
-/// Run-once kinds that report their end with a true condition: group, kind and condition types.
-const ENDED_WHEN: [(&str, &str, &[&str]); 10] = [
-    ("batch", "Job", &["Complete", "Failed"]),
-    ("cert-manager.io", "CertificateRequest", &["Ready", "Denied", "InvalidRequest"]),
-    ("k8s.mariadb.com", "Backup", &["Complete"]),
-    ("k8s.mariadb.com", "SqlJob", &["Complete"]),
-    ("k8up.io", "Archive", &["Completed"]),
-    ("k8up.io", "Backup", &["Completed"]),
-    ("k8up.io", "Check", &["Completed"]),
-    ("k8up.io", "Prune", &["Completed"]),
-    ("pgv2.percona.com", "PerconaPGUpgrade", &["Succeeded"]),
-    ("postgres-operator.crunchydata.com", "PGUpgrade", &["Succeeded"]),
 ];
 
 /// The parts of an archived live object that the rules need.
@@ -163,28 +124,13 @@ fn is_requested(key: &ObjectKey, site: &[StatusRule]) -> bool {
 /// Whether creating this object would make its operator restore an older backup over the data. The status does not
 /// matter, because each operator reports the end in its own way.
 pub fn is_restore_command(key: &ObjectKey, site: &[StatusRule]) -> bool {
-    let endings = ["Restore", "RestoreAction", "RestoreJob", "RestoreRequest", "RestoreSession"];
-    endings.iter().any(|it| key.kind.ends_with(it)) && !is_requested(key, site)
+    is_restore_kind(key) && !is_requested(key, site)
 }
 
 /// Whether this status shows a finished object. A Site rule that restores the kind overrides the
 /// check.
 pub fn has_ended(key: &ObjectKey, status: &Value, site: &[StatusRule]) -> bool {
-    if is_requested(key, site) {
-        return false;
-    }
-    let by = ENDED_BY.iter().find(|(group, kind, ..)| key.is(group, kind));
-    if let Some((_, _, field, values)) = by {
-        return status[*field].as_str().is_some_and(|value| values.contains(&value));
-    }
-    let when = ENDED_WHEN.iter().find(|(group, kind, _)| key.is(group, kind));
-    if let Some((_, _, types)) = when {
-        let conditions = status["conditions"].as_array().into_iter().flatten();
-        let ends = |c: &Value| c["type"].as_str().is_some_and(|type_| types.contains(&type_));
-        return conditions.into_iter().any(|c| ends(c) && c["status"] == "True")
-            || !status["failureTime"].is_null();
-    }
-    ENDED_AT.iter().any(|field| status[*field].is_string())
+    !is_requested(key, site) && is_finished_run(key, status)
 }
 
 /// Returns the status to write. Each `observedGeneration` becomes the new `generation` if it was

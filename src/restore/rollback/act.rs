@@ -71,10 +71,12 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             }
             Ok(())
         }
-        (Effect::BackUp { is_from_backup }, Some(site)) => {
+        (Effect::BackUp, Some(site)) => {
             let default = default_location(&context.store, &site.spec.id).await.ok().flatten();
+            // An undo and a rescue name no backup, and repair nothing that the default one lacks.
             let is_safety =
-                *is_from_backup && default.as_ref() == facts.plan().map(|plan| &plan.location);
+                facts.restore.spec.source.sites.as_ref().is_some_and(|it| it.at_time.is_none())
+                    || default.as_ref() == facts.plan().map(|plan| &plan.location);
             let keep = site.spec.backup.as_ref().map_or(KEEP_SECONDS, |backup| backup.keep_seconds);
             let backup =
                 backups::new(site, "after", &context.uid, ctx.now().plus_seconds(keep), is_safety);
@@ -85,7 +87,7 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             | Effect::UnmarkSite
             | Effect::ClearMissing(_)
             | Effect::RecordReplaced(_)
-            | Effect::BackUp { .. },
+            | Effect::BackUp,
             None,
         ) => Ok(()),
         (Effect::Annotate { namespace, claim, annotations }, _) => {

@@ -20,7 +20,7 @@ use crate::hold::gate::Action;
 use crate::hold::read::version_of;
 use crate::hold::volumes::edit_for;
 use crate::hold::workload::HeldObject;
-use crate::kinds::ClaimSource;
+use crate::kinds::Command;
 use crate::kinds::format::{counted, duration, listed};
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
@@ -106,9 +106,9 @@ impl Decider<'_> {
     fn plan(&self) -> Decision {
         let Self { facts, now } = *self;
         let planned = match (self.stop_cause(), &facts.source) {
-            (None, Some(Ok(source))) => {
-                plan(facts, source, now).and_then(|it| Ok((left_alone(facts, source, &it)?, it)))
-            }
+            (None, Some(Ok(source))) => plan(facts, source, now).and_then(|it| {
+                Ok(([source.notices.clone(), left_alone(facts, source, &it)?].concat(), it))
+            }),
             (None, Some(Err(SourceError::Waiting(_, why)))) => {
                 let waiting = self.running(facts.plan().cloned(), Reason::StoreUnavailable, why);
                 return Decision { requeue: PLAN_INTERVAL / 3, ..waiting };
@@ -459,9 +459,9 @@ impl Decider<'_> {
         }
         if !kept.is_empty() {
             text += &format!(
-                "; the previous data is kept in {}; to undo, run: kubectl reprieve rollback --undo {}",
+                "; the previous data is kept in {}; to undo, run: {}",
                 listed(&kept, MAX_NAMED),
-                self.facts.restore.name_any()
+                Command::Undo { restore: &self.facts.restore.name_any() }
             );
         }
         text
@@ -567,10 +567,7 @@ impl Decider<'_> {
             .facts
             .plan()
             .filter(|it| it.stage == RollbackStage::Starting && it.revert_cause.is_none());
-        let back_up = replaced.map(|plan| {
-            let mut all = plan.volumes.iter().filter_map(|it| it.data.as_ref());
-            Effect::BackUp { is_from_backup: all.all(|it| it.source != ClaimSource::Volume) }
-        });
+        let back_up = replaced.map(|_| Effect::BackUp);
         if replaced.is_none() {
             status.volumes.clear();
         } else {

@@ -157,10 +157,7 @@ pub enum Effect {
     },
     /// Note in the store that these volumes no longer have the Site's data.
     RecordReplaced(Vec<String>),
-    /// Back up the Site. `is_from_backup` is false if a PVC got an existing volume.
-    BackUp {
-        is_from_backup: bool,
-    },
+    BackUp,
     /// Delete the movers' objects, and the VolumeSnapshots that no PVC is waiting for.
     CleanUp,
 }

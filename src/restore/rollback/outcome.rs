@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::facts::Facts;
 use crate::cluster::objects::disks::data::ClaimData;
-use crate::kinds::{Reason, RestoreFailure, RollbackStatus, site_command};
+use crate::kinds::{Command, Reason, RestoreFailure, RollbackStatus};
 use crate::restore::job::failure;
 use crate::restore::source::single::Source;
 use crate::restore::verdict::{Asked, Claim, Outcome, Verdict, verdict};
@@ -60,7 +60,7 @@ pub fn left_alone(
         let deleted: Vec<_> =
             problems.iter().filter(|it| it.reason == Reason::ClaimTerminating).collect();
         let all = plan.volumes.iter().map(|it| &it.claim).chain(deleted.iter().map(|it| &it.claim));
-        let flags: String = all.map(|it| format!(" --claim {it}")).collect();
+        let flags: String = all.clone().map(|it| format!(" --claim {it}")).collect();
         return Err(match (deleted.first(), &problems[0]) {
             (Some(it), _) => format!(
                 "{}, and would be gone as soon as its Pods stop; name all of these PVCs:{flags}",
@@ -69,11 +69,14 @@ pub fn left_alone(
             (None, it) if names_claims(facts) => it.message.clone(),
             (None, it) => format!(
                 "PVC {} would keep its current data while the other PVCs of its workload go back, because {}. Choose another \
-                 backup with --at. To roll back only the others, run `{} --at {}{flags}`",
+                 backup with --at. To roll back only the others, run `{}`",
                 it.claim,
                 why(&it.claim),
-                site_command("rollback", &plan.site_id),
-                entry.time
+                Command::Rollback {
+                    id: &plan.site_id,
+                    at: entry.time,
+                    claims: all.cloned().collect()
+                }
             ),
         });
     }

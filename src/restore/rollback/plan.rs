@@ -11,6 +11,7 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::hold::workload::HeldKind;
+use crate::kinds::Command;
 use crate::kinds::RESTORE_STOPPED;
 use crate::kinds::{
     DataSource, Restore, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume, Site, Time,
@@ -36,15 +37,9 @@ pub fn requested(restore: &Restore, source: &Source) -> Vec<RollbackClaim> {
     let named = restore.spec.rollback.iter().flat_map(|rollback| rollback.claims.clone());
     let mut all: Vec<RollbackClaim> = named.collect();
     if all.is_empty() {
-        let saved = |claim: &&String| {
-            let entry = &source.entry;
-            entry.copy_of(claim).is_some()
-                || entry.storage.as_ref().is_some_and(|it| it.snapshot_of(claim).is_some())
-        };
-        let claims = source
-            .volumes
-            .keys()
-            .filter(|it| data_source(restore) == DataSource::Volume || saved(it));
+        let claims = source.volumes.keys().filter(|it| {
+            data_source(restore) == DataSource::Volume || source.entry.has_data_of(it)
+        });
         all.extend(claims.map(|claim| RollbackClaim { claim: claim.clone(), volume: None }));
     }
     all
@@ -139,7 +134,8 @@ fn plan_volume(
         return Err(format!("it is not in a namespace of Site {}", site.name_any()));
     }
     let Some((live, data)) = facts.claims.get(claim).zip(facts.data.get(claim)) else {
-        return Err("it does not exist; bring it back with kubectl reprieve restore".to_owned());
+        let restore = Command::Restore { id: &site.spec.id, at: Some(source.entry.time) };
+        return Err(format!("it does not exist; to bring it back, run `{restore}`"));
     };
     let manifest = manifest_of(live);
     if let Some(finalizer) = manifest["metadata"]["finalizers"][0].as_str() {

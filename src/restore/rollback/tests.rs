@@ -169,6 +169,7 @@ impl World {
             data: self.claims.keys().map(|it| (it.clone(), self.data_of(it, &entry))).collect(),
             source: Some(Ok(Source {
                 entry,
+                notices: vec![],
                 volumes: CLAIMS.map(|it| (it.to_owned(), "gone".to_owned())).into(),
             })),
             site: serde_json::from_value(self.site.clone()).unwrap(),

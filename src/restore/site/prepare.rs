@@ -12,7 +12,6 @@ use super::verify;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, EntityRef, Pages, Result, lookup};
 use crate::kinds::format::listed;
-use crate::kinds::site_command;
 use crate::kinds::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::estimate::work_of;
@@ -338,13 +337,7 @@ impl RestoreContext {
                     listed(changed, 5)
                 ),
             };
-            let data = match claims.is_empty() {
-                true => String::new(),
-                false => format!(
-                    "; to get the data of its PVCs back, run `{}`, or see `kubectl reprieve restore-volume --help`",
-                    site_command("rollback", &job.site.id),
-                ),
-            };
+            let data = self.advise_rollback(job, claims, &problems).await?;
             let why = format!(
                 "the Site already has all its namespaces and every object of backup {}; nothing \
                  was changed{changed}{data}",

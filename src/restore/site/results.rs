@@ -6,13 +6,12 @@ use super::volumes::{claim_key, terminating};
 use crate::cluster::objects::key::ObjectKey;
 use crate::hold::volumes::release_bound;
 use crate::kinds::format::{counted, size};
-use crate::kinds::{
-    ClaimContent, ClaimResult, ClaimSource, Reason, RestoreFailure, Time, site_command,
-};
+use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Reason, RestoreFailure, Time};
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::verdict::{Asked, Claim, Got, Outcome, Problem, Verdict, verdict};
-use crate::store::CatalogueEntry;
+use crate::store::layout::site_directory;
+use crate::store::{CatalogueEntry, Hold};
 
 /// Describes a PVC that a Restore leaves as it is.
 pub fn existing(claim: String, live: &serde_json::Value, now: Time) -> ClaimResult {
@@ -39,8 +38,8 @@ fn diminished(job: &Job, entries: &[CatalogueEntry], result: &ClaimResult) -> Op
     (now.volume == result.volume && now.has_shrunk_since(then)).then(|| {
         format!(
             "the PVC exists, so it was not changed. It had {had} in backup {}, and only {has} at {}. To get them back, \
-             run `{} --at {} --claim {claim}`",
-            used.backup, now.time, site_command("rollback", &job.site.id), used.time
+             run `{}`",
+            used.backup, now.time, used.rollback([claim.clone()])
         )
     })
 }
@@ -109,6 +108,45 @@ impl RestoreContext {
         }
         results.sort_by(|a, b| a.claim.cmp(&b.claim));
         Ok((results, Outcome { claims, accepts_loss: self.accept_data_loss, ..Outcome::default() }))
+    }
+
+    /// Names the rollback for the existing PVCs of a Site that lacks no object. It selects those that are known to
+    /// lack files, or else all. It advises no backup in which a loss of volume data was detected.
+    pub async fn advise_rollback(
+        &self,
+        job: &Job,
+        all: Vec<ClaimResult>,
+        problems: &[Problem],
+    ) -> Result<String, Interrupted> {
+        let unreadable = |error| Interrupted::unreadable(job, &error);
+        let Some(entry) = self.store.entry_of(&job.backup.location).await.map_err(unreadable)?
+        else {
+            return Ok(String::new());
+        };
+        let holds = self
+            .store
+            .extra_retention(&site_directory(&job.site.id))
+            .await
+            .map_err(unreadable)?
+            .holds;
+        let is_fuller = |it: &&Hold| {
+            it.backup.time < entry.time && it.backup.reason == Reason::VolumeLost.as_str()
+        };
+        if let Some(hold) = holds.iter().rfind(is_fuller).filter(|_| self.options.wants_latest) {
+            return Ok(format!("; {}", hold.backup.describe(&job.site.id)));
+        }
+        let is_wanted = |claim: &String| {
+            entry.has_data_of(claim)
+                && (problems.is_empty() || problems.iter().any(|it| it.claim == *claim))
+        };
+        let claims: Vec<String> = all.into_iter().map(|it| it.claim).filter(is_wanted).collect();
+        Ok(match claims.is_empty() {
+            true => String::new(),
+            false => format!(
+                "; to get the data of its PVCs back, run `{}`, or use restore-volume for single files",
+                entry.rollback(claims)
+            ),
+        })
     }
 
     /// Applies the verdict to an attempt that has ended.

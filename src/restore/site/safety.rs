@@ -11,9 +11,7 @@ use crate::cluster::create_if_absent;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::listed;
-use crate::kinds::{
-    Backup, ClaimResult, ConditionType, Conditions, Reason, RestoreFailure, names, site_command,
-};
+use crate::kinds::{Backup, ClaimResult, ConditionType, Conditions, Reason, RestoreFailure, names};
 use crate::restore::archive::Plan;
 use crate::restore::backups::{self, SAFETY_SECONDS};
 use crate::restore::job::{Job, failure};
@@ -126,15 +124,14 @@ impl RestoreContext {
         }
         // The Backup object may be deleted long before its data.
         let entry = self.store.entry_of(status.location.as_deref().unwrap_or_default()).await;
-        let choice = entry
-            .ok()
-            .flatten()
-            .map_or(format!("--backup {name}"), |it| format!("--at {}", it.time));
+        let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;
+        let advice =
+            entry.map(|it| format!("; to go back to it, run: {}", it.rollback(claims.clone())));
         let why = format!(
             "the volumes of PVC {} may be newer than the restored objects, and their controller may overwrite \
-             that data. Backup {name} has them as they were; to go back to it, run: {} {choice}",
+             that data. Backup {name} has them as they were{}",
             listed(&claims, 5),
-            site_command("rollback", &job.site.id)
+            advice.unwrap_or_default()
         );
         Ok(Some(failure(
             &job.name,

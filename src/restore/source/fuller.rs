@@ -5,9 +5,7 @@ use kube::Api;
 
 use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
 use crate::cluster::{Context, describe};
-use crate::kinds::{
-    ObjectSelector, Reason, Restore, RestoreFailure, Site, Time, restore_site_command,
-};
+use crate::kinds::{Command, ObjectSelector, Reason, Restore, RestoreFailure, Site, Time};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::Earlier;
 use crate::store::{CatalogueEntry, Expected, Hold, Listing, Store, StoreError, layout};
@@ -49,7 +47,18 @@ pub async fn improve_choice(
         if !has_time {
             chosen.earlier = unfinished(ctx, &holds, &newest_first, chosen).await?;
         }
-        let has_more = |it: &&&CatalogueEntry| it.as_backup().objects > chosen.backup.objects;
+        let used = newest_first
+            .iter()
+            .find(|it| it.location == chosen.backup.location)
+            .and_then(|it| it.summary.as_ref());
+        let has_more = |it: &&&CatalogueEntry| {
+            it.as_backup().objects > chosen.backup.objects
+                && it
+                    .summary
+                    .as_ref()
+                    .zip(used)
+                    .is_none_or(|(older, used)| !older.lost_in(used).is_empty())
+        };
         let counted =
             newest_first.iter().find(has_more).filter(|it| is_unused(chosen, &it.location));
         let counted = counted.map(|it| {
@@ -78,7 +87,14 @@ fn held_notice(holds: &[Hold], chosen: &Chosen) -> Option<RestoreFailure> {
             && hold.backup.time <= chosen.time
             && is_unused(chosen, &hold.location)
     });
-    held.map(|hold| notice(chosen, &hold.backup.name, hold.backup.time, &hold.backup.message))
+    let (held, site) = (&held?.backup, &chosen.site);
+    let message = format!(
+        "this Restore uses backup {}. The older backup {} is more complete: {}",
+        chosen.backup.name,
+        held.name,
+        held.describe(&site.id)
+    );
+    Some(id_failure(&site.name, &site.id, Reason::FullerBackup, message))
 }
 
 fn notice(chosen: &Chosen, fuller: &str, time: Time, why: &str) -> RestoreFailure {
@@ -87,7 +103,7 @@ fn notice(chosen: &Chosen, fuller: &str, time: Time, why: &str) -> RestoreFailur
          {why}. To restore from it, run: {}",
         chosen.backup.name,
         chosen.backup.objects,
-        restore_site_command(&chosen.site.id, Some(time))
+        Command::Restore { id: &chosen.site.id, at: Some(time) }
     );
     id_failure(&chosen.site.name, &chosen.site.id, Reason::FullerBackup, message)
 }

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use super::selection::{SourceError, store_error};
 use super::{Facts, nothing_to_restore, scope};
+use crate::kinds::RestoreFailure;
 use crate::restore::job::SitePhase;
 use crate::store::{CatalogueEntry, Store};
 
 #[derive(Clone, Debug)]
 pub struct Source {
     pub entry: CatalogueEntry,
+    /// What the user should know about the choice, such as an older backup that has more.
+    pub notices: Vec<RestoreFailure>,
     /// The volume or data source that each PVC had.
     pub volumes: BTreeMap<String, String>,
 }
@@ -27,5 +30,5 @@ pub async fn read(store: &Store, from: &Facts) -> Result<Source, SourceError> {
     let entry = entry
         .ok_or_else(|| nothing_to_restore(format!("backup {} has expired", job.backup.name)))?;
     let volumes = entry.summary.as_ref().map(|summary| summary.volumes.clone()).unwrap_or_default();
-    Ok(Source { entry, volumes })
+    Ok(Source { entry, volumes, notices: super::notices(from) })
 }

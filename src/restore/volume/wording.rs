@@ -6,7 +6,7 @@ use super::facts::{Candidate, Data, Facts, Operation, Safety, Source, Stop, Unus
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::data::report::{LOST_FILES, LostFiles};
 use crate::kinds::format::{counted, size};
-use crate::kinds::{ClaimResult, ClaimSource, Consistency, Reason, names, site_command};
+use crate::kinds::{ClaimResult, ClaimSource, Command, Consistency, Reason, names};
 
 /// Joins sentences. The first stays in lower case, because it follows the name of the PVC.
 fn sentences(all: impl IntoIterator<Item = String>) -> String {
@@ -292,22 +292,22 @@ pub fn other_data(facts: &Facts) -> String {
 pub fn other_data_advice(facts: &Facts) -> String {
     let (claim, old, backup) =
         (&facts.wanted.claim, facts.wanted.data_name().unwrap_or_default(), &facts.backup);
-    let at = backup.time.map(|time| format!(" --at {time}")).unwrap_or_default();
-    let rollback = format!("{} --claim {claim}{at}", site_command("rollback", &facts.site_id));
+    let (id, claims) = (&facts.site_id, vec![claim.clone()]);
+    let rebind = Command::Rebind { id, at: backup.time, claims: claims.clone() };
     let saved = match (&backup.copy, &backup.snapshot) {
         (Some(copy), _) => {
             Some(format!("a copy of its data from {} in the backup store", copy.time))
         }
         (None, snapshot) => snapshot.as_ref().map(|_| "a snapshot of its data".to_owned()),
     };
-    let saved = saved.map(|what| {
+    let saved = saved.zip(backup.time).map(|(what, at)| {
+        let rollback = Command::Rollback { id, at, claims };
         format!("the backup has {what}; to use it and keep the current volume, run `{rollback}`")
     });
     let is_retained =
         facts.volume.as_ref().is_some_and(|it| it.released.is_some() && it.is_retained);
-    let retained = is_retained.then(|| {
-        format!("the volume {old} still exists; to bind it again, run `{rollback} --from=volume`")
-    });
+    let retained = is_retained
+        .then(|| format!("the volume {old} still exists; to bind it again, run `{rebind}`"));
     let (namespace, name) = split_claim(claim);
     let rest = format!(
         "if the PVC has the right data, run `kubectl annotate pvc {name} -n {namespace} {}={old} --overwrite` and \

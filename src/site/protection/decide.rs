@@ -8,8 +8,8 @@ use crate::cluster::EventRecord;
 use crate::cluster::runtime::schedule::Schedule;
 use crate::kinds::format::listed;
 use crate::kinds::{
-    ConditionStatus, ConditionType, Conditions, Reason, RestoredVolume, Site, SiteStatus, Time,
-    restore_site_command,
+    Command, ConditionStatus, ConditionType, Conditions, Reason, RestoredVolume, Site, SiteStatus,
+    Time,
 };
 
 /// How long a scheduled backup may take before it counts as missed, in seconds.
@@ -77,7 +77,7 @@ pub fn missing_data(site: &Site, status: &SiteStatus) -> Option<String> {
         format!(
             "the data of these PVCs was not restored: {}. Supply it (docs/runbooks/data-missing.md), then run {}. To continue without it, add --accept-data-loss",
             listed(&claims, 5),
-            restore_site_command(&site.spec.id, None)
+            Command::Restore { id: &site.spec.id, at: None }
         )
     })
 }

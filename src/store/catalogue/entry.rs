@@ -7,7 +7,9 @@ use serde_json::Value;
 
 use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
-use crate::kinds::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
+use crate::kinds::{
+    BackupPurpose, ChangedObjects, Command, PlanBackup, ReadVersions, Tenant, Time,
+};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
@@ -94,6 +96,9 @@ pub enum Safety {
 pub struct Summary {
     /// The number of objects of each `Kind.group`.
     pub kinds: BTreeMap<String, u64>,
+    /// How many of those are finished runs or belong to Pods. Empty in entries from older versions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub transient: BTreeMap<String, u64>,
     /// The volume or data source of each PVC that has data, by `namespace/name`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, String>,
@@ -131,8 +136,15 @@ const TRANSIENT: [&str; 7] = [
 impl Summary {
     /// Returns the kinds whose objects are expected to last, each with its number of objects.
     pub fn lasting(&self) -> impl Iterator<Item = (&String, u64)> {
-        let all = self.kinds.iter().map(|(kind, count)| (kind, *count));
+        let all = self.kinds.iter().map(|(kind, count)| {
+            (kind, count.saturating_sub(self.transient.get(kind).copied().unwrap_or(0)))
+        });
         all.filter(|(kind, _)| !TRANSIENT.contains(&kind.as_str()))
+    }
+
+    /// Counts the objects that are expected to last.
+    pub fn size(&self) -> u64 {
+        self.lasting().map(|(_, count)| count).sum()
     }
 
     /// Returns how many objects of each such kind a later backup lacks, the largest loss first.
@@ -227,6 +239,17 @@ impl CatalogueEntry {
             .iter()
             .map(|it| it.name.as_str())
             .chain(self.own_snapshots().map(|it| it.claim.as_str()))
+    }
+
+    /// Whether a rollback can give this PVC a snapshot or a copy.
+    pub fn has_data_of(&self, claim: &str) -> bool {
+        self.copy_of(claim).is_some()
+            || self.storage.as_ref().is_some_and(|it| it.snapshot_of(claim).is_some())
+    }
+
+    /// Returns the command that gives these PVCs their data from this backup.
+    pub(crate) fn rollback(&self, claims: impl IntoIterator<Item = String>) -> Command<'_> {
+        Command::Rollback { id: &self.site.id, at: self.time, claims: claims.into_iter().collect() }
     }
 
     /// Returns the copy of a PVC or dump in the store.

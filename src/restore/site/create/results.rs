@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::inputs::Inputs;
 use super::policy::{Policy, Verdict, is_namespace};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::Command;
 use crate::kinds::{Reason, RestoreFailure, names};
 use crate::restore::archive::transform::{self, owner_keys};
 use crate::restore::archive::{Item, Plan};
@@ -228,9 +229,12 @@ impl<'a> Results<'a> {
                 self.inputs.job.name
             )
         } else if key.is_pvc() {
+            let (id, claims) = (&self.inputs.job.site.id, vec![key.claim_name()]);
+            let at = self.inputs.plan.index.time.unwrap_or(self.inputs.context.created);
+            let rollback = Command::Rollback { id, at, claims };
             format!(
-                "{why}. To get the data of the backup and keep the current volume, run `kubectl reprieve \
-                 rollback`. To keep the PVC as it is, create a Restore with onConflict: Skip. Deleting \
+                "{why}. To get the data of the backup and keep the current volume, run `{rollback}`. \
+                 To keep the PVC as it is, create a Restore with onConflict: Skip. Deleting \
                  the PVC can destroy its volume"
             )
         } else {

@@ -6,6 +6,7 @@ mod damage;
 mod deletion;
 mod drills;
 mod no_harm;
+mod repairs;
 mod sources;
 mod storage;
 

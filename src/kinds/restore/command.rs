@@ -1,0 +1,51 @@
+//! The plugin commands that messages advise. A rollback cannot be built without its backup and its PVCs, because the
+//! newest backup often has the damage.
+
+use std::fmt;
+
+use crate::kinds::time::Time;
+
+/// The start of every command.
+pub(crate) const PLUGIN: &str = "kubectl reprieve";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Command<'a> {
+    /// Restores what is missing, by default from the newest backup.
+    Restore {
+        id: &'a str,
+        at: Option<Time>,
+    },
+    /// Gives these PVCs the data of the backup with this time.
+    Rollback {
+        id: &'a str,
+        at: Time,
+        claims: Vec<String>,
+    },
+    /// Binds the volumes that these PVCs had in that backup. A terminating PVC keeps its own, and needs no time.
+    Rebind {
+        id: &'a str,
+        at: Option<Time>,
+        claims: Vec<String>,
+    },
+    Undo {
+        restore: &'a str,
+    },
+}
+
+impl fmt::Display for Command<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (verb, id, at, claims, flag) = match self {
+            Self::Restore { id, at } => ("restore site", id, *at, &[][..], ""),
+            Self::Rollback { id, at, claims } => ("rollback", id, Some(*at), &claims[..], ""),
+            Self::Rebind { id, at, claims } => ("rollback", id, *at, &claims[..], " --from=volume"),
+            Self::Undo { restore } => return write!(f, "{PLUGIN} rollback --undo {restore}"),
+        };
+        match id.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c)) {
+            true => write!(f, "{PLUGIN} {verb} {id}")?,
+            false => write!(f, "{PLUGIN} {verb} '{}'", id.replace('\'', r"'\''"))?,
+        }
+        at.iter().try_for_each(|at| write!(f, " --at {at}"))?;
+        claims.iter().try_for_each(|claim| write!(f, " --claim {claim}"))?;
+        f.write_str(flag)
+    }
+}

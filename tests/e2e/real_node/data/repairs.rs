@@ -1,0 +1,72 @@
+//! Follows the commands that Reprieve prints, and counts the files.
+
+use super::{WITH_DATA, store_only};
+use crate::plugin::printed_commands;
+use crate::real_node::stage::Stage;
+use crate::real_node::tenant::{create_files, in_files};
+use crate::support::user::{condition, steps};
+
+fn wait_for_backups(stage: &Stage) {
+    stage
+        .admin
+        .wait_until("backups", "their end", |list| !list.to_string().contains("Reconciling"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn the_printed_commands_bring_deleted_files_back() {
+    let step = steps();
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let (admin, restorer) = (&stage.admin, &stage.restorer);
+    let count = || in_files(&stage, "acme", "ls /files | wc -l");
+    let follow = |message: &str| {
+        let output =
+            restorer.expect_line(printed_commands(message).last().expect("a command"), 0, &[]);
+        wait_for_backups(&stage);
+        output
+    };
+    stage.create_site("acme", &store_only());
+    create_files(&stage, "acme", "standard", "good");
+    in_files(&stage, "acme", "for n in $(seq 19); do echo $n > /files/$n; done");
+    admin.kubectl("create secret generic payment -n acme").expect_ok();
+    stage.back_up("acme", "good");
+
+    step("a workload comes back with its PVC, or not at all");
+    admin.kubectl("delete deployment/files pvc/files -n acme").expect_ok();
+    let spec = r#"{source: {sites: {ids: [site-acme]}}, exclude: [{kind: PersistentVolumeClaim}]}"#;
+    admin.set_up(&format!(
+        "apiVersion: reprieve.dev/v1alpha1\nkind: Restore\nmetadata: {{name: half}}\nspec: {spec}"
+    ));
+    admin.wait_until("restore half", "its failure", |live| {
+        condition(live, "Verified").starts_with("False")
+    });
+    assert!(admin.try_get("deployment files -n acme").is_err());
+    restorer.expect_line("restore site site-acme --object deployment/files", 0, &["acme/files"]);
+    assert_eq!(count(), "20");
+
+    step("an undo does not make the damage the default");
+    in_files(&stage, "acme", "rm /files/*");
+    let rolled_back = follow(&restorer.expect_line("restore site site-acme", 3, &[]));
+    assert_eq!(count(), "20");
+    follow(&rolled_back);
+    assert_eq!(count(), "0");
+    restorer.expect_line("rollback site-acme --dry-run", 0, &["copy of backup good", "20 files"]);
+
+    step("a restore over the emptied PVC is no success, and a plan names the fuller backup");
+    stage.back_up("acme", "empty");
+    restorer.expect_line("rollback site-acme --dry-run", 0, &["more complete"]);
+    admin.kubectl("delete deployment/files -n acme").expect_ok();
+    let refusal = restorer.expect_line("restore backup good", 3, &["20 files"]);
+
+    step("the backup after a repair does not hide other damage");
+    admin.kubectl("delete secret payment -n acme").expect_ok();
+    follow(&refusal);
+    assert_eq!(count(), "20");
+    restorer.expect_line("restore site site-acme", 0, &[]);
+    admin.get("secret payment -n acme");
+
+    step("the command of loss detection works by itself");
+    in_files(&stage, "acme", "rm /files/*");
+    follow(&condition(&stage.back_up("acme", "empty-again"), "LossDetected"));
+    assert_eq!(count(), "20");
+}
