@@ -108,6 +108,7 @@ pub async fn publish(
         bytes: clamp(entry.bytes),
         same_as,
         lost_volumes: lost,
+        saved_separately: vec![],
         volumes: protection,
         versions: read.versions,
         changed: read.changed,
@@ -162,6 +163,7 @@ pub async fn publish(
         entry.safety = Some(Safety::Site);
     }
     result.loss = loss;
+    result.saved_separately = entry.all_saved_separately();
     result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
     store.add_to_catalogue(&entry).await.map_err(unavailable)?;
     if result.same_as.is_some() {
@@ -262,6 +264,7 @@ async fn write(
     while let Some(FullObject { object, live, derived }) =
         walk.next_full().await.map_err(discovery_failed)?
     {
+        tally.mounts.add(&object.key, live.get());
         if !derived {
             inventory.add(&object, &view.kinds);
             tally.add(&object.key, object.state, Some(&live), || object.form.clone());

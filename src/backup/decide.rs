@@ -265,6 +265,17 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     if let Some(first) = result.lost_volumes.first() {
         add(result.lost_volumes.len(), "PVC", &format!("with a lost volume: {first}"));
     }
+    if let Some(first) = result.saved_separately.first() {
+        add(result.saved_separately.len(), "set", "of PVCs not from one instant");
+        set(
+            &mut status,
+            ConditionType::VolumesConsistent,
+            false,
+            Reason::SavedSeparately,
+            first,
+            now,
+        );
+    }
     let changed = result.changed.count.try_into().unwrap_or_default();
     add(changed, "object", "changed during the backup, see status.changedObjects");
     if !status.data.as_ref().is_some_and(|data| data.temporary_snapshots) {

@@ -143,6 +143,7 @@ fn retries_until_verified_and_never_runs_again() {
         volumes: vec![],
         stored_volumes: vec![],
         lost_volumes: vec![],
+        saved_separately: vec![],
         versions: ReadVersions::default(),
         changed: ChangedObjects::default(),
         signed_by: Some("ed25519:00".into()),

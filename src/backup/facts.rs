@@ -58,6 +58,8 @@ pub struct BackupResult {
     pub stored_volumes: Vec<StoredVolume>,
     /// Descriptions of the PVCs that have lost their volume.
     pub lost_volumes: Vec<String>,
+    /// Describes each Pod's set of PVCs that is not from one instant.
+    pub saved_separately: Vec<String>,
     pub versions: ReadVersions,
     pub changed: ChangedObjects,
     /// The key that signed the archive.

@@ -127,6 +127,8 @@ async fn finish(ctx: &Context, facts: &Facts, decision: Decision) -> Result<Acti
     // Only now, because a restart before the write would need the snapshots again.
     if decision.status.has_ended() && decision.status.data.is_some() {
         cleanup::after(ctx, &snapshots::owner(&facts.backup)).await;
+    } else if decision.status.has_ended() && snapshots::retake::has_discarded(facts) {
+        crate::snapshots::cleanup::after(ctx, &snapshots::owner(&facts.backup)).await?;
     }
     match decision.next {
         Next::Done => Ok(Action::await_change()),

@@ -67,6 +67,7 @@ async fn read_back(
     let header = reader.header().clone();
     let (mut objects, mut tally) = (Archived::default(), Tally::default());
     while let Some(entry) = reader.next_raw().await? {
+        tally.mounts.add(&entry.key, entry.object.get());
         if !entry.derived {
             tally.add(&entry.key, entry.state, entry.live.as_ref(), || entry.object());
         }

@@ -17,9 +17,40 @@ pub enum ConditionStatus {
     Unknown,
 }
 
-/// The condition types that Reprieve's kinds report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
-pub enum ConditionType {
+macro_rules! type_enum {
+    ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
+        /// The condition types that Reprieve's kinds report.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        pub enum ConditionType { $($(#[doc = $doc])+ $name,)+ }
+
+        impl ConditionType {
+            /// Returns the name of the type as it appears in `status.conditions`.
+            pub fn as_str(self) -> &'static str {
+                match self { $(Self::$name => stringify!($name),)+ }
+            }
+        }
+    };
+}
+
+/// Defines the types twice: all of them, and only the released ones, which programs match exhaustively.
+macro_rules! condition_types {
+    ($($(#[doc = $doc:literal])+ $name:ident,)+ @added $($added:tt)*) => {
+        type_enum! { $($(#[doc = $doc])+ $name,)+ $($added)* }
+
+        pub mod released {
+            type_enum! { $($(#[doc = $doc])+ $name,)+ }
+
+            impl From<ConditionType> for crate::kinds::condition::ConditionType {
+                fn from(type_: ConditionType) -> Self {
+                    match type_ { $(ConditionType::$name => Self::$name,)+ }
+                }
+            }
+        }
+    };
+}
+
+condition_types! {
     /// The object is working as specified.
     Ready,
     /// The operator is working on the object (abnormal-true, as in kstatus).
@@ -70,37 +101,12 @@ pub enum ConditionType {
     DataStored,
     /// No Pod of the held entities is running. This condition is informational and blocks nothing.
     Quarantined,
-}
 
-impl ConditionType {
-    /// Returns the name of the type as it appears in `status.conditions`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Ready => "Ready",
-            Self::Reconciling => "Reconciling",
-            Self::Stalled => "Stalled",
-            Self::Succeeded => "Succeeded",
-            Self::ScopeValid => "ScopeValid",
-            Self::WithinBlastRadius => "WithinBlastRadius",
-            Self::GuardInPlace => "GuardInPlace",
-            Self::Approved => "Approved",
-            Self::BackedUp => "BackedUp",
-            Self::RetentionElapsed => "RetentionElapsed",
-            Self::AlertsClear => "AlertsClear",
-            Self::Verified => "Verified",
-            Self::Drilled => "Drilled",
-            Self::Encrypted => "Encrypted",
-            Self::BackupScheduled => "BackupScheduled",
-            Self::HooksValid => "HooksValid",
-            Self::ContactsValid => "ContactsValid",
-            Self::BackupCurrent => "BackupCurrent",
-            Self::SnapshotsReady => "SnapshotsReady",
-            Self::DataStored => "DataStored",
-            Self::LossDetected => "LossDetected",
-            Self::DataRestored => "DataRestored",
-            Self::Quarantined => "Quarantined",
-        }
-    }
+    // Every new type belongs below this line.
+    @added
+    /// The PVCs of each Pod were saved at one instant. This condition is informational, and is present
+    /// only while it is `False`.
+    VolumesConsistent,
 }
 
 /// One aspect of the observed state of an object.

@@ -23,13 +23,15 @@ macro_rules! table {
     };
 }
 
-/// The reasons in brackets were added after 66691e3, so the released table lacks them.
+/// The reasons and conditions in brackets were added after 66691e3, so the released table lacks them.
 macro_rules! conditions {
-    ($($kind:literal { $($type_:ident: $($reason:ident)+ $([$($added:ident)+])?;)+ })+) => {
-        table! { $($kind { $($type_: $($reason)+ $($($added)+)?;)+ })+ }
+    ($($kind:literal {
+        $($type_:ident: $($reason:ident)+ $([$($added:ident)+])?;)+ $([$($new:tt)+])?
+    })+) => {
+        table! { $($kind { $($type_: $($reason)+ $($($added)+)?;)+ $($($new)+)? })+ }
 
         pub mod released {
-            use crate::kinds::condition::ConditionType;
+            use crate::kinds::condition::released::ConditionType;
             use crate::kinds::reason::released::Reason;
 
             table! { $($kind { $($type_: $($reason)+;)+ })+ }
@@ -107,6 +109,7 @@ conditions! {
         Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
             ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing DataUnsupported DataIncomplete
             DataDamaged;
+        [VolumesConsistent: SavedSeparately;]
     }
     "Restore" {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed

@@ -97,6 +97,7 @@ pub use volumes::{ClaimContent, ClaimRule, RestoredVolume, VolumeSource};
 
 /// The reasons and conditions of release 66691e3, which [`crate::api`] exports.
 pub mod released {
+    pub use super::condition::released::ConditionType;
     pub use super::condition_reasons::released::{CONDITIONS, KindConditions, condition_reasons};
     pub use super::reason::released::Reason;
 }

@@ -900,6 +900,11 @@ reasons! {
         "To keep the data, run the command in the message, which recreates the PVC with the same \
          volume. If the deletion is intended, stop the Pods that use the PVC."
     ),
+    /// A Pod was writing to several PVCs while they were saved, so their data is not from one instant.
+    SavedSeparately: Some(
+        "If a database spans these PVCs, it may not recover from this backup. Quiesce it with \
+         `beforeBackup` and `afterSnapshot` hooks, or dump it. See docs/hooks.md."
+    ),
     /// A restored PVC has a volume that may have been written after the backup, so its data can be
     /// newer than the restored objects.
     VolumeNewer: Some(

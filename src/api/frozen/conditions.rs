@@ -1,7 +1,7 @@
 //! Reads and sets conditions with the released reasons.
 
-use crate::kinds::released::Reason;
-use crate::kinds::{self, Condition, ConditionStatus, ConditionType, Time};
+use crate::kinds::released::{ConditionType, Reason};
+use crate::kinds::{self, Condition, ConditionStatus, Time};
 
 /// The conditions of an object, with at most one of each type.
 pub trait Conditions {
@@ -47,7 +47,7 @@ pub trait Conditions {
 
 impl Conditions for Vec<Condition> {
     fn get(&self, type_: ConditionType) -> Option<&Condition> {
-        kinds::Conditions::get(self, type_)
+        kinds::Conditions::get(self, type_.into())
     }
 
     fn set(
@@ -59,10 +59,10 @@ impl Conditions for Vec<Condition> {
         generation: Option<i64>,
         now: Time,
     ) {
-        kinds::Conditions::set(self, type_, status, reason.into(), message, generation, now);
+        kinds::Conditions::set(self, type_.into(), status, reason.into(), message, generation, now);
     }
 
     fn unset(&mut self, type_: ConditionType) {
-        kinds::Conditions::unset(self, type_);
+        kinds::Conditions::unset(self, type_.into());
     }
 }

@@ -240,7 +240,7 @@ impl Copier<'_> {
         let mut args = vec!["backup".to_owned()];
         let mut node = None;
         if let Some(snapshot) = &snapshot {
-            copy.time = copy.time.or(snapshot.time);
+            copy.time = snapshot.time.or(copy.time);
             let all = self.movers.volumes.cheap(&self.ctx.client).await?;
             match volumes::provide_clone(self.ctx, transfer, &source, snapshot, all.of(None))
                 .await?

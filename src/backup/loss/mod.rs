@@ -12,6 +12,7 @@ use self::data::PEAK_SECONDS;
 use self::decide::{Compared, Loss, New, Past};
 use super::claim::Claim;
 use super::decision::Job;
+use crate::cluster::objects::disks::sets::Mounts;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
@@ -25,6 +26,7 @@ pub struct Tally {
     kinds: BTreeMap<String, u64>,
     transient: BTreeMap<String, u64>,
     pub claims: Vec<Claim>,
+    pub mounts: Mounts,
 }
 
 impl Tally {
@@ -51,9 +53,12 @@ impl Tally {
 
     fn summary(&self) -> Summary {
         let named = |claim: &Claim| Some((claim.name.clone(), claim.data_name()?.to_owned()));
-        let volumes = self.claims.iter().filter_map(named).collect();
+        let volumes: BTreeMap<_, _> = self.claims.iter().filter_map(named).collect();
+        let sets =
+            (volumes.len() > 1).then(|| self.mounts.sets(&volumes.keys().cloned().collect()));
         Summary {
             kinds: self.kinds.clone(),
+            sets,
             transient: self.transient.clone(),
             volumes,
             ..Summary::default()

@@ -7,6 +7,7 @@ pub mod decide;
 pub mod lifetime;
 pub mod observe;
 pub mod plan;
+pub mod retake;
 mod slots;
 
 use kube::{Api, ResourceExt};
@@ -101,6 +102,10 @@ pub async fn take(
     if !is_planned(facts) {
         return Ok(Ok(Some(vec![])));
     }
+    if retake::has_discarded(facts) {
+        let snapshots = retake::reset(ctx, facts, status_of(facts).snapshots).await?;
+        record(ctx, facts, snapshots).await?;
+    }
     // The PVCs may have changed while the Backup was waiting for its turn and its hooks.
     if status_of(facts).snapshots.iter().any(|it| it.start_time.is_none()) {
         if let Some(refusal) = plan(ctx, facts).await? {
@@ -155,6 +160,9 @@ pub async fn take(
     }
     Ok(match decide::until_taken(facts, ctx.now()) {
         Some(decision) => Err(Box::new(decision)),
+        None if retake::begin(ctx, facts, &new, &observed).await? => {
+            Err(Box::new(decide::waiting(facts, ctx.now())))
+        }
         None => {
             let unfailed = new.iter().filter(|it| it.state != SnapshotState::Failed);
             Ok((ready.len() == unfailed.count()).then_some(ready))

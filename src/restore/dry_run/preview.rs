@@ -130,6 +130,16 @@ pub async fn site(
             preview.created.insert(key);
         }
     }
+    for notice in results::mixed_notices(job, &plan, &preview.volumes) {
+        let is_its = |it: &&mut ClaimResult| {
+            notice.object.as_ref().is_some_and(|object| object.ends_with(&format!(" {}", it.claim)))
+        };
+        preview
+            .volumes
+            .iter_mut()
+            .filter(is_its)
+            .for_each(|it| it.message += &format!(". It {}", notice.message));
+    }
     tally.volumes.append(&mut preview.volumes);
     for (claim, ..) in context.unsaved_claims(job, &plan, Some(&seen)).await? {
         let key = ObjectKey::new(names::GROUP, "Backup", None, &claim);

@@ -94,6 +94,7 @@ impl RestoreContext {
         }
         if !matches!(attempt, Err(Interrupted::Waiting(..))) {
             attempt = self.conclude(job, &plan, progress, attempt).await;
+            plan.notices.extend(results::mixed_notices(job, &plan, &progress.volumes));
         }
         (attempt, plan.notices)
     }

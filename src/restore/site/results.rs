@@ -6,7 +6,7 @@ use super::volumes::{claim_key, terminating};
 use crate::cluster::objects::key::ObjectKey;
 use crate::hold::volumes::release_bound;
 use crate::kinds::format::{counted, size};
-use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Reason, RestoreFailure, Time};
+use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Command, Reason, RestoreFailure, Time};
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::verdict::{Asked, Claim, Got, Outcome, Problem, Verdict, verdict};
@@ -42,6 +42,29 @@ fn diminished(job: &Job, entries: &[CatalogueEntry], result: &ClaimResult) -> Op
             used.backup, now.time, used.rollback([claim.clone()])
         )
     })
+}
+
+/// Warns about each workload that has got one PVC from the backup, while another one has newer data.
+pub fn mixed_notices(job: &Job, plan: &Plan, results: &[ClaimResult]) -> Vec<RestoreFailure> {
+    let is_old =
+        |it: &&ClaimResult| matches!(it.source, ClaimSource::Snapshot | ClaimSource::Store);
+    let describe = |old: &ClaimResult| {
+        let key = claim_key(&old.claim);
+        let workloads: Vec<_> =
+            plan.index.workloads_of(&key).filter(|it| it.kind != "App").collect();
+        let is_beside = |it: &&ClaimResult| {
+            plan.index.workloads_of(&claim_key(&it.claim)).any(|it| workloads.contains(&it))
+        };
+        let claims: Vec<_> = results.iter().filter(is_beside).map(|it| it.claim.clone()).collect();
+        let newer = &results.iter().filter(is_beside).find(|it| it.newer)?.claim;
+        let why = format!(
+            "has the data of the backup, but PVC {newer} of the same workload may be newer. If they must fit together, as a \
+             database and its log do, run `{}`",
+            Command::Rollback { id: &job.site.id, at: plan.index.time?, claims }
+        );
+        Some(plan.notice(&key, Reason::VolumeNewer, why))
+    };
+    results.iter().filter(is_old).filter_map(describe).collect()
 }
 
 pub fn failures(job: &Job, problems: Vec<Problem>) -> Vec<RestoreFailure> {

@@ -44,6 +44,9 @@ pub fn sources(facts: &Facts) -> Vec<Candidate> {
         if let Some((_, why)) = facts.failed.iter().find(|(source, _)| *source == it.source) {
             it.data = Err(why.clone());
         }
+        if let Some(why) = mixed(facts, it) {
+            it.data = blocked(format!("{why}; to use it anyway, add --accept-data-loss"));
+        }
         if operation != Operation::Drill && !allows(from, &it.source) {
             it.data = absent(wording::excluded(facts, it));
         }
@@ -170,6 +173,19 @@ pub fn present(facts: &Facts) -> VolumeSource {
         _ if live.is_ours => VolumeSource::Empty,
         _ => VolumeSource::Unknown,
     }
+}
+
+/// Returns why a source would not fit the other PVCs of the Pod. A database cannot start on an older log.
+fn mixed<'a>(facts: &'a Facts, it: &Candidate) -> Option<&'a String> {
+    let why = match it.source {
+        Source::Snapshot => &facts.backup.mixed.snapshots,
+        Source::Store(_) => &facts.backup.mixed.copies,
+        _ => &None,
+    };
+    let has_pod = !matches!(facts.wanted.operation, Operation::NewClaim | Operation::Drill);
+    why.as_ref().filter(|_| {
+        has_pod && !facts.options.accepts_loss && !matches!(it.data, Err(Unusable::Absent(_)))
+    })
 }
 
 fn candidate(source: Source, data: Result<Data, Unusable>) -> Candidate {

@@ -9,6 +9,7 @@ use crate::cluster::objects::disks::volumes::replaced_volumes;
 use crate::cluster::{Error, describe};
 use crate::data::supply::Supply;
 use crate::kinds::{BackupPurpose, ClaimResult, DataSource, Reason, Time};
+use crate::store::catalogue::sets::Mixed;
 use crate::store::{CatalogueEntry, CataloguedData, CataloguedSnapshot};
 
 #[derive(Clone, Debug)]
@@ -144,6 +145,11 @@ pub struct Catalogued {
     pub snapshot: Option<CataloguedSnapshot>,
     pub copy: Option<CataloguedData>,
     pub snapshot_is_older: bool,
+    /// The PVC, and the others of its Pods that have data.
+    pub set: Vec<String>,
+    pub mixed: Mixed,
+    /// Describes that set if it is not from one instant.
+    pub saved_separately: Option<String>,
     /// Why the catalogue cannot be read.
     pub unreadable: Option<String>,
 }
@@ -194,6 +200,9 @@ impl Catalogued {
             ),
             snapshot: snapshot.map(|(_, it)| it.clone()),
             copy: copy.map(|(_, it)| it.clone()),
+            set: Vec::from_iter(entry.set_of(claim)),
+            mixed: entry.mixed(claim),
+            saved_separately: entry.saved_separately(claim),
             unreadable: None,
         }
     }

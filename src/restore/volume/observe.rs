@@ -12,6 +12,7 @@ use crate::hold::volumes::bound_to;
 use crate::kinds::Time;
 use crate::snapshots::api;
 use crate::snapshots::objects::{class_of, provision_from};
+use crate::store::catalogue::sets::Mixed;
 use crate::store::{CatalogueEntry, Mark, Repository, Safety};
 
 impl Provider<'_> {
@@ -119,7 +120,9 @@ impl Provider<'_> {
                 |handle: &String| backup.snapshot.as_ref().is_none_or(|it| it.handle != *handle);
             entry.backup != backup.name
                 && entry.safety != Some(Safety::Volumes)
-                && (entry.copy_of(claim).is_some_and(|it| is_other(&it.generation))
+                && entry.mixed(claim) == Mixed::default()
+                && (backup.mixed != Mixed::default() && entry.has_data_of(claim)
+                    || entry.copy_of(claim).is_some_and(|it| is_other(&it.generation))
                     || entry.own_snapshot_of(claim).is_some_and(|it| is_new(&it.handle)))
         };
         let all = readable(self.store.backups_of(self.site_id).await)?.unwrap_or_default();

@@ -196,6 +196,10 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
             .then(|| "a check has found damage in the repository of that copy".to_owned()),
         (backup.has_failed && matches!(source, ClaimSource::Store | ClaimSource::Snapshot))
             .then(|| format!("backup {} is partial, so check the time of this data", backup.name)),
+        backup.saved_separately.clone().filter(|_| {
+            matches!(source, ClaimSource::Store | ClaimSource::Snapshot)
+                && wanted.operation != Operation::NewClaim
+        }),
         later.map(|it| {
             format!("the retained volume {} has what the PVC held after the backup", it.name)
         }),
@@ -293,7 +297,7 @@ pub fn other_data_advice(facts: &Facts) -> String {
     let (claim, old, backup) =
         (&facts.wanted.claim, facts.wanted.data_name().unwrap_or_default(), &facts.backup);
     let (id, claims) = (&facts.site_id, vec![claim.clone()]);
-    let rebind = Command::Rebind { id, at: backup.time, claims: claims.clone() };
+    let rebind = Command::Rebind { id, at: backup.time, claims };
     let saved = match (&backup.copy, &backup.snapshot) {
         (Some(copy), _) => {
             Some(format!("a copy of its data from {} in the backup store", copy.time))
@@ -301,7 +305,7 @@ pub fn other_data_advice(facts: &Facts) -> String {
         (None, snapshot) => snapshot.as_ref().map(|_| "a snapshot of its data".to_owned()),
     };
     let saved = saved.zip(backup.time).map(|(what, at)| {
-        let rollback = Command::Rollback { id, at, claims };
+        let rollback = Command::Rollback { id, at, claims: backup.set.clone() };
         format!("the backup has {what}; to use it and keep the current volume, run `{rollback}`")
     });
     let is_retained =

@@ -7,9 +7,8 @@ use serde_json::Value;
 
 use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
-use crate::kinds::{
-    BackupPurpose, ChangedObjects, Command, PlanBackup, ReadVersions, Tenant, Time,
-};
+use crate::cluster::objects::disks::sets::ClaimSet;
+use crate::kinds::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
@@ -109,6 +108,9 @@ pub struct Summary {
     /// The UID of the PersistentVolume of each bound PVC. Empty in entries from older versions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volume_uids: BTreeMap<String, String>,
+    /// The PVCs that Pods mount together. Unset with fewer than two PVCs, and in entries from older versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sets: Option<Vec<ClaimSet>>,
     /// For a copy that has shrunk, the recent backup in which it was larger.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copy_peaks: BTreeMap<String, CopyPeak>,
@@ -245,11 +247,6 @@ impl CatalogueEntry {
     pub fn has_data_of(&self, claim: &str) -> bool {
         self.copy_of(claim).is_some()
             || self.storage.as_ref().is_some_and(|it| it.snapshot_of(claim).is_some())
-    }
-
-    /// Returns the command that gives these PVCs their data from this backup.
-    pub(crate) fn rollback(&self, claims: impl IntoIterator<Item = String>) -> Command<'_> {
-        Command::Rollback { id: &self.site.id, at: self.time, claims: claims.into_iter().collect() }
     }
 
     /// Returns the copy of a PVC or dump in the store.

@@ -5,6 +5,7 @@ pub(crate) mod data;
 pub(super) mod entry;
 pub(super) mod retention;
 mod sealed;
+pub mod sets;
 pub(super) mod site_archives;
 pub(super) mod storage;
 

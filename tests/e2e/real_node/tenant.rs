@@ -112,12 +112,21 @@ pub fn create_files(stage: &Stage, site: &str, class: &str, text: &str) {
 
 /// Creates a Deployment with the name of a PVC, which it mounts at `/files`. Returns when it is ready.
 pub fn mount(stage: &Stage, site: &str, name: &str) {
+    mount_all(stage, site, &[name]);
+}
+
+/// Like [`mount`] for the first PVC. Each other one is mounted under its name.
+pub fn mount_all(stage: &Stage, site: &str, claims: &[&str]) {
+    let name = claims[0];
+    let volumes =
+        claims.iter().map(|it| json!({"name": it, "persistentVolumeClaim": {"claimName": it}}));
+    let mounts = claims.iter().map(|it| json!({"name": it, "mountPath": format!("/{}", if *it == name { "files" } else { it })}));
     let pod = json!({
         "terminationGracePeriodSeconds": 1, "securityContext": {"fsGroup": 999},
-        "volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": name}}],
+        "volumes": Vec::from_iter(volumes),
         "containers": [{
             "name": "app", "image": "postgres:sandbox", "command": ["sleep", "1000000"],
-            "volumeMounts": [{"name": "files", "mountPath": "/files"}],
+            "volumeMounts": Vec::from_iter(mounts),
         }],
     });
     let labels = json!({"app": name});

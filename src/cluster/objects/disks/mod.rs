@@ -3,6 +3,7 @@
 pub mod class;
 pub mod data;
 pub mod index;
+pub mod sets;
 pub(crate) mod snapshot_lists;
 pub mod snapshots;
 pub mod users;

@@ -1,9 +1,11 @@
 //! Follows the commands that Reprieve prints, and counts the files.
 
+use serde_json::json;
+
 use super::{WITH_DATA, store_only};
 use crate::plugin::printed_commands;
-use crate::real_node::stage::Stage;
-use crate::real_node::tenant::{create_files, in_files};
+use crate::real_node::stage::{Stage, handles};
+use crate::real_node::tenant::{claim, create_files, in_files, mount_all, scale_files};
 use crate::support::user::{condition, steps};
 
 fn wait_for_backups(stage: &Stage) {
@@ -69,4 +71,57 @@ async fn the_printed_commands_bring_deleted_files_back() {
     in_files(&stage, "acme", "rm /files/*");
     follow(&condition(&stage.back_up("acme", "empty-again"), "LossDetected"));
     assert_eq!(count(), "20");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn the_pvcs_of_a_pod_come_from_one_backup_and_from_about_one_time() {
+    let step = steps();
+    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let (admin, restorer) = (&stage.admin, &stage.restorer);
+    stage.create_site("acme", &json!({}));
+    for name in ["files", "wal"] {
+        admin.create(&claim("acme", name, "standard")).expect_ok();
+    }
+    mount_all(&stage, "acme", &["files", "wal"]);
+    let write =
+        |text: &str| in_files(&stage, "acme", &format!("echo {text} | tee /files/text /wal/text"));
+    let refuse = || {
+        stage.fault(&format!("refuse-snapshots.{}", stage.volume_of("acme", "wal").1), "rate limit")
+    };
+
+    step("a late snapshot makes the backup take both again");
+    write("early");
+    let fault = refuse();
+    stage.start_backup("acme", "late");
+    admin.wait_until("bkp late", "the first snapshot", |live| {
+        live["status"]["snapshots"][0]["state"] == "Ready"
+    });
+    write("good");
+    std::thread::sleep(std::time::Duration::from_secs(4));
+    std::fs::remove_file(fault).expect("end the fault");
+    stage.expect_only_snapshots(&handles(&stage.ended_backup("late")));
+    restorer.expect_line("backup show late", 0, &["SavedSeparately"]);
+    restorer.expect_line("rollback site-acme --dry-run", 0, &["not from one instant"]);
+
+    step("a partial backup does not mix the two, and names the complete one");
+    write("newer");
+    stage.patch_site("acme", &json!({"data": {"snapshotTimeoutSeconds": 30}}));
+    let fault = refuse();
+    stage.start_backup("acme", "partial");
+    stage.ended_backup("partial");
+    std::fs::remove_file(fault).expect("end the fault");
+    stage.lose_namespaces(&["acme"]);
+    let refusal = restorer.expect_line(
+        "restore site site-acme",
+        3,
+        &["different backups", "late has its data"],
+    );
+    let time = &refusal.split_once("add --at ").expect("a time").1[..20];
+    restorer.expect_line(&format!("restore site site-acme --at {time}"), 0, &[]);
+    assert_eq!(in_files(&stage, "acme", "cat /files/text /wal/text"), "good\ngood");
+
+    step("a stopped workload needs no warning");
+    scale_files(&stage, "acme", false);
+    assert_eq!(condition(&stage.back_up("acme", "stopped"), "VolumesConsistent"), "absent");
 }
