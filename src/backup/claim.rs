@@ -66,7 +66,12 @@ impl Claim {
             .rev()
             .filter_map(|entry| Some((entry, entry.storage.as_ref()?.snapshot_of(&self.name)?)));
         if let Some(handle) = awaited {
-            return all.find(|(_, it)| it.handle == *handle).map(|(_, it)| it.clone());
+            // It is the snapshot of another PVC if this one was restored beside that.
+            let mut all =
+                earlier.iter().rev().flat_map(|entry| &entry.storage).flat_map(|it| &it.snapshots);
+            return all
+                .find(|it| it.handle == *handle)
+                .map(|it| CataloguedSnapshot { claim: self.name.clone(), ..it.clone() });
         }
         let has_new_copy = |entry: &CatalogueEntry| {
             new.copy_of(&self.name).is_some_and(|copy| {

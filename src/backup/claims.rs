@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::claim::Claim;
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::snapshot_lists;
-use crate::cluster::objects::disks::snapshots::{ClaimSnapshot, Content};
+use crate::cluster::objects::disks::snapshots::{ClaimSnapshot, Content, is_reserved_name};
 use crate::cluster::objects::disks::volumes::{split_claim, volume_mismatch};
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::{Context, During, Error, Result};
@@ -136,10 +136,13 @@ pub async fn inherited(
     claims: &[Claim],
     own: &[CataloguedSnapshot],
 ) -> Result<Vec<CataloguedSnapshot>> {
-    let mut awaited = BTreeMap::new();
+    let (mut awaited, mut staged) = (BTreeMap::new(), BTreeMap::new());
     for claim in claims {
         let Some(ClaimData::Snapshot(snapshot)) = &claim.data else { continue };
         let content = content_of(ctx, &claim.name, snapshot).await?;
+        // The backup that took the snapshot may have expired. The snapshot then lasts while the PVC waits for it.
+        let own = content.as_ref().filter(|_| is_reserved_name(&json!(snapshot)));
+        staged.extend(own.and_then(|it| catalogued(&claim.name, it)).map(|it| (&claim.name, it)));
         awaited.extend(
             content.and_then(|it| Content::of(&it).handle).map(|it| (claim.name.clone(), it)),
         );
@@ -151,6 +154,10 @@ pub async fn inherited(
     let earlier = earlier.map_err(|error| Error::other("list the Site's backups", error))?;
     let lacking = claims.iter().filter(|claim| own.iter().all(|it| it.claim != claim.name));
     Ok(lacking
-        .filter_map(|claim| claim.inherited_snapshot(entry, &earlier, awaited.get(&claim.name)))
+        .filter_map(|claim| {
+            claim
+                .inherited_snapshot(entry, &earlier, awaited.get(&claim.name))
+                .or(staged.remove(&claim.name))
+        })
         .collect())
 }

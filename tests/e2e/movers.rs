@@ -316,3 +316,28 @@ fn a_salvage_counts_every_lost_file_and_a_damaged_index_costs_none() -> std::io:
     assert_eq!(fs::read_to_string(target.join("data/new"))?, "text");
     Ok(())
 }
+
+#[test]
+fn the_entries_of_a_storage_system_are_ignored_only_for_its_driver() -> std::io::Result<()> {
+    let Some((gateway, source)) = start() else { return Ok(()) };
+    let (target, driver) = (volume(&gateway), "--driver=csi.juicefs.com");
+    fs::create_dir(source.join("data/home"))?;
+    for (root, name, text) in [
+        (&source, ".config", "old"),
+        (&source, "home/.config", "tenant"),
+        (&target, ".config", "new"),
+    ] {
+        fs::write(root.join("data").join(name), text)?;
+    }
+    let copy = gateway.mover("acme", &source, &[], &["backup", driver]).copied();
+    let inventory = format!("--inventory={}", copy.inventory.expect("a digest"));
+    expect_failure(
+        gateway.mover("acme", &target, &[], &["restore", &copy.id]),
+        Cause::Occupied,
+        ".config",
+    );
+    gateway.mover("acme", &target, &[], &["restore", &copy.id, &inventory, driver]).restored();
+    assert_eq!(fs::read_to_string(target.join("data/.config"))?, "new");
+    assert_eq!(fs::read_to_string(target.join("data/home/.config"))?, "tenant");
+    Ok(())
+}

@@ -238,6 +238,9 @@ impl Copier<'_> {
         }
         let transfer = &transfer;
         let mut args = vec!["backup".to_owned()];
+        let driver =
+            source["spec"]["csi"]["driver"].as_str().or(snapshot.as_ref().map(|it| &*it.driver));
+        args.extend(driver.map(|it| format!("--driver={it}")));
         let mut node = None;
         if let Some(snapshot) = &snapshot {
             copy.time = snapshot.time.or(copy.time);

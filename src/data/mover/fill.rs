@@ -15,7 +15,7 @@ use rustix::fs::fsync as syncfs;
 #[cfg(target_os = "linux")]
 use rustix::fs::syncfs;
 
-use super::inventory::{Inventory, LOST_AND_FOUND, walk};
+use super::inventory::{Inventory, Mount, SYSTEM_ENTRIES, walk};
 use super::restic::{Restic, VOLUME, WRONG_VOLUME, permanent, unreadable};
 use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
 use crate::kinds::format::quoted;
@@ -45,26 +45,27 @@ pub struct Args {
     files: Option<i64>,
 }
 
-pub fn run(restic: &Restic, args: &Args) -> Result<Report, Failure> {
-    let volume = restic.directory.join(VOLUME);
+pub fn run(restic: &Restic, mount: Mount<'_>, args: &Args) -> Result<Report, Failure> {
+    let volume = mount.root;
     let paths = args.path.iter().map(|path| relative(path)).collect::<Result<Vec<_>, _>>()?;
-    flushing(&volume, || {
-        let marker = occupy(&volume, args.token.as_ref().unwrap_or(&args.id))?;
-        let filled = fill(restic, args, &paths, &marker);
+    flushing(volume, || {
+        let marker = occupy(mount, args.token.as_ref().unwrap_or(&args.id))?;
+        let filled = fill(restic, mount, args, &paths, &marker);
         // No attempt follows, and the next Restore needs the volume as empty as it was.
         if filled.as_ref().is_err_and(|failure| failure.cause != Cause::Transient) {
-            let _ = empty(&volume, &marker);
+            let _ = empty(mount, &marker);
         }
         filled.map_err(|failure| Failure { was_empty: true, ..failure })
     })
-    .map_err(|failure| Failure { is_clean: matches!(has_marker(&volume), Ok(false)), ..failure })
+    .map_err(|failure| Failure { is_clean: matches!(has_marker(volume), Ok(false)), ..failure })
 }
 
 /// Empties a volume that has the marker of this token. Fails if it has another one.
-pub fn clear(volume: &Path, token: &str) -> Result<Report, Failure> {
+pub fn clear(mount: Mount<'_>, token: &str) -> Result<Report, Failure> {
+    let volume = mount.root;
     let marker = volume.join(format!("{MARKER}{token}"));
     if marker.symlink_metadata().is_ok() {
-        flushing(volume, || empty(volume, &marker).map_err(unwritable))?;
+        flushing(volume, || empty(mount, &marker).map_err(unwritable))?;
     }
     match has_marker(volume).map_err(|error| unreadable(&error))? {
         true => Err(Failure::new(Cause::Occupied, "the files are from another restore")),
@@ -78,9 +79,15 @@ fn has_marker(volume: &Path) -> io::Result<bool> {
     })
 }
 
-fn fill(restic: &Restic, args: &Args, paths: &[String], marker: &Path) -> Result<Report, Failure> {
-    let volume = restic.directory.join(VOLUME);
-    let lost = restore(restic, args, paths)?;
+fn fill(
+    restic: &Restic,
+    mount: Mount<'_>,
+    args: &Args,
+    paths: &[String],
+    marker: &Path,
+) -> Result<Report, Failure> {
+    let volume = mount.root;
+    let lost = restore(restic, mount, args, paths)?;
     let is_missing = |path: &&String| {
         volume.join(path).symlink_metadata().is_err()
             && !lost.iter().any(|it| Path::new(path).starts_with(it))
@@ -90,7 +97,7 @@ fn fill(restic: &Restic, args: &Args, paths: &[String], marker: &Path) -> Result
     }
     // restic ignores a failed `chown` unless it is root.
     if let Some(expected) = args.inventory.as_ref().filter(|_| paths.is_empty() && lost.is_empty())
-        && Inventory::without(&volume, Some(marker)).map_err(|error| unreadable(&error))?.digest()
+        && Inventory::without(mount, Some(marker)).map_err(|error| unreadable(&error))?.digest()
             != *expected
     {
         return Err(permanent(WRONG_VOLUME));
@@ -99,25 +106,26 @@ fn fill(restic: &Restic, args: &Args, paths: &[String], marker: &Path) -> Result
     let missing = match args.files.filter(|_| paths.is_empty() && !lost.is_empty()) {
         Some(files) => Some(
             files
-                - Inventory::without(&volume, Some(marker))
+                - Inventory::without(mount, Some(marker))
                     .map_err(|error| unreadable(&error))?
                     .files,
         ),
         None => None,
     };
-    let mut lost = list_lost(&volume, &lost).map_err(unwritable)?;
+    let mut lost = list_lost(volume, &lost).map_err(unwritable)?;
     lost.count = missing.filter(|it| *it > 0).unwrap_or(lost.count);
-    vacate(&volume, marker).map_err(unwritable)?;
+    vacate(volume, marker).map_err(unwritable)?;
     Ok(if args.salvage { Report::Salvaged(lost) } else { Report::Done })
 }
 
 /// Removes what this transfer has written. The marker goes last, because it proves that the rest is ours.
-fn empty(volume: &Path, marker: &Path) -> io::Result<()> {
+fn empty(mount: Mount<'_>, marker: &Path) -> io::Result<()> {
+    let volume = mount.root;
     marker.symlink_metadata()?;
     for entry in fs::read_dir(volume)? {
         let entry = entry?;
         match entry.path() {
-            path if path == marker || entry.file_name() == LOST_AND_FOUND => {}
+            path if path == marker || mount.starts_with(&path) => {}
             path if entry.file_type()?.is_dir() => fs::remove_dir_all(path)?,
             path => fs::remove_file(path)?,
         }
@@ -141,13 +149,14 @@ fn relative(path: &str) -> Result<String, Failure> {
 
 /// Claims the volume with a marker file, and returns its path. The second look finds another mover that
 /// was given the same directory at the same time.
-fn occupy(volume: &Path, token: &str) -> Result<PathBuf, Failure> {
+fn occupy(mount: Mount<'_>, token: &str) -> Result<PathBuf, Failure> {
+    let volume = mount.root;
     let marker = volume.join(format!("{MARKER}{token}"));
     if marker.symlink_metadata().is_ok() {
         return Ok(marker);
     }
     let is_empty = || {
-        let is_own = |path: PathBuf| path == marker || path == volume.join(LOST_AND_FOUND);
+        let is_own = |path: PathBuf| path == marker || mount.starts_with(&path);
         let mut entries = fs::read_dir(volume).map_err(|error| unreadable(&error))?;
         Ok(entries.all(|entry| entry.is_ok_and(|entry| is_own(entry.path()))))
     };
@@ -162,7 +171,14 @@ fn occupy(volume: &Path, token: &str) -> Result<PathBuf, Failure> {
         true => "; it has the files of an unfinished restore, so check them and empty it",
         false => "",
     };
-    let why = format!("the volume is not empty, so nothing was written to it{advice}");
+    // The names of a tenant's files stay out of the report.
+    let known = SYSTEM_ENTRIES.iter().flat_map(|it| it.1).filter(|it| !mount.system.contains(it));
+    let known: Vec<&str> =
+        known.filter(|it| volume.join(it).symlink_metadata().is_ok()).copied().collect();
+    let mut why = format!("the volume is not empty, so nothing was written to it{advice}");
+    if !known.is_empty() {
+        why += &format!("; it has {}, which its driver is not known to create", known.join(", "));
+    }
     Err(Failure::new(Cause::Occupied, why))
 }
 
@@ -174,7 +190,12 @@ fn vacate(volume: &Path, marker: &Path) -> io::Result<()> {
 }
 
 /// Runs restic. Returns what was left out because it is damaged, relative to the volume.
-fn restore(restic: &Restic, args: &Args, paths: &[String]) -> Result<BTreeSet<String>, Failure> {
+fn restore(
+    restic: &Restic,
+    mount: Mount<'_>,
+    args: &Args,
+    paths: &[String],
+) -> Result<BTreeSet<String>, Failure> {
     let options = [
         "restore",
         "--no-lock",
@@ -200,7 +221,7 @@ fn restore(restic: &Restic, args: &Args, paths: &[String]) -> Result<BTreeSet<St
     // Without a list of the damaged files, or without the root directory, nothing can be trusted.
     match below.collect::<Option<BTreeSet<String>>>() {
         Some(lost) if args.salvage && failure.cause == Cause::Damage && !lost.is_empty() => {
-            remove_damaged(&restic.directory.join(VOLUME), lost).map_err(unwritable)
+            remove_damaged(mount, lost).map_err(unwritable)
         }
         _ => Err(failure),
     }
@@ -208,20 +229,23 @@ fn restore(restic: &Restic, args: &Args, paths: &[String]) -> Result<BTreeSet<St
 
 /// Removes the files that restic has written only in part, and their other hard links. Returns their
 /// names together with the `reported` ones.
-fn remove_damaged(volume: &Path, mut reported: BTreeSet<String>) -> io::Result<BTreeSet<String>> {
+fn remove_damaged(
+    mount: Mount<'_>,
+    mut reported: BTreeSet<String>,
+) -> io::Result<BTreeSet<String>> {
     let name =
-        |path: &Path| path.strip_prefix(volume).unwrap_or(path).to_string_lossy().into_owned();
+        |path: &Path| path.strip_prefix(mount.root).unwrap_or(path).to_string_lossy().into_owned();
     // Go and Rust replace invalid UTF-8 with different numbers of characters.
     let comparable = |name: &str| name.replace(char::REPLACEMENT_CHARACTER, "");
     let names: HashSet<String> = reported.iter().map(|name| comparable(name)).collect();
     let (mut damaged, mut files) = (HashSet::new(), vec![]);
-    walk(volume, |path, metadata| {
+    walk(mount, |path, metadata| {
         if metadata.is_file() && names.contains(&comparable(&name(path))) {
             damaged.insert(metadata.ino());
         }
         Ok(())
     })?;
-    walk(volume, |path, metadata| {
+    walk(mount, |path, metadata| {
         files.extend(
             (metadata.is_file() && damaged.contains(&metadata.ino())).then(|| path.to_owned()),
         );
@@ -292,14 +316,15 @@ mod tests {
     fn takes_only_an_empty_volume_or_its_own() {
         let volume = tempfile::tempdir().unwrap();
         let volume = volume.path();
-        fs::create_dir(volume.join(LOST_AND_FOUND)).unwrap();
-        let marker = occupy(volume, "one").unwrap();
-        assert_eq!(occupy(volume, "other").unwrap_err().cause, Cause::Occupied);
+        let mount = Mount::new(volume, "");
+        fs::create_dir(volume.join("lost+found")).unwrap();
+        let marker = occupy(mount, "one").unwrap();
+        assert_eq!(occupy(mount, "other").unwrap_err().cause, Cause::Occupied);
         fs::write(volume.join("file"), "").unwrap();
-        assert_eq!(occupy(volume, "one").unwrap(), marker);
+        assert_eq!(occupy(mount, "one").unwrap(), marker);
         vacate(volume, &marker).unwrap();
-        assert_eq!(occupy(volume, "one").unwrap_err().cause, Cause::Occupied);
-        assert!(empty(volume, &marker).is_err(), "the files are no longer the mover's");
+        assert_eq!(occupy(mount, "one").unwrap_err().cause, Cause::Occupied);
+        assert!(empty(mount, &marker).is_err(), "the files are no longer the mover's");
         assert_eq!(fs::read_dir(volume).unwrap().count(), 2);
     }
 
@@ -307,15 +332,16 @@ mod tests {
     fn a_failed_fill_leaves_the_volume_empty_and_follows_no_link() {
         let (volume, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (volume, other) = (volume.path(), other.path());
+        let mount = Mount::new(volume, "");
         fs::write(other.join("file"), "").unwrap();
-        let marker = occupy(volume, "one").unwrap();
+        let marker = occupy(mount, "one").unwrap();
         fs::create_dir_all(volume.join("a/b")).unwrap();
         std::os::unix::fs::symlink(other, volume.join("link")).unwrap();
-        assert!(occupy(volume, "two").unwrap_err().message.contains("unfinished restore"));
-        assert!(clear(volume, "two").is_err() && marker.exists());
-        clear(volume, "one").unwrap();
-        clear(other, "one").unwrap();
-        assert!(occupy(volume, "two").is_ok() && other.join("file").exists());
+        assert!(occupy(mount, "two").unwrap_err().message.contains("unfinished restore"));
+        assert!(clear(mount, "two").is_err() && marker.exists());
+        clear(mount, "one").unwrap();
+        clear(Mount::new(other, ""), "one").unwrap();
+        assert!(occupy(mount, "two").is_ok() && other.join("file").exists());
     }
 
     #[test]
@@ -327,8 +353,11 @@ mod tests {
         }
         fs::hard_link(at(b"line\nbreak"), at(b"link")).unwrap();
         let reported = ["bad\u{fffd}\u{fffd}", "line\nbreak"].map(str::to_owned).into();
-        let lost =
-            list_lost(volume.path(), &remove_damaged(volume.path(), reported).unwrap()).unwrap();
+        let lost = list_lost(
+            volume.path(),
+            &remove_damaged(Mount::new(volume.path(), ""), reported).unwrap(),
+        )
+        .unwrap();
         assert_eq!(lost.first, ["bad\u{fffd}\u{fffd}", "line\\nbreak", "link"]);
         assert_eq!(fs::read_to_string(at(LOST_FILES.as_bytes())).unwrap().lines().count(), 3);
         assert!(fs::read_dir(volume.path()).unwrap().count() == 2 && at(b"intact").exists());

@@ -12,6 +12,39 @@ use sha2::{Digest as _, Sha256};
 /// A new file system has this directory, whether or not the copied one had it.
 pub const LOST_AND_FOUND: &str = "lost+found";
 
+/// The entries that a storage system shows in the root of each volume, by CSI driver. They are neither copied nor
+/// counted. The name alone proves nothing, because a tenant can have `.config` too.
+pub const SYSTEM_ENTRIES: [(&str, &[&str]); 2] = [
+    ("csi.juicefs.com", &[".accesslog", ".config", ".control", ".stats", ".trash"]),
+    ("csi.trident.netapp.io", &[".snapshot"]),
+];
+
+/// A mounted volume.
+#[derive(Clone, Copy)]
+pub struct Mount<'a> {
+    pub root: &'a Path,
+    /// The names in its root that belong to the storage system.
+    pub system: &'static [&'static str],
+}
+
+impl<'a> Mount<'a> {
+    pub fn new(root: &'a Path, driver: &str) -> Self {
+        Self {
+            root,
+            system: SYSTEM_ENTRIES.iter().find(|it| it.0 == driver).map_or(&[], |it| it.1),
+        }
+    }
+
+    pub fn is_system(self, path: &Path) -> bool {
+        self.system.iter().any(|name| path.ends_with(name) && path.parent() == Some(self.root))
+    }
+
+    /// Whether an empty volume has this entry.
+    pub fn starts_with(self, path: &Path) -> bool {
+        self.is_system(path) || path == self.root.join(LOST_AND_FOUND)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
     pub files: i64,
@@ -22,16 +55,20 @@ pub struct Inventory {
     changes: u128,
 }
 
-/// Visits everything below a directory, without following links.
+/// Visits the tenant's entries, without following links.
 pub fn walk(
-    root: &Path,
+    mount: Mount<'_>,
     mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut directories = vec![root.to_owned()];
+    let mut directories = vec![mount.root.to_owned()];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory)? {
             let entry = entry?;
-            let (path, metadata) = (entry.path(), entry.metadata()?);
+            let path = entry.path();
+            if mount.is_system(&path) {
+                continue;
+            }
+            let metadata = entry.metadata()?;
             visit(&path, &metadata)?;
             directories.extend(metadata.is_dir().then_some(path));
         }
@@ -40,15 +77,15 @@ pub fn walk(
 }
 
 impl Inventory {
-    pub fn of(volume: &Path) -> io::Result<Self> {
-        Self::without(volume, None)
+    pub fn of(mount: Mount<'_>) -> io::Result<Self> {
+        Self::without(mount, None)
     }
 
     /// Describes the volume as if it did not have one file.
-    pub fn without(volume: &Path, skipped: Option<&Path>) -> io::Result<Self> {
-        let mut inventory = Self::default();
+    pub fn without(mount: Mount<'_>, skipped: Option<&Path>) -> io::Result<Self> {
+        let (mut inventory, volume) = (Self::default(), mount.root);
         inventory.add(volume, volume, &fs::metadata(volume)?)?;
-        walk(volume, |path, metadata| match Some(path) == skipped {
+        walk(mount, |path, metadata| match Some(path) == skipped {
             true => Ok(()),
             false => inventory.add(volume, path, metadata),
         })?;
@@ -102,7 +139,7 @@ mod tests {
         fs::write(at("dir/file"), "text").unwrap();
         symlink("dir/file", at("link")).unwrap();
         change(volume.path()).unwrap();
-        Inventory::of(volume.path()).unwrap()
+        Inventory::of(Mount::new(volume.path(), "")).unwrap()
     }
 
     #[test]

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
-use self::inventory::Inventory;
+use self::inventory::{Inventory, Mount};
 use self::restic::{Restic, VOLUME, beside_this_program, permanent, unreadable};
 use super::gateway::request::is_id;
 use super::report::{Cause, EXIT_PERMANENT, Failure, Report};
@@ -37,6 +37,9 @@ pub struct Args {
     /// The restic program. Default: restic beside this program.
     #[arg(long, global = true, value_name = "PATH")]
     restic: Option<PathBuf>,
+    /// The CSI driver of the volume. The entries that its storage system adds to a volume are ignored.
+    #[arg(long, global = true, value_name = "NAME")]
+    driver: Option<String>,
     /// The file for the result.
     #[arg(long, global = true, value_name = "PATH", default_value = "/dev/termination-log")]
     report: PathBuf,
@@ -82,10 +85,12 @@ struct BackupArgs {
 pub fn main(args: &Args) -> ExitCode {
     let program = args.restic.clone().unwrap_or_else(beside_this_program);
     let restic = Restic { program, directory: args.root.clone() };
+    let volume = args.root.join(VOLUME);
+    let mount = Mount::new(&volume, args.driver.as_deref().unwrap_or_default());
     let result = match &args.task {
-        Task::Backup(args) => back_up(&restic, args),
-        Task::Restore(args) => fill::run(&restic, args),
-        Task::Clear { token } => fill::clear(&args.root.join(VOLUME), token),
+        Task::Backup(args) => back_up(&restic, mount, args),
+        Task::Restore(args) => fill::run(&restic, mount, args),
+        Task::Clear { token } => fill::clear(mount, token),
         Task::Check => check_all(&restic),
         Task::CheckDump { tag, name } => check_dump(&restic, tag, name),
         Task::FetchDump { id, name, directory } => fetch_dump(&restic, id, name, directory),
@@ -105,24 +110,22 @@ pub fn main(args: &Args) -> ExitCode {
     }
 }
 
-fn back_up(restic: &Restic, args: &BackupArgs) -> Result<Report, Failure> {
+fn back_up(restic: &Restic, mount: Mount<'_>, args: &BackupArgs) -> Result<Report, Failure> {
     let BackupArgs { parent, part, parts, live, resume } = args;
     if *resume {
         resume::adopt_packs(restic)?;
     }
-    let volume = restic.directory.join(VOLUME);
-    let inventory = || (!live).then(|| Inventory::of(&volume)).transpose();
+    let inventory = || (!live).then(|| Inventory::of(mount)).transpose();
     let before = inventory().map_err(|error| unreadable(&error))?;
     // Name the parent, because restic would otherwise trust a snapshot that a dump hook has added.
     let parent = parent.as_ref().map_or("--force".to_owned(), |id| format!("--parent={id}"));
-    let printed = restic.run(&[
-        "backup",
-        "--no-scan",
-        "--host=reprieve",
-        READ_CONCURRENCY,
-        &parent,
-        VOLUME,
-    ])?;
+    let options = ["backup", "--no-scan", "--host=reprieve", READ_CONCURRENCY, &parent, VOLUME]
+        .map(str::to_owned);
+    // restic matches a pattern against the absolute path.
+    let root = mount.root.canonicalize().map_err(|error| unreadable(&error))?;
+    let excludes =
+        mount.system.iter().map(|name| format!("--exclude={}", root.join(name).display()));
+    let printed = restic.run(&options.into_iter().chain(excludes).collect::<Vec<_>>())?;
     let summary = printed.iter().rfind(|it| it["message_type"] == "summary");
     let mut content = content_of(summary.map(|it| (&it["snapshot_id"], it)))?;
     // The check mostly waits for the key derivation and the store, so both can run at once.

@@ -7,6 +7,7 @@ use super::backup::backup_of;
 use super::{Shutdown, SiteFacts, stored_data};
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::hold::workload::Disk;
 use crate::kinds::{Consistency, Time};
 
 /// How long to wait for a Pod that should be gone, for example on a failed node.
@@ -20,7 +21,11 @@ pub(crate) fn claims_in_use(site: &SiteFacts) -> impl Iterator<Item = &str> {
     let all = all
         .map(|it| (&it.claim, it.consistency))
         .chain(copies.map(|it| (&it.name, it.consistency)));
-    all.filter(|(_, state)| *state != Some(Consistency::Stopped)).map(|(claim, _)| claim.as_str())
+    // A PVC that waits for its first Pod is read from its snapshot, so no further backup could have anything newer.
+    let is_awaited =
+        |name: &str| site.claims.iter().any(|it| it.name == name && it.disk == Disk::Awaited);
+    all.filter(move |(claim, state)| *state != Some(Consistency::Stopped) && !is_awaited(claim))
+        .map(|(claim, _)| claim.as_str())
 }
 
 /// Returns those PVCs whose Pods have stopped since, or are stopping.

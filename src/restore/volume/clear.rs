@@ -44,8 +44,14 @@ impl Provider<'_> {
                     .map(|it| it.placement.clone())
                     .next();
                 volumes::provide_alias(self.ctx, &transfer, live).await?;
-                let (args, placement) =
-                    (["clear".to_owned(), fill.name()], placement.unwrap_or_default());
+                let (args, placement) = (
+                    [
+                        "clear".to_owned(),
+                        fill.name(),
+                        format!("--driver={}", volume.driver.unwrap_or_default()),
+                    ],
+                    placement.unwrap_or_default(),
+                );
                 movers.start(&transfer, &args, &placement, false).await?.err().map(|it| it.message)
             }
             Progress::Ended(Report::Failed(failure)) => {

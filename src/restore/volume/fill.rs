@@ -223,7 +223,7 @@ impl Provider<'_> {
     }
 }
 
-fn arguments(Fill { facts, copy, transfer, salvages, .. }: &Fill<'_>) -> Vec<String> {
+fn arguments(Fill { facts, copy, transfer, salvages, target, .. }: &Fill<'_>) -> Vec<String> {
     let mut args =
         vec!["restore".to_owned(), copy.content.id.clone(), format!("--token={}", transfer.name())];
     args.extend(copy.content.inventory.iter().map(|digest| format!("--inventory={digest}")));
@@ -231,6 +231,10 @@ fn arguments(Fill { facts, copy, transfer, salvages, .. }: &Fill<'_>) -> Vec<Str
     args.extend(
         facts.options.paths.iter().map(|path| format!("--path={}", path.replace('$', "$$"))),
     );
+    let driver = target
+        .as_ref()
+        .map_or(facts.cluster.provisioner(), |it| it["spec"]["csi"]["driver"].as_str());
+    args.extend(driver.map(|it| format!("--driver={it}")));
     if *salvages {
         args.extend(["--salvage".to_owned(), format!("--files={}", copy.content.files)]);
     }

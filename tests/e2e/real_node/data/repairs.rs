@@ -125,3 +125,25 @@ async fn the_pvcs_of_a_pod_come_from_one_backup_and_from_about_one_time() {
     scale_files(&stage, "acme", false);
     assert_eq!(condition(&stage.back_up("acme", "stopped"), "VolumesConsistent"), "absent");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn a_pvc_that_waits_for_its_first_pod_spoils_neither_a_backup_nor_a_purge() {
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let restorer = &stage.restorer;
+    stage.create_site("acme", &json!({}));
+    create_files(&stage, "acme", "standard", "older");
+    stage.back_up("acme", "older");
+    restorer.expect_line("restore-volume site-acme --claim=acme/files --into=old", 0, &[]);
+    in_files(&stage, "acme", "echo newer > /files/text");
+    stage.back_up("acme", "newer");
+    stage.lose_namespaces(&["acme"]);
+    restorer.expect_line("restore site site-acme", 0, &[]);
+    assert_eq!(stage.admin.get("pvc old -n acme")["status"]["phase"], "Pending");
+
+    stage.patch("deletionpolicy/default", r#"{"spec":{"backup":{"dataBeforePurge":true}}}"#);
+    stage.purge("leaving", &["acme"]);
+    restorer.expect_line("restore request leaving --from=store", 0, &[]);
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), "newer");
+    assert_eq!(stage.read(&stage.volume_of("acme", "old").1, "text").as_deref(), Some("older\n"));
+}
