@@ -1,5 +1,5 @@
 # Runs the same checks as `.ci/run` on a developer's machine.
-# This workflow passes actionlint but has not run on GitHub yet.
+# This workflow has not run on GitHub yet.
 name: CI
 
 on:
@@ -34,6 +34,8 @@ jobs:
         with:
           path: ~/.cache/reprieve
           key: tools-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('tools/**/go.sum') }}
-      - run: .ci/run
+      # The real node and the movers need root.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+      - run: sudo chown -R "$USER" ~/.cache ~/go
       - name: Check the workflows
         run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.7

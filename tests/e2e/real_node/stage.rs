@@ -50,6 +50,10 @@ impl Stage {
         let sandbox = Sandbox::start_with_real_node(Options::new(REPRIEVE), node)
             .await
             .expect("start the node");
+        crate::support::checks::runs_on_node(
+            sandbox.dir(),
+            &sandbox.storage_dir().expect("a real node"),
+        );
         let ledger = sandbox.dir().join("ledger");
         fs::create_dir(&ledger).expect("create the directory for the ledger");
         fs::set_permissions(&ledger, fs::Permissions::from_mode(0o777))

@@ -4,6 +4,7 @@
 //! `REPRIEVE_TEST_SEED=7 cargo test-all real_node::seeded::first --nocapture` runs another sequence.
 
 mod disks;
+mod fleet;
 #[path = "../../../volumes/model.rs"]
 mod model;
 mod node;

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 use parking_lot::Mutex;
+use reprieve::sandbox::skipped;
 use serde_json::Value;
 
 use crate::support::user::{Detail, Session, WAIT_TIMEOUT};
@@ -34,7 +35,7 @@ pub use backups::{UnnoticedDamage, unnoticed_damage};
 use keys::Keys;
 use objects::{LiveObjects, RestoredSite};
 use operator::Operator;
-pub use operator::runs_in_process;
+pub use operator::{runs_in_process, runs_on_node};
 
 /// The time that controllers get to catch up. It is shorter than their periodic reconciles, which would
 /// hide a missed update.
@@ -82,7 +83,7 @@ pub fn after_command(path: &Path) {
     let Some(cluster) = Cluster::at(path) else { return };
     match cluster.operations() {
         Ok(all) => after(path, &serde_json::json!({ "items": all })),
-        Err(error) => eprintln!("         checks not evaluated after a command: {error}"),
+        Err(error) => skipped(&format!("checks after a command: {error}")),
     }
 }
 
@@ -271,7 +272,7 @@ impl Run {
     #[track_caller]
     fn report(&self, outcome: Result<(), String>) {
         for reason in &self.skipped {
-            eprintln!("         not evaluated: {reason}");
+            skipped(reason);
         }
         if let Err(problem) = outcome {
             let ended = self

@@ -15,6 +15,9 @@ use super::keys::Keys;
 /// The stores of controllers that run inside a test's own process, by sandbox directory.
 static IN_PROCESS: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::new(BTreeMap::new());
 
+/// The storage directories of real nodes, by sandbox directory.
+static ON_NODE: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::new(BTreeMap::new());
+
 pub struct Operator {
     /// The store's directory, or the reason why the checks cannot read the store.
     store: Result<PathBuf, String>,
@@ -29,12 +32,27 @@ pub fn runs_in_process(store: &Path) {
     IN_PROCESS.lock().insert(cluster.dir, store.to_owned());
 }
 
+/// Declares that the operator runs in a Pod of a real node, whose S3 server and keys are in `storage`.
+pub fn runs_on_node(sandbox: &Path, storage: &Path) {
+    ON_NODE.lock().insert(sandbox.to_owned(), storage.to_owned());
+}
+
 impl Operator {
     /// Finds the operator that was started first and is not paused. Any later one is on standby.
     pub fn find(sandbox: &Path) -> Result<Self, String> {
         if let Some(store) = IN_PROCESS.lock().get(sandbox) {
             let store = Ok(store.clone());
             return Ok(Self { store, keys: Keys::default(), has_site_controller: false });
+        }
+        if let Some(storage) = ON_NODE.lock().get(sandbox) {
+            let [identity, signing] =
+                ["identity.txt", "signing.pem"].map(|it| storage.join("keys").join(it));
+            let keys = Keys::load(&[identity], Some(&signing), &[], false)?;
+            return Ok(Self {
+                store: Ok(storage.join("s3/backups/reprieve")),
+                keys,
+                has_site_controller: true,
+            });
         }
         let mut pids = marked(sandbox);
         pids.sort_unstable();

@@ -38,6 +38,10 @@ pub fn why_not_checked(restore: &Value, now: DateTime<Utc>, max_age: Duration) -
 /// The Restore counts a Site that nothing confirms, or the archive of a Site cannot be found or
 /// read.
 pub fn verified_sites(restore: &Value, sources: &Sources<'_>) -> Result<Vec<RestoredSite>, String> {
+    // These return data and no objects.
+    if ["rollback", "volume"].iter().any(|field| restore["spec"][field].is_object()) {
+        return Ok(vec![]);
+    }
     let context = |why: String| format!("Restore {}: {why}", name(restore));
     let mut all: Vec<(&str, &Value)> = vec![];
     for site in sources.sites {

@@ -27,8 +27,16 @@ use api::GetArgs;
 pub use api::{Detail, Session};
 
 /// Whether to run the slow steps too. `cargo test-all` enables them.
+#[track_caller]
 pub fn all_steps() -> bool {
-    std::env::var_os("REPRIEVE_TEST_ALL").is_some_and(|value| value == "1")
+    let is_on = std::env::var_os("REPRIEVE_TEST_ALL").is_some_and(|value| value == "1");
+    if !is_on {
+        reprieve::sandbox::skipped(&format!(
+            "optional steps in {}",
+            std::panic::Location::caller().file()
+        ));
+    }
+    is_on
 }
 
 /// Returns a function that prints a step's label with the elapsed time.

@@ -1,0 +1,293 @@
+//! The actions of a sequence, and what must hold after each.
+
+use std::time::Duration;
+
+use super::oracle::{Content, Oracle, Point, is_whole};
+use super::site::{Answer, Disks, Site};
+use crate::plugin::printed_commands;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Action {
+    Write,
+    /// Deletes all files of one PVC, or of both.
+    Wipe,
+    BackUp,
+    DeleteWorkload,
+    DeleteClaims,
+    LoseNamespace,
+    Purge,
+    Restore,
+    RestoreAt,
+    RestoreObject,
+    RollBack,
+    RollBackTo,
+    /// Runs the command that the last rollback has printed.
+    Undo,
+    /// Runs the rollback that a backup or a refused restore has printed after a wipe.
+    FollowAdvice,
+    TwoRollbacks,
+    RollbackDuringBackup,
+    RestoreDuringRollback,
+}
+
+pub struct Sequence<'a> {
+    site: Site<'a>,
+    random: fastrand::Rng,
+    oracle: Oracle,
+    /// Unset while the PVCs do not exist.
+    disks: Option<Disks>,
+    has_namespace: bool,
+    last_file: u32,
+    advice: Option<String>,
+    /// The command, and the files that it must return.
+    undo: Option<(String, Content)>,
+}
+
+impl<'a> Sequence<'a> {
+    /// Starts with files and a backup of them.
+    pub fn start(site: Site<'a>, seed: u64) -> Self {
+        let (random, oracle, disks) =
+            (fastrand::Rng::with_seed(seed), Oracle::default(), Some(site.disks()));
+        // No two Sites have the same file.
+        let last_file = (seed % 1_000_000) as u32 * 1000;
+        let mut sequence = Self {
+            site,
+            random,
+            oracle,
+            disks,
+            has_namespace: true,
+            last_file,
+            advice: None,
+            undo: None,
+        };
+        sequence.perform(Action::Write);
+        sequence.perform(Action::BackUp);
+        sequence
+    }
+
+    /// Recovers what the last action may have deleted.
+    pub fn finish(mut self) {
+        if self.disks.is_none() {
+            self.perform(Action::Restore);
+        }
+        self.site.log("passed");
+    }
+
+    pub fn choose(&mut self) -> Action {
+        use Action::*;
+        let has_claims = self.disks.is_some();
+        let runs = has_claims && self.site.has_workload();
+        let is_whole = self.disks.as_ref().is_some_and(|it| is_whole(&it.content));
+        let weights = [
+            (Write, 5, runs && is_whole),
+            (Wipe, 4, runs && is_whole),
+            (BackUp, if is_whole { 3 } else { 8 }, runs && !self.oracle.is_wipe_known),
+            (DeleteWorkload, 1, runs),
+            (DeleteClaims, 1, has_claims),
+            (LoseNamespace, 1, self.has_namespace),
+            (Purge, 1, runs),
+            (Restore, 2, true),
+            (RestoreAt, 2, true),
+            (RestoreObject, 3, self.has_namespace && !runs),
+            (RollBack, 1, runs),
+            (RollBackTo, 1, runs),
+            (Undo, 5, runs && self.undo.is_some()),
+            (FollowAdvice, 15, runs && self.advice.is_some()),
+            (TwoRollbacks, 1, runs),
+            (RollbackDuringBackup, 1, runs),
+            (RestoreDuringRollback, 1, runs),
+        ];
+        let possible = weights.into_iter().filter(|(_, _, is_possible)| *is_possible);
+        let all: Vec<_> = possible.flat_map(|(action, weight, _)| vec![action; weight]).collect();
+        all[self.random.usize(..all.len())]
+    }
+
+    pub fn perform(&mut self, action: Action) {
+        self.site.log(&format!("{action:?}"));
+        let points = &self.oracle.points;
+        let index = self.random.usize(..points.len().max(1));
+        let [point, other] =
+            [index, index + 1].map(|it| points.get(it % points.len().max(1)).cloned());
+        let (point, other) = (point.as_ref(), other.as_ref());
+        match action {
+            Action::Write | Action::Wipe => self.change_files(matches!(action, Action::Wipe)),
+            Action::BackUp => self.back_up(),
+            Action::DeleteWorkload => self.site.delete("deployment"),
+            Action::DeleteClaims => {
+                self.site.delete("deployment");
+                self.site.delete("pvc");
+                self.lose_claims(true);
+            }
+            Action::LoseNamespace => {
+                self.site.lose_namespace();
+                self.lose_claims(false);
+            }
+            Action::Purge => {
+                self.site.purge();
+                self.oracle.recent = vec![self.content()];
+                self.lose_claims(false);
+            }
+            Action::Restore => self.restore(None, ""),
+            Action::RestoreAt => self.restore(point, ""),
+            Action::RestoreObject => self.restore(None, "--object deployment/files"),
+            Action::RollBack => {
+                self.roll_back(&self.line("rollback", None), self.oracle.allowed(None))
+            }
+            Action::RollBackTo => {
+                self.roll_back(&self.line("rollback", point), self.oracle.allowed(point))
+            }
+            Action::Undo => {
+                let (line, kept) = self.undo.take().expect("a printed undo");
+                self.roll_back(&line, vec![kept]);
+            }
+            Action::FollowAdvice => {
+                let line = self.advice.take().expect("a printed rollback");
+                let saved = self
+                    .oracle
+                    .points
+                    .iter()
+                    .map(|it| it.content.clone())
+                    .chain(self.oracle.recent.clone());
+                self.roll_back(&line, saved.filter(is_whole).collect());
+            }
+            Action::RollbackDuringBackup => {
+                self.oracle.recent.push(self.content());
+                self.site.start_backup();
+                self.roll_back(&self.line("rollback", point), self.oracle.allowed(point));
+            }
+            Action::TwoRollbacks => {
+                let [first, second] = self
+                    .site
+                    .plugins([&self.line("rollback", point), &self.line("rollback", other)]);
+                self.after_rollbacks(&[
+                    (first, self.oracle.allowed(point)),
+                    (second, self.oracle.allowed(other)),
+                ]);
+            }
+            Action::RestoreDuringRollback => {
+                let [rollback, _] = self
+                    .site
+                    .plugins([&self.line("rollback", point), &self.line("restore site", other)]);
+                self.after_rollbacks(&[(rollback, self.oracle.allowed(point))]);
+            }
+        }
+        self.site.wait_for_backups();
+    }
+
+    fn line(&self, command: &str, point: Option<&Point>) -> String {
+        let at = point.map(|it| format!("--at={}", it.time)).unwrap_or_default();
+        format!("{command} site-{} --yes {at}", self.site.name)
+    }
+
+    fn content(&self) -> Content {
+        self.disks.clone().expect("the PVCs exist").content
+    }
+
+    fn change_files(&mut self, wipes: bool) {
+        let disks = self.disks.as_mut().expect("the PVCs exist");
+        let spared = self.random.usize(..3);
+        for (index, files) in disks.content.iter_mut().enumerate() {
+            if !wipes {
+                files.extend(self.last_file..self.last_file + 3);
+                self.last_file += 3;
+            } else if index != spared {
+                files.clear();
+            }
+        }
+        disks.write();
+    }
+
+    fn back_up(&mut self) {
+        let report = self.site.back_up();
+        self.take_advice(&report);
+        let time = chrono::Utc::now().format("%FT%TZ").to_string();
+        self.oracle.backed_up(Point {
+            time,
+            content: self.content(),
+            has_workload: self.site.has_workload(),
+        });
+        // No later backup may start in the same second.
+        std::thread::sleep(Duration::from_secs(1));
+    }
+
+    fn take_advice(&mut self, message: &str) {
+        if !is_whole(&self.content()) {
+            let rollback =
+                printed_commands(message).into_iter().find(|it| it.starts_with("rollback"));
+            self.advice = rollback.or(self.advice.take());
+        }
+    }
+
+    fn lose_claims(&mut self, has_namespace: bool) {
+        let retained = self.disks.take().filter(|_| self.site.setup.retains);
+        self.oracle.retained.extend(retained.map(|it| it.content));
+        (self.has_namespace, self.advice, self.undo, self.oracle.is_wipe_known) =
+            (has_namespace, None, None, false);
+    }
+
+    fn restore(&mut self, point: Option<&Point>, flags: &str) {
+        let was_running = self.site.has_workload();
+        let purged = if self.has_namespace { "" } else { "--include-purged" };
+        let Answer { is_success, text } =
+            self.site.plugin(&format!("{} {flags} {purged}", self.line("restore site", point)));
+        if self.disks.is_none() {
+            assert!(is_success, "an intact backup was not restored: {text}");
+            self.has_namespace = true;
+            return self.expect(&self.oracle.allowed(point), &text);
+        }
+        let is_known_wrong = point.is_some() && self.oracle.is_wipe_known;
+        assert!(
+            !(is_success && is_known_wrong),
+            "a success, although the files are missing: {text}"
+        );
+        self.take_advice(&text);
+        if is_success || was_running {
+            self.expect(&[self.content()], &text);
+        } else {
+            assert!(!printed_commands(&text).is_empty(), "a failure without a repair: {text}");
+            assert_eq!(self.site.disks().content, self.content(), "{text}");
+        }
+    }
+
+    fn roll_back(&mut self, line: &str, allowed: Vec<Content>) {
+        let (before, answer) = (self.content(), self.site.plugin(line));
+        assert!(answer.is_success, "the rollback failed: {}", answer.text);
+        let undo = printed_commands(&answer.text).into_iter().find(|it| it.contains("--undo"));
+        self.after_rollbacks(&[(answer, allowed)]);
+        self.undo = undo.map(|line| (line, before));
+    }
+
+    /// The PVCs have the files of a rollback that has succeeded, or else their own.
+    fn after_rollbacks(&mut self, all: &[(Answer, Vec<Content>)]) {
+        let mut allowed: Vec<_> =
+            all.iter().filter(|(it, _)| it.is_success).flat_map(|(_, it)| it.clone()).collect();
+        if all.len() > 1 {
+            self.oracle.recent.extend(allowed.clone());
+        }
+        if allowed.is_empty() {
+            allowed.push(self.content());
+        }
+        self.expect(&allowed, &all.iter().map(|(it, _)| &*it.text).collect::<String>());
+        (self.advice, self.undo, self.oracle.is_wipe_known) = (None, None, false);
+    }
+
+    /// The tenant runs on one of the `allowed` contents, and its earlier disks are unchanged.
+    fn expect(&mut self, allowed: &[Content], output: &str) {
+        assert!(self.site.runs(), "the tenant does not run: {output}");
+        let now = self.site.disks();
+        assert!(
+            allowed.contains(&now.content),
+            "found {:?}, expected one of {allowed:?}: {output}",
+            now.content
+        );
+        // Reprieve takes a backup after some recoveries.
+        self.oracle.recent.push(now.content.clone());
+        if let Some(before) = self.disks.replace(now) {
+            assert_eq!(
+                Disks::read(before.paths).content,
+                before.content,
+                "a disk was changed: {output}"
+            );
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Runs sequences on several Sites side by side in one cluster. Each Site has a Pod with two PVCs.
+//!
+//! `REPRIEVE_TEST_SEED=100..110 cargo test-all fleet::random --nocapture` runs ten other sequences.
+
+mod actions;
+mod oracle;
+mod site;
+
+use parking_lot::RwLock;
+use serde_json::json;
+
+use crate::real_node::data::WITH_DATA;
+use crate::real_node::stage::Stage;
+use actions::{Action, Sequence};
+use site::{Setup, Site};
+
+const STEPS: usize = 10;
+
+/// Runs one sequence for each entry. The seed chooses the actions if there are none.
+async fn run(sequences: Vec<(u64, Setup, &[Action])>) {
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let policy = json!({"spec": {"backup": {"storeData": true, "dataBeforePurge": true}}});
+    stage.patch("deletionpolicy/default", &policy.to_string());
+    let (stage, guard, runtime) = (&stage, &RwLock::new(()), &tokio::runtime::Handle::current());
+    let perform = move |seed, setup, actions: &[Action]| {
+        let _runtime = runtime.enter();
+        let mut sequence = Sequence::start(Site::create(stage, guard, seed, setup), seed);
+        actions.iter().for_each(|action| sequence.perform(*action));
+        for _ in 0..if actions.is_empty() { STEPS } else { 0 } {
+            let action = sequence.choose();
+            sequence.perform(action);
+        }
+        sequence.finish();
+    };
+    let failed: Vec<u64> = tokio::task::block_in_place(|| {
+        std::thread::scope(|scope| {
+            let start =
+                |(seed, setup, actions)| (seed, scope.spawn(move || perform(seed, setup, actions)));
+            let threads: Vec<_> = sequences.into_iter().map(start).collect();
+            threads
+                .into_iter()
+                .filter_map(|(seed, thread)| thread.join().is_err().then_some(seed))
+                .collect()
+        })
+    });
+    assert!(failed.is_empty(), "the sequences {failed:?} failed; see above");
+    stage.expect_only_tenant_volumes(&Default::default());
+    crate::support::checks::now(stage.sandbox.dir());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn fixed_sequences_return_the_right_bytes() {
+    use Action::*;
+    let setup = |snapshots, retains, waits_for_pod| Setup { snapshots, retains, waits_for_pod };
+    run(vec![
+        (
+            1,
+            setup(false, false, false),
+            &[Wipe, BackUp, DeleteWorkload, RestoreAt, FollowAdvice, Undo],
+        ),
+        (2, setup(false, false, true), &[Write, Purge, Restore]),
+        (
+            3,
+            setup(true, false, false),
+            &[Write, BackUp, Write, TwoRollbacks, DeleteClaims, RestoreObject],
+        ),
+    ])
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all volumes"]
+async fn random_sequences_return_the_right_bytes() {
+    let seeds = std::env::var("REPRIEVE_TEST_SEED").unwrap_or_else(|_| "1..4".to_owned());
+    let number = |text: &str| {
+        text.parse::<u64>().expect("REPRIEVE_TEST_SEED is a number, or a range such as 1..4")
+    };
+    let seeds = match seeds.split_once("..") {
+        Some((first, end)) => number(first)..number(end),
+        None => number(&seeds)..number(&seeds) + 1,
+    };
+    let setup = |seed| Setup {
+        snapshots: seed & 1 != 0,
+        retains: seed & 2 != 0,
+        waits_for_pod: seed & 4 != 0,
+    };
+    run(seeds.map(|seed| (seed, setup(seed), &[][..])).collect()).await;
+}
