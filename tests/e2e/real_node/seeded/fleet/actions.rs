@@ -18,6 +18,7 @@ pub enum Action {
     Purge,
     Restore,
     RestoreAt,
+    RestoreFromStore,
     RestoreObject,
     RollBack,
     RollBackTo,
@@ -88,6 +89,7 @@ impl<'a> Sequence<'a> {
             (Purge, 1, runs),
             (Restore, 2, true),
             (RestoreAt, 2, true),
+            (RestoreFromStore, 2, !has_claims),
             (RestoreObject, 3, self.has_namespace && !runs),
             (RollBack, 1, runs),
             (RollBackTo, 1, runs),
@@ -125,10 +127,13 @@ impl<'a> Sequence<'a> {
             Action::Purge => {
                 self.site.purge();
                 self.oracle.recent = vec![self.content()];
+                // A purge retains the volumes, whatever their class says.
+                self.oracle.retained.push(self.content());
                 self.lose_claims(false);
             }
             Action::Restore => self.restore(None, ""),
             Action::RestoreAt => self.restore(point, ""),
+            Action::RestoreFromStore => self.restore(None, "--from=store"),
             Action::RestoreObject => self.restore(None, "--object deployment/files"),
             Action::RollBack => {
                 self.roll_back(&self.line("rollback", None), self.oracle.allowed(None))

@@ -59,7 +59,7 @@ async fn fixed_sequences_return_the_right_bytes() {
             setup(false, false, false),
             &[Wipe, BackUp, DeleteWorkload, RestoreAt, FollowAdvice, Undo],
         ),
-        (2, setup(false, false, true), &[Write, Purge, Restore]),
+        (2, setup(false, false, true), &[Write, Purge, RestoreFromStore]),
         (
             3,
             setup(true, false, false),
