@@ -65,9 +65,8 @@ async fn holds_the_backup_before_a_loss(fixture: &Fixture, expiry: &Housekeeper)
         "FullerBackup",
         &["good"],
     );
-    let (_, args) =
-        advice.split_once("kubectl reprieve restore ").expect("the notice contains a command");
-    fixture.restore("advised", args, 0);
+    let command = &crate::plugin::printed_commands(&advice)[0];
+    fixture.restore("advised", command.trim_start_matches("restore "), 0);
     assert_eq!(elements(&fixture.get("secret -n emptied")["items"]).len(), 6);
 
     fixture.restorer.expect_run(&["backup", "release", "night-4"], 1, &["night-4"]);

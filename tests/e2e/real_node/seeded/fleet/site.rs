@@ -124,7 +124,14 @@ impl<'a> Site<'a> {
 
     pub fn purge(&self) {
         let _guard = self.guard.read();
-        self.stage.purge(&self.new_name(), &[&self.name]);
+        let (stage, request) = (self.stage, self.new_name());
+        stage.request(&request, &[&self.name]);
+        stage.admin.wait_for_state(&request, "AwaitingApproval");
+        stage.approve(&request);
+        // Its two backups share the movers with all other Sites, which takes longer than the usual wait.
+        let wait =
+            format!("wait dreq/{request} --for=jsonpath={{.status.state}}=Completed --timeout=10m");
+        stage.admin.kubectl(&wait).expect_ok();
     }
 
     pub fn start_backup(&self) {
