@@ -1,9 +1,9 @@
-# Velero's kinds have no status subresource. Finished objects are restored as finished and do not run again.
+# Velero's kinds have no status subresource, so a Backup is restored as finished. No operator's Restore is created again.
 row: finished Velero Backup and Restore
 cluster: true
 same:
 - 'backups.velero.io/weekly {.spec.includedNamespaces} {.status.phase} {.status.completionTimestamp} {.status.expiration} {.metadata.labels.velero\.io/storage-location}'
-- 'restores.velero.io/weekly {.spec.backupName} {.status.phase} {.status.completionTimestamp}'
+notices: ["NotRunAgain"]
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
