@@ -176,7 +176,7 @@ impl<'a> Sequence<'a> {
                 self.after_rollbacks(&[(rollback, self.oracle.allowed(point))]);
             }
         }
-        self.site.wait_for_backups();
+        self.site.settle();
     }
 
     fn line(&self, command: &str, point: Option<&Point>) -> String {

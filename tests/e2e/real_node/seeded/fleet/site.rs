@@ -145,8 +145,9 @@ impl<'a> Site<'a> {
         condition(&backup, "LossDetected")
     }
 
-    /// Waits for the backups that Reprieve has started by itself.
-    pub fn wait_for_backups(&self) {
+    /// Runs the automatic checks, and waits for the backups that Reprieve has started by itself.
+    pub fn settle(&self) {
+        crate::support::checks::after_command(self.stage.sandbox.dir());
         self.stage.admin.wait_until(
             "backups",
             &format!("the end of those of {}", self.name),
