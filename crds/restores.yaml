@@ -301,8 +301,8 @@ spec:
                           type: string
                         volume:
                           description: |-
-                            A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. This
-                            undoes an earlier rollback.
+                            A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. The
+                            PVC is created if it is missing. If every entry names a volume, the Site needs no backup.
                           maxLength: 253
                           nullable: true
                           pattern: ^[-.a-z0-9]+$
@@ -1091,7 +1091,7 @@ spec:
                 nullable: true
                 properties:
                   backup:
-                    description: The name of the backup.
+                    description: The name of the backup. Empty if the rollback needs none.
                     type: string
                   digest:
                     description: The digest of this plan, for `spec.rollback.confirm`.
@@ -1212,6 +1212,9 @@ spec:
                         manifest:
                           description: The PVC as JSON. The operator deletes the PVC and creates it again from this.
                           type: string
+                        missing:
+                          description: True if the PVC does not exist before the rollback.
+                          type: boolean
                         snapshotTime:
                           description: When that snapshot was taken.
                           format: date-time

@@ -6,6 +6,8 @@ use super::gate::{Action, permit};
 use super::read::parse_workload;
 use super::workload::{Edit, EditWithEvent, HeldKind, HeldObject};
 use super::write::apply_edit;
+use crate::cluster::objects::disks::claim_record::ClaimRecord;
+use crate::cluster::objects::hold_record::merge;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
@@ -24,9 +26,33 @@ pub async fn bound_to(ctx: &Context, claim: &Value) -> Result<Option<Value>> {
 }
 
 /// Returns the edit that lets a volume outlive its terminating PVC, unless it already does.
-pub fn retain(volume: &Value, site: &str, site_id: &str) -> Option<Edit> {
+pub fn retain(volume: &Value, claim: &Value, site: &str, site_id: &str) -> Option<Edit> {
     let (held, uid) = (held(volume, site_id), volume["spec"]["claimRef"]["uid"].as_str()?);
-    held.keep(&Holder::Claim(uid.to_owned()), site).filter(|_| !held.is_retained())
+    let edit = held.keep(&Holder::Claim(uid.to_owned()), site).filter(|_| !held.is_retained())?;
+    with_claim(Some(edit), volume, claim, site_id)
+}
+
+/// Makes an edit of a volume also record its PVC. Returns `None` if there is nothing to write.
+pub fn with_claim(
+    edit: Option<Edit>,
+    volume: &Value,
+    claim: &Value,
+    site_id: &str,
+) -> Option<Edit> {
+    let Some(patch) = ClaimRecord::new(claim, site_id).patch(volume) else { return edit };
+    let mut edit = edit.unwrap_or_else(|| held(volume, site_id).empty_edit());
+    merge(&mut edit.patch, patch);
+    Some(edit)
+}
+
+/// Returns the edit that ends an operation's work on the volume that it has given to a PVC.
+pub fn hand_back(volume: &Value, claim: &Value, own: &[Holder], site_id: &str) -> Option<Edit> {
+    with_claim(
+        edit_for(Action::Release { volume, claim: Some(claim), own }),
+        volume,
+        claim,
+        site_id,
+    )
 }
 
 /// Returns the edit for an action, if it is permitted and changes anything.
@@ -45,10 +71,15 @@ pub fn cancel(held: &HeldObject, request_uid: &str) -> Option<EditWithEvent> {
 }
 
 /// Releases the volume of a restored PVC from the Restore that has bound it.
-pub async fn release_bound(ctx: &Context, claim: &Value, restore_uid: &str) -> Result<()> {
+pub async fn release_bound(
+    ctx: &Context,
+    claim: &Value,
+    restore_uid: &str,
+    site_id: &str,
+) -> Result<()> {
     let own = &[Holder::Binding(restore_uid.to_owned())];
     if let Some(volume) = &bound_to(ctx, claim).await?
-        && let Some(edit) = edit_for(Action::Release { volume, claim: Some(claim), own })
+        && let Some(edit) = hand_back(volume, claim, own, site_id)
     {
         apply_edit(ctx, &edit).await?;
     }

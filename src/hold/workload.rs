@@ -265,6 +265,11 @@ impl HeldObject {
         Edit::new(collection, &self.precondition, fields, record)
     }
 
+    /// Returns an edit that leaves the hold record alone.
+    pub(super) fn empty_edit(&self) -> Edit {
+        Edit { patch: json!({}), removes_record: false, ..self.edit(json!({}), None) }
+    }
+
     /// Returns the hold record with this holder added.
     fn record(&self, holder: &Holder) -> OriginalState {
         let mut record = self.original_state().unwrap_or_else(|| OriginalState {
@@ -446,6 +451,7 @@ impl HeldObject {
         let mut fields = put_back.fields;
         if !self.kind.is_workload() {
             fields["metadata"]["labels"][names::LABEL_KEPT] = Value::Null;
+            fields["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE] = Value::Null;
         }
         let event = changed_while_held(&self.describe(), &put_back.changed);
         Some((self.edit(fields, None), event))

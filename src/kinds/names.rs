@@ -62,6 +62,10 @@ pub const ANNOTATION_FORMER: &str = "reprieve.dev/former";
 pub const ANNOTATION_KEEP_DISK: &str = "reprieve.dev/keep-disk";
 /// On a PersistentVolume: the mover that may have written only a part of a copy to it.
 pub(crate) const ANNOTATION_HALF_FILLED: &str = "reprieve.dev/half-filled";
+/// On a PersistentVolume: its PVC as JSON, from which that PVC can be created again.
+pub(crate) const ANNOTATION_CLAIM: &str = "reprieve.dev/claim";
+/// On a retained PersistentVolume: why the last sweep did not release it.
+pub(crate) const ANNOTATION_KEPT_BECAUSE: &str = "reprieve.dev/kept-because";
 /// On a Backup: the UID of the Restore that has asked for it.
 pub(crate) const ANNOTATION_REPAIR: &str = "reprieve.dev/repair";
 /// On a StorageClass: `true` declares that its PVCs can get the same share or directory.

@@ -7,6 +7,7 @@
 mod approve;
 mod backup;
 mod backup_list;
+mod bin;
 mod completion;
 mod doctor;
 mod draft;
@@ -112,6 +113,9 @@ enum Command {
     ///
     /// The Site keeps running, and its PVC is not changed.
     RestoreVolume(restore_volume::Args),
+    /// List the volumes that have outlived their PVCs, or give them back to those PVCs.
+    #[command(subcommand)]
+    Bin(bin::Command),
     /// Back up Sites now, or list, inspect and release Backups.
     Backup(backup::BackupArgs),
     /// Run a restore drill to test that backups can be restored.
@@ -233,6 +237,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
             restore_volume::restore_volume(&session().await?, args).await
         }
         Command::Rollback(args) => rollback::rollback(&session().await?, args).await,
+        Command::Bin(command) => bin::run(&session().await?, command).await,
         Command::Backup(args) => backup::backup(&session().await?, args).await,
         Command::Drill(args) => drill::drill(&session().await?, args).await,
         Command::Doctor => doctor::doctor(&session().await?).await,

@@ -47,6 +47,13 @@ pub struct Args {
     /// Bind the volumes that this earlier rollback has kept.
     #[arg(long, value_name = "RESTORE", conflicts_with_all = ["id", "at", "backup", "claim", "from", "storage_class"])]
     undo: Option<String>,
+    #[command(flatten)]
+    review: Review,
+}
+
+/// The flags of a command that shows a plan first.
+#[derive(Debug, clap::Args)]
+pub struct Review {
     /// Print the plan and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -66,15 +73,20 @@ pub fn claim(text: &str) -> Result<String> {
 }
 
 pub async fn rollback(session: &Session, args: &Args) -> Result<Exit> {
+    let spec = match &args.undo {
+        Some(earlier) => undo_spec(session, earlier).await?,
+        None => spec(session, args).await?,
+    };
+    run(session, spec, &args.review).await
+}
+
+/// Creates the Restore with this spec, confirms its plan and follows it.
+pub async fn run(session: &Session, spec: Value, args: &Review) -> Result<Exit> {
     if !args.yes && !args.dry_run && !is_interactive() {
         bail!(
             "cannot ask for confirmation without a terminal. Review the plan with --dry-run, then pass --yes"
         );
     }
-    let spec = match &args.undo {
-        Some(earlier) => undo_spec(session, earlier).await?,
-        None => spec(session, args).await?,
-    };
     let interrupt = Interrupt::catch();
     let metadata = json!({ "generateName": "rollback-" });
     let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
@@ -164,7 +176,7 @@ async fn undo_spec(session: &Session, name: &str) -> Result<Value> {
 }
 
 /// Shows the plan and confirms it. Returns the result if the rollback does not start.
-async fn review(session: &Session, name: &str, args: &Args) -> Result<Option<Exit>> {
+async fn review(session: &Session, name: &str, args: &Review) -> Result<Option<Exit>> {
     let plan_of = |live: &Restore| live.status.as_ref()?.rollback.clone();
     let live = session
         .wait_until(name, PLAN_TIMEOUT, |live: &Restore| {

@@ -39,7 +39,7 @@ pub async fn observe(ctx: &Context, fleet: &Fleet, facts: &Facts) -> Result<Vec<
             volume: volume["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
             since,
             is_in_use,
-            retain: retain(&volume, &name, &spec.id),
+            retain: retain(&volume, &live, &name, &spec.id),
             claim,
         });
     }

@@ -82,6 +82,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/archive-format.md", "ARCHIVE=", "needs age; tests/golden.rs reads archives"),
     ("docs/snapshots.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
     ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
+    ("docs/recycle-bin.md", "", "needs volumes; see tests/e2e/real_node/bin"),
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
     ("docs/legal-hold.md", "", BY_ROLE),

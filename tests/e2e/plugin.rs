@@ -49,9 +49,11 @@ impl PluginUser {
 pub fn printed_commands(message: &str) -> Vec<String> {
     let all = message.split("kubectl reprieve ").skip(1);
     let all = all.filter_map(|rest| rest.split(['`', ';', '\n', '"']).next()?.split(". ").next());
-    all.filter(|it| it.starts_with("rollback ") || it.starts_with("restore site "))
-        .map(|it| format!("{} --yes", it.trim()))
-        .collect()
+    all.filter(|it| {
+        ["rollback ", "restore site ", "bin restore "].iter().any(|verb| it.starts_with(verb))
+    })
+    .map(|it| format!("{} --yes", it.trim()))
+    .collect()
 }
 
 /// A running `watch` command and the file that receives its output.

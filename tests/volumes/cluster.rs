@@ -197,7 +197,8 @@ impl System for Cluster {
             Event::DeleteClaim { is_in_use } => {
                 let volume = self.bound().and_then(|name| self.volumes.get_mut(&name));
                 if let Some(volume) = volume.filter(|_| *is_in_use)
-                    && let Some(edit) = retain(volume, "acme", SITE_ID)
+                    && let Some(edit) =
+                        retain(volume, self.claim.as_ref().expect("a PVC"), "acme", SITE_ID)
                 {
                     merge(volume, edit.patch);
                 }

@@ -1,7 +1,7 @@
 //! Knows which bytes the PVC should have, and checks the system after each step. It uses none of Reprieve's
 //! decisions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use reprieve::kinds::{ClaimSource, DataSource, Time};
 
@@ -33,6 +33,10 @@ pub struct Model<S> {
     replaced: BTreeSet<String>,
     /// The disks that the PVC has had in this cluster, in order.
     history: Vec<String>,
+    /// Whether Reprieve has given the current PVC its data.
+    is_claim_recovered: bool,
+    /// The disks of such PVCs, each with whether the PVC had it when the Restore ended.
+    recovered: BTreeMap<String, bool>,
     /// Whether new copies may share a damaged pack.
     has_damage: bool,
     has_recovered_since_backup: bool,
@@ -52,6 +56,8 @@ impl<S: System> Model<S> {
             has_lost_cluster: false,
             backups: vec![],
             replaced: BTreeSet::new(),
+            is_claim_recovered: false,
+            recovered: BTreeMap::new(),
             has_damage: false,
             has_recovered_since_backup: false,
             log: vec![format!("{setup:?}")],
@@ -108,6 +114,7 @@ impl<S: System> Model<S> {
                 self.has_lost_cluster = true;
                 self.backups.iter_mut().for_each(|it| it.has_snapshot &= !with_storage);
             }
+            Event::CreateClaim => self.is_claim_recovered = false,
             Event::DamagePack => {
                 self.has_damage = true;
                 self.backups.iter_mut().for_each(|it| it.has_intact_copy = false);
@@ -135,6 +142,9 @@ impl<S: System> Model<S> {
     /// Adds the PVC's disk and the new backups, which must have saved `claim`.
     fn record(&mut self, claim: Option<Claim>, rollback: Option<Request>) {
         let disk = self.seen.claim.as_ref().and_then(|it| it.disk.clone());
+        if let Some(disk) = disk.clone().filter(|_| self.is_claim_recovered) {
+            self.recovered.entry(disk).or_default();
+        }
         self.history.extend(disk.filter(|it| self.history.last() != Some(it)));
         let newest = self.backups.last().map(|it| it.time);
         for (time, is_partial) in
@@ -238,6 +248,12 @@ impl<S: System> Model<S> {
                 .next_back(),
         };
         self.replaced.extend(former);
+        self.is_claim_recovered = result.as_ref().is_some_and(|it| it.source != ClaimSource::Empty);
+        if self.is_claim_recovered {
+            self.replaced.extend(self.history.clone());
+            self.recovered
+                .extend(self.seen.claim.as_ref().and_then(|it| Some((it.disk.clone()?, true))));
+        }
         if let Some(disk) = self.seen.claim.as_ref().and_then(|it| it.disk.as_ref()) {
             self.replaced.remove(disk);
         }
@@ -285,8 +301,9 @@ impl<S: System> Model<S> {
         if !matches!(source, ClaimSource::Volume | ClaimSource::Reattached) {
             self.check(claims().any(|it| it.files == claim.files), "Verified with other bytes");
             // Otherwise the writes since the backup would be left behind.
-            let own = claims().next().and_then(|it| it.disk.as_ref()).filter(|disk| {
-                self.history.last() == Some(disk)
+            let saved = claims().next().and_then(|it| it.disk.as_ref());
+            let own = self.history.last().filter(|disk| {
+                saved.is_some_and(|it| it == *disk || self.recovered.get(*disk) == Some(&true))
                     && before.disks.contains_key(*disk)
                     && is_current(disk)
             });
@@ -295,7 +312,9 @@ impl<S: System> Model<S> {
         }
         let disk = claim.disk.clone().unwrap_or_default();
         self.check(before.disks.get(&disk) == Some(&claim.files), "the disk is not as it was");
-        let is_its = claims().any(|it| it.disk == claim.disk);
+        let is_last = self.history.iter().rfind(|it| before.disks.contains_key(*it)) == Some(&disk);
+        let is_its = claims().any(|it| it.disk == claim.disk)
+            || wants_latest && is_last && self.recovered.contains_key(&disk);
         let is_right = match request.from {
             DataSource::Volume => is_its || self.setup.is_static,
             _ => {

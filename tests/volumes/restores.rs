@@ -6,10 +6,10 @@ use reprieve::cluster::objects::disks::volume::Volume;
 use reprieve::cluster::objects::hold_record::merge;
 use reprieve::cluster::objects::holder::Holder;
 use reprieve::hold::gate::Action;
-use reprieve::hold::volumes::edit_for;
+use reprieve::hold::volumes::{edit_for, hand_back};
 use reprieve::kinds::{BackupPurpose, ClaimResult, Reason, names};
 use reprieve::restore::volume::claim::{Binding, Provided};
-use reprieve::restore::volume::decide::{choose, needs_answer, passed_over, predict};
+use reprieve::restore::volume::decide::{choose, left_behind, needs_answer, passed_over, predict};
 use reprieve::restore::volume::facts::{
     Answer, Facts, LiveClaim, Operation, Recorded, Source, Unusable, Wanted,
 };
@@ -83,6 +83,7 @@ impl Cluster {
                 Source::Original => {
                     Ok(Binding::Released(facts.wanted.volume.clone().expect("a volume")))
                 }
+                Source::Later(name) => Ok(Binding::Released(name.clone())),
                 Source::Reserved(name) => Ok(Binding::Volume(name.clone())),
                 Source::Reattach => Ok(self.reattach(&facts)),
                 Source::Snapshot => {
@@ -94,19 +95,23 @@ impl Cluster {
             };
             match binding {
                 Ok(binding) => {
-                    if let Some(old) = passed_over(&facts, &chosen.source) {
-                        if let Some(live) = self.volumes.get_mut(&old.name) {
-                            live["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =
-                                json!(old.claim_uid);
-                        }
-                        self.store.replaced.insert(old.name, self.now);
-                    }
+                    self.mark_replaced(passed_over(&facts, &chosen.source));
                     return Ok(Provided { binding, result: chosen.result });
                 }
                 Err(why) => {
                     facts.failed.push((chosen.source, Unusable::Blocked(Reason::DiskMissing, why)))
                 }
             }
+        }
+    }
+
+    fn mark_replaced(&mut self, all: Vec<Volume>) {
+        for old in all {
+            if let Some(live) = self.volumes.get_mut(&old.name) {
+                live["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =
+                    json!(old.claim_uid);
+            }
+            self.store.replaced.insert(old.name, self.now);
         }
     }
 
@@ -158,8 +163,7 @@ impl Cluster {
         }
         self.run_controllers();
         if let Some(volume) = self.bound().and_then(|name| self.volumes.get_mut(&name))
-            && let Some(edit) =
-                edit_for(Action::Release { volume, claim: self.claim.as_ref(), own })
+            && let Some(edit) = hand_back(volume, self.claim.as_ref().expect("a PVC"), own, SITE_ID)
         {
             merge(volume, edit.patch);
         }
@@ -227,6 +231,8 @@ impl Cluster {
         }
         let manifest = manifest_of(self.claim.as_ref().expect("a PVC"));
         let result = self.create_provided(provided, manifest, None);
+        let all: Vec<_> = self.volumes.values().map(Volume::of).collect();
+        self.mark_replaced(left_behind(&all, SITE_ID, self.bound().as_ref()).cloned().collect());
         let replaced = [volume, kept].into_iter().flatten().collect::<Vec<_>>().join(",");
         self.claim.as_mut().expect("a PVC")["metadata"]["annotations"]
             [names::ANNOTATION_REPLACES_VOLUME] = json!(replaced);

@@ -2,21 +2,27 @@
 
 use kube::api::DynamicObject;
 use kube::{Api, Resource};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::blockers::Blocker;
 use super::decide::Decision;
 use super::facts::{Counts, RetainedVolume};
 use super::observe;
 use crate::cluster::{Context, EventRecord, patch_if_unchanged};
+use crate::kinds::names;
 
 /// Applies a decision to a volume and updates the counts. If the patch fails, for example because
 /// of a conflict, the next sweep decides again.
 pub async fn act(ctx: &Context, volume: &RetainedVolume, decision: Decision, counts: &mut Counts) {
     let before = Some(volume.is_announced());
-    let (patch, event, after) = match decision {
+    let (mut patch, event, after) = match decision {
         Decision::Keep(Blocker::Needed(why) | Blocker::Unknown(why)) => {
             tracing::debug!(disk = volume.precondition.name, "the volume stays retained: {why}");
+            if volume.value["status"]["phase"] == "Released"
+                && volume.value["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE] != why
+            {
+                write(ctx, volume, json!({ "metadata": { "annotations": { (names::ANNOTATION_KEPT_BECAUSE): why } } }), None).await;
+            }
             return counts.add(before);
         }
         Decision::Wait => return counts.add(before),
@@ -24,16 +30,24 @@ pub async fn act(ctx: &Context, volume: &RetainedVolume, decision: Decision, cou
         Decision::Withdraw(patch, event) => (patch, event, Some(false)),
         Decision::Release(patch, event) => (patch, event, None),
     };
-    counts.add(if write(ctx, volume, patch, &event).await { after } else { before });
+    patch["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE] = Value::Null;
+    counts.add(if write(ctx, volume, patch, Some(&event)).await { after } else { before });
 }
 
 /// Patches the volume and emits the event. Returns whether the patch succeeded.
-async fn write(ctx: &Context, volume: &RetainedVolume, patch: Value, event: &EventRecord) -> bool {
+async fn write(
+    ctx: &Context,
+    volume: &RetainedVolume,
+    patch: Value,
+    event: Option<&EventRecord>,
+) -> bool {
     let kind = observe::kind(volume);
     let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), &kind);
     match patch_if_unchanged(&api, &volume.precondition, patch).await {
         Ok(live) => {
-            ctx.record_event_of(&live.object_ref(&kind), event).await;
+            if let Some(event) = event {
+                ctx.record_event_of(&live.object_ref(&kind), event).await;
+            }
             true
         }
         Err(error) => {

@@ -193,7 +193,7 @@ fn by_release(
     let created = |site: &Site| site.creation_timestamp().map(|t| Time::from(&t));
     let existed = |site: &&Site| created(site).is_some_and(|created| created <= since);
     if let Some(site) = facts.site.as_ref().filter(existed) {
-        let before = |entry: &CatalogueEntry| entry.time <= since;
+        let before = |entry: &CatalogueEntry| entry.time <= since && may_name(entry, volume);
         return by_archives(&site.spec.id, since, before, facts);
     }
     // The Site was purged later, by a request that did not include this volume.
@@ -204,6 +204,15 @@ fn by_release(
         Some(purge) => by_purge(volume, purge, facts),
         None => needed(format!("the ledger has no purge of Site {}", volume.kept_for)),
     }
+}
+
+/// The oldest catalogue entries list no volumes, and none lists snapshot contents.
+fn may_name(entry: &CatalogueEntry, volume: &RetainedVolume) -> bool {
+    volume.is_content()
+        || entry
+            .summary
+            .as_ref()
+            .is_none_or(|it| it.volumes.values().any(|it| *it == volume.precondition.name))
 }
 
 /// Checks a purged Site or App: whether its name or ID is in use again, and whether a backup from

@@ -165,7 +165,7 @@ fn announces_then_waits_then_releases() {
             patch,
             json!({
                 "spec": {"persistentVolumeReclaimPolicy": "Delete"},
-                "metadata": {"annotations": {"reprieve.dev/former": null}, "labels": {"reprieve.dev/kept": null}},
+                "metadata": {"annotations": {"reprieve.dev/former": null, "reprieve.dev/kept-because": null}, "labels": {"reprieve.dev/kept": null}},
             })
         );
     }
@@ -422,6 +422,15 @@ fn retains_a_volume_whose_pvc_was_deleted_during_a_hold_until_its_backups_expire
     // The PVC was deleted on day 9.
     assert!(why(&released(9)).contains("b9"));
     assert_eq!(why(&released(10)), "None");
+    for (named, is_needed) in [("disk", true), ("another", false)] {
+        let mut facts = released(9);
+        archives(&mut facts).listing.entries[0]
+            .summary
+            .get_or_insert_default()
+            .volumes
+            .insert("acme/data".into(), named.into());
+        assert_eq!(why(&facts).contains("b9"), is_needed);
+    }
     let decision = decide(&disk("Delete", None), &released(10), 7 * DAY);
     assert!(matches!(decision, Decision::Announce(..)), "{decision:?}");
     // The request does not have to exist.

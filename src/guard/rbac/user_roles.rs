@@ -107,13 +107,14 @@ fn policy_admin() -> ClusterRole {
     role
 }
 
-/// Rules for reading events, and for checking that the operator is running and the guard exists.
-fn health() -> [PolicyRule; 4] {
+/// Rules for reading events and retained volumes, and for checking that the operator is running and the guard exists.
+fn health() -> [PolicyRule; 5] {
     let resource_names = Some(vec![names::LEASE.to_owned(), names::STORE_LEASE.to_owned()]);
     [
         PolicyRule { resource_names, ..rule("coordination.k8s.io", &["leases"], &["get"]) },
         rule("admissionregistration.k8s.io", &["validatingadmissionpolicybindings"], READ),
         rule("", &["events"], READ),
+        rule("", &["persistentvolumes"], READ),
         rule("events.k8s.io", &["events"], READ),
     ]
 }

@@ -30,14 +30,20 @@ pub(crate) enum Command<'a> {
     Undo {
         restore: &'a str,
     },
+    /// Gives these retained volumes back to their PVCs.
+    FromBin {
+        id: &'a str,
+        volumes: Vec<String>,
+    },
 }
 
 impl fmt::Display for Command<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (verb, id, at, claims, flag) = match self {
+        let (verb, id, at, names, flag) = match self {
             Self::Restore { id, at } => ("restore site", id, *at, &[][..], ""),
             Self::Rollback { id, at, claims } => ("rollback", id, Some(*at), &claims[..], ""),
             Self::Rebind { id, at, claims } => ("rollback", id, *at, &claims[..], " --from=volume"),
+            Self::FromBin { id, volumes } => ("bin restore", id, None, &volumes[..], ""),
             Self::Undo { restore } => return write!(f, "{PLUGIN} rollback --undo {restore}"),
         };
         match id.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c)) {
@@ -45,7 +51,8 @@ impl fmt::Display for Command<'_> {
             false => write!(f, "{PLUGIN} {verb} '{}'", id.replace('\'', r"'\''"))?,
         }
         at.iter().try_for_each(|at| write!(f, " --at {at}"))?;
-        claims.iter().try_for_each(|claim| write!(f, " --claim {claim}"))?;
+        let option = if matches!(self, Self::FromBin { .. }) { "volume" } else { "claim" };
+        names.iter().try_for_each(|name| write!(f, " --{option} {name}"))?;
         f.write_str(flag)
     }
 }

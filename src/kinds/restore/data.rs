@@ -94,8 +94,8 @@ pub struct RollbackClaim {
     /// The PVC, as `namespace/name`.
     #[schemars(length(max = 317), regex(pattern = r"^[-a-z0-9]+/[-.a-z0-9]+$"))]
     pub claim: String,
-    /// A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. This
-    /// undoes an earlier rollback.
+    /// A PersistentVolume that this PVC had before, to use instead of the backup's snapshot. The
+    /// PVC is created if it is missing. If every entry names a volume, the Site needs no backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[-.a-z0-9]+$"))]
     pub volume: Option<String>,
@@ -115,7 +115,7 @@ pub struct RollbackStatus {
     pub site: String,
     /// The ID of the Site.
     pub site_id: String,
-    /// The name of the backup.
+    /// The name of the backup. Empty if the rollback needs none.
     pub backup: String,
     /// The path of its archive, relative to the backup store.
     pub location: String,
@@ -157,6 +157,9 @@ pub struct RollbackVolume {
     /// The source and the time of the data that the PVC gets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<ClaimResult>,
+    /// True if the PVC does not exist before the rollback.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
     /// The PVC as JSON. The operator deletes the PVC and creates it again from this.
     pub manifest: String,
 }

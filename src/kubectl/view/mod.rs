@@ -1,6 +1,7 @@
 //! Renders cluster objects as text for the terminal. Pure.
 
 pub mod advice;
+pub mod bin;
 pub mod health;
 pub mod overview;
 pub mod plan;

@@ -19,6 +19,7 @@ use crate::kinds::{Restore, Site, names};
 use crate::restore::backups::{self, default_location};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::status::unmark;
+use crate::restore::volume::decide::left_behind;
 use crate::snapshots::cleanup;
 
 /// The backup after a rollback is kept this long if the Site has no schedule.
@@ -52,11 +53,26 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
                 .await
         }
         (Effect::RecordReplaced(volumes), Some(site)) => {
+            let (all, mut volumes) =
+                (context.volumes.get(client, &context.uid).await?, volumes.clone());
+            for (claim, live) in &facts.claims {
+                let used = live["spec"]["volumeName"].as_str().map(str::to_owned);
+                let left = left_behind(all.of(Some(claim)), &site.spec.id, used.as_ref());
+                let left: Vec<_> = left
+                    .filter(|it| it.claim_uid.as_deref() != live["metadata"]["uid"].as_str())
+                    .cloned()
+                    .collect();
+                context.provider_of(&site.spec.id, vec![]).mark_replaced(&left).await?;
+                volumes.extend(left.into_iter().map(|it| it.name));
+            }
+            if volumes.is_empty() {
+                return Ok(());
+            }
             let recorded = async {
                 let Some(default) = default_location(&context.store, &site.spec.id).await? else {
                     return Ok(());
                 };
-                context.store.record_replaced(&default, volumes, ctx.now()).await
+                context.store.record_replaced(&default, &volumes, ctx.now()).await
             };
             // The workloads must start even while the store is unavailable.
             if let Err(error) = recorded.await {

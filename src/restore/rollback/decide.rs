@@ -16,9 +16,8 @@ use crate::cluster::EventRecord;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::holder::Holder;
-use crate::hold::gate::Action;
 use crate::hold::read::version_of;
-use crate::hold::volumes::edit_for;
+use crate::hold::volumes::hand_back;
 use crate::hold::workload::HeldObject;
 use crate::kinds::Command;
 use crate::kinds::format::{counted, duration, listed};
@@ -295,15 +294,18 @@ impl Decider<'_> {
                 let progress = self.awaited().map(|(_, it)| format!("; {it}")).unwrap_or_default();
                 return Step::Wait(format!("the workloads stay stopped, because {why}{progress}"));
             }
-            let goal =
-                if reverts { original(planned) } else { replace::rolled_back(facts, planned) };
-            replace::step(facts, plan, &planned.claim, &goal)
+            let goal = if reverts {
+                replace::reverted(facts, planned)
+            } else {
+                Some(replace::rolled_back(facts, planned))
+            };
+            goal.map_or(Step::Done, |goal| replace::step(facts, plan, &planned.claim, &goal))
         };
         let steps: Vec<Step> = plan.volumes.iter().map(step).collect();
         if steps.iter().all(|step| *step == Step::Done) {
             let kept: Vec<String> =
                 plan.volumes.iter().filter_map(|it| it.kept_volume.clone()).collect();
-            let effects = (!reverts && !kept.is_empty()).then_some(Effect::RecordReplaced(kept));
+            let effects = (!reverts).then_some(Effect::RecordReplaced(kept));
             let message = "every PVC has its volume; starting the workloads";
             return Decision {
                 effects: effects.into_iter().collect(),
@@ -352,9 +354,8 @@ impl Decider<'_> {
         let own = &[holder.clone(), Holder::Binding(facts.owner().uid)];
         let bound =
             || facts.claims.values().filter_map(|claim| Some((claim, facts.volume_of(claim)?)));
-        let volumes = bound().filter_map(|(claim, volume)| {
-            edit_for(Action::Release { volume, claim: Some(claim), own })
-        });
+        let volumes =
+            bound().filter_map(|(claim, volume)| hand_back(volume, claim, own, &plan.site_id));
         // The backup that follows would skip a PVC that is still `Pending`.
         let is_binding =
             |it: &Value| it["spec"]["volumeName"].is_string() && it["status"]["phase"] == "Pending";
@@ -567,7 +568,7 @@ impl Decider<'_> {
             .facts
             .plan()
             .filter(|it| it.stage == RollbackStage::Starting && it.revert_cause.is_none());
-        let back_up = replaced.map(|_| Effect::BackUp);
+        let back_up = replaced.filter(|it| !it.location.is_empty()).map(|_| Effect::BackUp);
         if replaced.is_none() {
             status.volumes.clear();
         } else {

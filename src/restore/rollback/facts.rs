@@ -12,12 +12,13 @@ use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
 use crate::cluster::objects::holder::Holder;
 use crate::hold::gate::VolumeToken;
 use crate::hold::workload::{Edit, HeldObject};
+use crate::kinds::RestoreFailure;
 use crate::kinds::{Reason, RollbackVolume};
 use crate::kinds::{Restore, RollbackStatus, Site};
 use crate::restore::source::selection::SourceError;
-use crate::restore::source::single::Source;
 use crate::restore::volume::{self, claim::Provided};
 use crate::snapshots::objects::Owner;
+use crate::store::{CatalogueEntry, Identity};
 
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -44,6 +45,17 @@ pub struct Facts {
     pub staged: BTreeMap<String, Staged>,
     /// Why PVCs cannot be provisioned or mounted. Read only while the workloads start.
     pub warnings: Vec<String>,
+}
+
+/// The Site of a rollback, and its backup.
+#[derive(Clone, Debug)]
+pub struct Source {
+    pub site: Identity,
+    /// A rollback that names a volume for every PVC may have none.
+    pub entry: Option<CatalogueEntry>,
+    pub notices: Vec<RestoreFailure>,
+    /// The volume or data source that each PVC had in the backup.
+    pub volumes: BTreeMap<String, String>,
 }
 
 /// The state of the snapshot or copy that a PVC gets.
@@ -155,7 +167,7 @@ pub enum Effect {
         claim: ObjectVersion,
         annotations: Value,
     },
-    /// Note in the store that these volumes no longer have the Site's data.
+    /// Note that these volumes, and all other earlier ones of the PVCs, no longer have the Site's data.
     RecordReplaced(Vec<String>),
     BackUp,
     /// Delete the movers' objects, and the VolumeSnapshots that no PVC is waiting for.

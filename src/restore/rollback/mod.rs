@@ -5,6 +5,7 @@
 //! status before anything is changed, so a restarted operator continues or reverts.
 
 mod act;
+mod backup;
 mod decide;
 mod facts;
 mod observe;

@@ -8,9 +8,11 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
+use super::facts::Source;
 use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original};
-use super::plan::{manifest_of, requested, with_mapped_class};
+use super::plan::{manifest_for, requested, with_mapped_class};
 use crate::cluster::objects::disks::users::{ClaimUsers, mounted_by};
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::readiness::readiness;
@@ -19,13 +21,13 @@ use crate::cluster::owned_namespaces;
 use crate::cluster::{During, Error, Result};
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
+use crate::kinds::Time;
 use crate::kinds::{
     DataSource, Reason, Restore, RollbackStage, RollbackStatus, RollbackVolume, Site,
 };
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::source::selection::SourceError;
-use crate::restore::source::single::{self, Source};
 use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
 
@@ -40,7 +42,7 @@ pub async fn observe(
     let started = from.restore.status.as_ref().and_then(|status| status.rollback.clone());
     let started = started.filter(|plan| plan.stage != RollbackStage::Planned);
     let source = match started {
-        None => Some(single::read(&context.store, &from).await),
+        None => Some(super::backup::read(context, &from).await),
         Some(_) => None,
     };
     let (site, wanted): (_, Vec<Wanted>) = match (&started, &source) {
@@ -63,7 +65,7 @@ pub async fn observe(
             let all = requested(&from.restore, source).into_iter();
             let all = all
                 .map(|it| (it.claim.clone(), [it.volume, source.volumes.get(&it.claim).cloned()]));
-            (Some(source.entry.site.name.clone()), all.collect())
+            (Some(source.site.name.clone()), all.collect())
         }
         _ => (None, vec![]),
     };
@@ -154,20 +156,27 @@ async fn read_data(
     facts: &Facts,
     source: &Source,
 ) -> Result<BTreeMap<String, volume::Facts>, Stop> {
-    let (mut all, entry) = (BTreeMap::new(), &source.entry);
-    let provider = context.provider_of(&entry.site.id, vec![&entry.location]);
+    let mut all = BTreeMap::new();
+    let provider = context
+        .provider_of(&source.site.id, source.entry.iter().map(|it| it.location.as_str()).collect());
+    let site_created =
+        facts.site.as_ref().and_then(|it| it.metadata.creation_timestamp.as_ref()).map(Time::from);
     for it in requested(&facts.restore, source) {
-        let Some(live) = facts.claims.get(&it.claim) else { continue };
+        let Some(manifest) = manifest_for(facts, &it) else { continue };
+        let live = facts.claims.get(&it.claim);
         // The volume of a terminating PVC is the one to rescue, even if the backup names an earlier one.
         let is_rescue = context.options.from == DataSource::Volume
-            && !live["metadata"]["deletionTimestamp"].is_null();
-        let current = facts.volume_of(live).and_then(|it| it["metadata"]["name"].as_str());
+            && live.is_some_and(|it| !it["metadata"]["deletionTimestamp"].is_null());
+        let current = live.and_then(|it| facts.volume_of(it)?["metadata"]["name"].as_str());
         let own = current.filter(|_| is_rescue).map(str::to_owned);
         let own = own.or(source.volumes.get(&it.claim).cloned());
         let mut wanted = wanted(Operation::Rollback, &it.claim, it.volume.clone().or(own.clone()));
-        wanted.was_bound = wanted.volume == own;
-        let manifest = with_mapped_class(&facts.restore, manifest_of(live));
-        let mut data = provider.observe(wanted, Some(live), &manifest).await?;
+        // An earlier tenant may have had the same names, but only before this Site.
+        let named = it.volume.as_ref().and_then(|name| facts.volumes.get(name));
+        wanted.was_bound =
+            wanted.volume == own || named.is_some_and(|it| Volume::of(it).created >= site_created);
+        let manifest = with_mapped_class(&facts.restore, manifest);
+        let mut data = provider.observe(wanted, live, &manifest).await?;
         if it.volume.is_some() {
             data.options.from = DataSource::Volume;
         }

@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use super::facts::Facts;
+use super::facts::Source;
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::kinds::{Command, Reason, RestoreFailure, RollbackStatus};
 use crate::restore::job::failure;
-use crate::restore::source::single::Source;
 use crate::restore::verdict::{Asked, Claim, Outcome, Verdict, verdict};
 
 const MAX_NOTICES: usize = 50;
@@ -46,13 +46,13 @@ pub fn left_alone(
     source: &Source,
     plan: &RollbackStatus,
 ) -> Result<Vec<RestoreFailure>, String> {
-    let entry = &source.entry;
-    let why = |claim: &String| match () {
-        () if names_claims(facts) => "the rollback does not name it".to_owned(),
-        () if entry.failed.contains(claim) => {
+    let entry = source.entry.as_ref().filter(|_| !names_claims(facts));
+    let why = |claim: &String| match entry {
+        None => "the rollback does not name it".to_owned(),
+        Some(entry) if entry.failed.contains(claim) => {
             format!("backup {} is partial and has no data of it", entry.backup)
         }
-        () => format!("backup {} has no snapshot or copy of it", entry.backup),
+        Some(entry) => format!("backup {} has no snapshot or copy of it", entry.backup),
     };
     let claims =
         others(facts, plan, if names_claims(facts) { Asked::Data } else { Asked::Replacement });
@@ -61,13 +61,13 @@ pub fn left_alone(
             problems.iter().filter(|it| it.reason == Reason::ClaimTerminating).collect();
         let all = plan.volumes.iter().map(|it| &it.claim).chain(deleted.iter().map(|it| &it.claim));
         let flags: String = all.clone().map(|it| format!(" --claim {it}")).collect();
-        return Err(match (deleted.first(), &problems[0]) {
-            (Some(it), _) => format!(
+        return Err(match (deleted.first(), &problems[0], entry) {
+            (Some(it), ..) => format!(
                 "{}, and would be gone as soon as its Pods stop; name all of these PVCs:{flags}",
                 it.message
             ),
-            (None, it) if names_claims(facts) => it.message.clone(),
-            (None, it) => format!(
+            (None, it, None) => it.message.clone(),
+            (None, it, Some(entry)) => format!(
                 "PVC {} would keep its current data while the other PVCs of its workload go back, because {}. Choose another \
                  backup with --at. To roll back only the others, run `{}`",
                 it.claim,

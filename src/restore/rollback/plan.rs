@@ -6,8 +6,10 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::facts::Facts;
+use super::facts::Source;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::hold::workload::HeldKind;
@@ -18,7 +20,6 @@ use crate::kinds::{
     names,
 };
 use crate::restore::archive::storage_classes;
-use crate::restore::source::single::Source;
 use crate::restore::volume::decide::predict;
 use crate::restore::volume::facts::Source as From;
 
@@ -38,7 +39,8 @@ pub fn requested(restore: &Restore, source: &Source) -> Vec<RollbackClaim> {
     let mut all: Vec<RollbackClaim> = named.collect();
     if all.is_empty() {
         let claims = source.volumes.keys().filter(|it| {
-            data_source(restore) == DataSource::Volume || source.entry.has_data_of(it)
+            data_source(restore) == DataSource::Volume
+                || source.entry.iter().any(|entry| entry.has_data_of(it))
         });
         all.extend(claims.map(|claim| RollbackClaim { claim: claim.clone(), volume: None }));
     }
@@ -75,14 +77,17 @@ pub fn check_site<'a>(facts: &'a Facts, name: &str, id: &str) -> Result<&'a Site
 }
 
 pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus, String> {
-    let entry = &source.entry;
-    let site = check_site(facts, &entry.site.name, &entry.site.id)?;
+    let (backup, location) = source
+        .entry
+        .as_ref()
+        .map(|it| (it.backup.clone(), it.location.clone()))
+        .unwrap_or_default();
+    let site = check_site(facts, &source.site.name, &source.site.id)?;
     let claims = requested(&facts.restore, source);
     if claims.is_empty() {
         return Err(format!(
-            "backup {} has no snapshots and no copies; set spec.data.snapshots or spec.data.store on the Site for \
-             future backups, or name a PVC whose earlier volume is retained",
-            entry.backup
+            "backup {backup} has no snapshots and no copies; set spec.data.snapshots or spec.data.store on the Site for \
+             future backups, or name a PVC whose earlier volume is retained"
         ));
     }
     let distinct: BTreeSet<&String> = claims.iter().map(|it| &it.claim).collect();
@@ -95,7 +100,11 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
     for claim in &claims {
         let about = |why: String| format!("PVC {}: {why}", claim.claim);
         volumes.push(plan_volume(facts, site, source, claim).map_err(about)?);
-        workloads.extend(stoppable_workloads(facts, &claim.claim).map_err(about)?);
+        workloads.extend(match stoppable_workloads(facts, &claim.claim) {
+            // No Pod runs on a PVC that does not exist.
+            Err(_) if !facts.claims.contains_key(&claim.claim) => vec![],
+            stoppable => stoppable.map_err(about)?,
+        });
     }
     let changes: Vec<_> = volumes
         .iter()
@@ -108,15 +117,15 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
             )
         })
         .collect();
-    let statement = json!([facts.restore.uid(), site.uid(), entry.location, changes, workloads]);
+    let statement = json!([facts.restore.uid(), site.uid(), location, changes, workloads]);
     Ok(RollbackStatus {
         stage: RollbackStage::Planned,
         stage_time: facts.plan().map_or(now, |plan| plan.stage_time),
         digest: digest_of(statement.to_string().as_bytes()),
         site: site.name_any(),
         site_id: site.spec.id.clone(),
-        backup: entry.backup.clone(),
-        location: entry.location.clone(),
+        backup,
+        location,
         volumes,
         workloads: workloads.into_iter().collect(),
         revert_cause: None,
@@ -133,17 +142,23 @@ fn plan_volume(
     if !facts.owned.iter().any(|namespace| namespace == split_claim(claim).0) {
         return Err(format!("it is not in a namespace of Site {}", site.name_any()));
     }
-    let Some((live, data)) = facts.claims.get(claim).zip(facts.data.get(claim)) else {
-        let restore = Command::Restore { id: &site.spec.id, at: Some(source.entry.time) };
-        return Err(format!("it does not exist; to bring it back, run `{restore}`"));
+    let Some((manifest, data)) = manifest_for(facts, wanted).zip(facts.data.get(claim)) else {
+        let restore =
+            Command::Restore { id: &site.spec.id, at: source.entry.as_ref().map(|it| it.time) };
+        let volume = wanted
+            .volume
+            .as_ref()
+            .map(|it| format!(", and neither does the volume {it}"))
+            .unwrap_or_default();
+        return Err(format!("it does not exist{volume}; to bring it back, run `{restore}`"));
     };
-    let manifest = manifest_of(live);
+    let live = facts.claims.get(claim);
     if let Some(finalizer) = manifest["metadata"]["finalizers"][0].as_str() {
         return Err(format!(
             "its finalizer {finalizer} would keep it from being replaced; remove that first"
         ));
     }
-    let current = facts.volume_of(live);
+    let current = live.and_then(|live| facts.volume_of(live));
     if current.is_some_and(|volume| !volume["metadata"]["deletionTimestamp"].is_null()) {
         return Err(
             "its volume is being deleted and cannot be kept; copy the data first".to_owned()
@@ -162,6 +177,7 @@ fn plan_volume(
         consistency: snapshot.and_then(|it| it.consistency).or(copy.and_then(|it| it.consistency)),
         bytes: snapshot.and_then(|it| it.bytes),
         data: Some(chosen.result),
+        missing: live.is_none(),
         manifest: manifest.to_string(),
     })
 }
@@ -189,8 +205,20 @@ pub fn check_volume<'a>(facts: &'a Facts, claim: &str, name: &str) -> Result<&'a
     Ok(volume)
 }
 
+/// Returns the PVC to create: the existing one, or else the one that the named volume had.
+pub fn manifest_for(facts: &Facts, wanted: &RollbackClaim) -> Option<Value> {
+    let former = || {
+        facts
+            .volumes
+            .get(wanted.volume.as_ref()?)
+            .filter(|it| it["spec"]["claimRef"].is_object())
+            .map(former_claim)
+    };
+    facts.claims.get(&wanted.claim).map(manifest_of).or_else(former)
+}
+
 /// Returns a PVC as it would have to be created again.
-pub fn manifest_of(live: &Value) -> Value {
+fn manifest_of(live: &Value) -> Value {
     let (mut manifest, metadata) = (canonical_form(live.clone()), &live["metadata"]);
     if let Some(finalizers) = manifest["metadata"]["finalizers"].as_array_mut() {
         finalizers.retain(|it| it != IN_USE_FINALIZER);

@@ -7,6 +7,7 @@ use super::plan::with_mapped_class;
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
 use crate::hold::gate::{Action, Safeguard, permit};
 use crate::hold::read::version_of;
+use crate::hold::volumes::with_claim;
 use crate::hold::volumes::{edit_for, held};
 use crate::kinds::ClaimSource;
 use crate::kinds::{RollbackStatus, RollbackVolume, names};
@@ -57,6 +58,15 @@ pub fn rolled_back(facts: &Facts, planned: &RollbackVolume) -> Value {
         }
     }
     claim
+}
+
+/// Returns the PVC that a revert leaves. One that was missing is not created, and not deleted again either.
+pub fn reverted(facts: &Facts, planned: &RollbackVolume) -> Option<Value> {
+    if !planned.missing {
+        return Some(original(planned));
+    }
+    let live = facts.claims.get(&planned.claim)?;
+    Some(rolled_back(facts, planned)).filter(|goal| has_reached(live, goal))
 }
 
 /// Whether a live PVC has, or will get, the data that `goal` describes.
@@ -115,8 +125,10 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
         }
         return Step::Done;
     }
-    let volume = facts.volume_of(live).map(|volume| held(volume, &plan.site_id));
-    if let Some(edit) = volume.and_then(|volume| volume.keep(own, &plan.site)) {
+    let keep = |volume| {
+        with_claim(held(volume, &plan.site_id).keep(own, &plan.site), volume, live, &plan.site_id)
+    };
+    if let Some(edit) = facts.volume_of(live).and_then(keep) {
         return write(Effect::Edit(edit));
     }
     if let Some(user) = facts.users.active(claim).next() {

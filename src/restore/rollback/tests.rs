@@ -7,6 +7,7 @@ use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
+use super::facts::Source;
 use super::facts::{Effect, Facts, Staged, Workload};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::class::Class;
@@ -16,7 +17,6 @@ use crate::cluster::objects::hold_record::apply_patch;
 use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::HeldKind;
 use crate::kinds::{ConditionType, Conditions, DataSource, Restore, RollbackStage, Time};
-use crate::restore::source::single::Source;
 use crate::restore::volume::facts as volume;
 use crate::store::fixtures::catalogued;
 use crate::store::{CatalogueEntry, CataloguedSnapshot, Identity, Storage, Volumes};
@@ -168,7 +168,8 @@ impl World {
             rollbacks: self.other.iter().chain([&self.restore]).cloned().collect(),
             data: self.claims.keys().map(|it| (it.clone(), self.data_of(it, &entry))).collect(),
             source: Some(Ok(Source {
-                entry,
+                site: entry.site.clone(),
+                entry: Some(entry),
                 notices: vec![],
                 volumes: CLAIMS.map(|it| (it.to_owned(), "gone".to_owned())).into(),
             })),
@@ -356,7 +357,7 @@ fn leaves_out_a_pvc_of_the_workload_only_on_request_and_says_so() {
     let mut world = World::new();
     let decision = |world: &World| {
         let mut facts = world.facts();
-        let entry = &mut facts.source.as_mut().unwrap().as_mut().unwrap().entry;
+        let entry = facts.source.as_mut().unwrap().as_mut().unwrap().entry.as_mut().unwrap();
         entry.failed.extend(entry.storage.as_mut().unwrap().snapshots.pop().map(|it| it.claim));
         decide(&facts, world.now)
     };

@@ -104,11 +104,8 @@ impl RestoreContext {
                 if let Some(why) = terminating(&provider, &job.site.name, key, live).await? {
                     claim.got = Got::Terminating(why);
                 } else if let Got::Restored(result) = &claim.got {
-                    if matches!(
-                        result.source,
-                        ClaimSource::Volume | ClaimSource::Reserved | ClaimSource::Store
-                    ) {
-                        release_bound(&self.cluster, live, &self.uid).await?;
+                    if result.source != ClaimSource::Empty {
+                        release_bound(&self.cluster, live, &self.uid, &job.site.id).await?;
                     }
                     results.push(result.clone());
                 } else {

@@ -82,7 +82,7 @@ pub async fn terminating(
     let Some(volume) = held::bound_to(provider.ctx, live).await? else {
         return Ok(Some("the PVC is being deleted; restore again when it is gone".to_owned()));
     };
-    if let Some(edit) = held::retain(&volume, site, provider.site_id) {
+    if let Some(edit) = held::retain(&volume, live, site, provider.site_id) {
         apply_edit(provider.ctx, &edit).await?;
     }
     let name = volume["metadata"]["name"].as_str().unwrap_or_default();

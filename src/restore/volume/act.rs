@@ -46,9 +46,9 @@ impl Provider<'_> {
             };
             match Box::pin(self.attempt(&facts, chosen.clone(), manifest)).await? {
                 Ok(provided) => {
-                    if let Some(volume) = passed_over(&facts, &chosen.source) {
-                        self.mark_replaced(volume).await?;
-                    }
+                    let passed = passed_over(&facts, &chosen.source);
+                    self.mark_replaced(&passed).await?;
+                    self.record_replaced(passed.into_iter().map(|it| it.name).collect()).await?;
                     self.take_over(&facts, &provided.binding).await?;
                     return Ok(provided);
                 }
@@ -83,20 +83,28 @@ impl Provider<'_> {
         Ok(())
     }
 
-    /// Marks the volume for later restores, both in this cluster and in a new one.
-    async fn mark_replaced(&self, volume: Volume) -> Result<(), Stop> {
-        if let Some(live) = volumes::volume(self.ctx, &volume.name).await? {
-            let annotations = json!({ (names::ANNOTATION_REPLACED_FOR): volume.claim_uid });
-            let patch = json!({ "metadata": { "annotations": annotations } });
-            untyped::patch(&self.ctx.client, &live, patch).await?;
+    /// Marks the volumes for later restores in this cluster.
+    pub async fn mark_replaced(&self, all: &[Volume]) -> Result<(), crate::cluster::Error> {
+        for volume in all {
+            if let Some(live) = volumes::volume(self.ctx, &volume.name).await? {
+                let annotations = json!({ (names::ANNOTATION_REPLACED_FOR): volume.claim_uid });
+                let patch = json!({ "metadata": { "annotations": annotations } });
+                untyped::patch(&self.ctx.client, &untyped::in_any_version(&live), patch).await?;
+            }
         }
+        Ok(())
+    }
+
+    /// Marks the volumes for later restores in a new cluster.
+    async fn record_replaced(&self, volumes: Vec<String>) -> Result<(), Stop> {
         // A cluster that does not own the store is a rehearsal, and replaces nothing.
-        if let Some(location) =
-            self.locations.first().filter(|_| self.store.check_writable().is_ok())
+        if let Some(location) = self
+            .locations
+            .first()
+            .filter(|_| !volumes.is_empty() && self.store.check_writable().is_ok())
         {
             let _recording = self.recording.lock().await;
-            let recorded =
-                self.store.record_replaced(location, &[volume.name], self.ctx.now()).await;
+            let recorded = self.store.record_replaced(location, &volumes, self.ctx.now()).await;
             if let Err(why) = readable(recorded)? {
                 tracing::warn!(
                     "cannot record a replaced volume, so a new cluster might attach it: {why}"
@@ -141,6 +149,7 @@ impl Provider<'_> {
         let binding = match chosen.source {
             Source::Existing | Source::Empty => Ok(Binding::Empty),
             Source::Original => Ok(existing(own)),
+            Source::Later(name) => Ok(Binding::Released(name)),
             Source::Reserved(name) => Ok(Binding::Volume(name)),
             Source::Reattach => self.reattach(facts).await?.map(|()| Binding::Volume(own)),
             Source::ArchivedSnapshot => {

@@ -44,10 +44,10 @@ impl Provided {
         self.result.message += &note.map(|note| format!(". {note}")).unwrap_or_default();
         let annotations = &mut claim["metadata"]["annotations"];
         annotations[names::ANNOTATION_RESTORED_FROM] = json!(self.result.annotation(restore_uid));
-        // A released volume is the original one, and an empty one is accepted only when the restore ends.
+        // The original volume replaces none, and an empty one is accepted only when the restore ends.
         if let Some(old) = old.filter(|_| self.result.source != ClaimSource::Empty)
             && !(self.result.source == ClaimSource::Volume
-                && matches!(self.binding, Binding::Released(_)))
+                && self.binding == Binding::Released(old.to_owned()))
         {
             annotations[names::ANNOTATION_REPLACES_VOLUME] = json!(old);
         }

@@ -1,7 +1,7 @@
 //! Decides where the data of a PVC comes from. Pure.
 //!
-//! 1. The PVC's own volume, if it is provably the same storage, was not replaced, and the user asked for the
-//!    latest state.
+//! 1. The volume that the PVC had last, if it provably continues the data of the backup, was not replaced, and the user
+//!    asked for the latest state.
 //! 2. The backup's snapshot and its copy in the store. A snapshot that the driver cannot confirm comes second.
 //! 3. Any other volume for the PVC, a user's snapshot, or nothing. These are used only if the data of the
 //!    backup does not exist, and never because it is hard to get.
@@ -34,7 +34,10 @@ pub fn sources(facts: &Facts) -> Vec<Candidate> {
         return vec![existing(facts)];
     }
     let uses_volumes = matches!(operation, Operation::Restore | Operation::Rollback);
-    let volumes = [original(facts), reattach(facts)].into_iter().flatten().filter(|_| uses_volumes);
+    let volumes = [later(facts), original(facts), reattach(facts)]
+        .into_iter()
+        .flatten()
+        .filter(|_| uses_volumes);
     let (mut best, mut lesser): (Vec<_>, Vec<_>) = volumes.partition(|it| it.doubt.is_none());
     best.extend(copies(facts));
     lesser.extend(reserved(facts).filter(|_| operation == Operation::Restore));
@@ -131,9 +134,28 @@ pub fn needs_answer(facts: &Facts) -> bool {
         && sources(facts).iter().find(is_reached).is_some_and(depends)
 }
 
-/// Returns the backup's volume if it still exists and the PVC gets `source` instead. A later restore must not
-/// take it for the latest state.
-pub fn passed_over(facts: &Facts, source: &Source) -> Option<Volume> {
+/// Returns the earlier volumes of a PVC that gets `source` instead. A later restore must not take them for the latest state.
+pub fn passed_over(facts: &Facts, source: &Source) -> Vec<Volume> {
+    let used = match source {
+        Source::Later(name) | Source::Store(Some(name)) => Some(name),
+        _ => None,
+    };
+    let others = left_behind(&facts.cluster.others, &facts.site_id, used);
+    let others = others
+        .filter(|_| facts.wanted.operation == Operation::Restore && *source != Source::Existing);
+    own_passed_over(facts, source).into_iter().chain(others.cloned()).collect()
+}
+
+/// Selects from the volumes that name one PVC those that are left behind when it gets the volume `used`.
+pub fn left_behind<'a>(
+    all: &'a [Volume],
+    site_id: &'a str,
+    used: Option<&'a String>,
+) -> impl Iterator<Item = &'a Volume> {
+    all.iter().filter(move |it| it.may_be_kept_for(site_id) && Some(&it.name) != used)
+}
+
+fn own_passed_over(facts: &Facts, source: &Source) -> Option<Volume> {
     let recorded = facts.recorded.as_ref().map(|it| Volume::of(&it.manifest));
     let (volume, wanted) = (facts.volume.clone().or(recorded)?, &facts.wanted);
     // Its reclaim policy in another cluster may have changed since the backup.
@@ -203,7 +225,9 @@ fn blocked<T>(why: String) -> Result<T, Unusable> {
 fn allows(from: DataSource, source: &Source) -> bool {
     match source {
         _ if from == DataSource::Best => true,
-        Source::Original | Source::Reattach | Source::Reserved(_) => from == DataSource::Volume,
+        Source::Original | Source::Later(_) | Source::Reattach | Source::Reserved(_) => {
+            from == DataSource::Volume
+        }
         Source::Snapshot | Source::ArchivedSnapshot => from == DataSource::Snapshot,
         Source::Store(_) => from == DataSource::Store,
         Source::Existing | Source::Empty => true,
@@ -296,6 +320,19 @@ pub fn foreign(volume: &Volume, claim: &str, site_id: &str, was_bound: bool) -> 
     }
 }
 
+/// A volume that started empty does not qualify, because a controller creates one as soon as a PVC is deleted.
+fn later(facts: &Facts) -> Option<Candidate> {
+    let volume =
+        facts.successor().filter(|it| it.is_restored && !it.is_replaced && !it.is_deleting)?;
+    let data = match facts.cluster.class.as_ref().filter(|class| **class != volume.class) {
+        Some(class) => {
+            absent(format!("its last volume {} is not of the StorageClass {class}", volume.name))
+        }
+        None => data_on(facts, volume, volume.released, true),
+    };
+    facts.options.wants_latest.then(|| candidate(Source::Later(volume.name.clone()), data))
+}
+
 fn original(facts: &Facts) -> Option<Candidate> {
     let (wanted, forced) = (&facts.wanted, facts.options.from == DataSource::Volume);
     let name = wanted.volume.as_ref()?;
@@ -319,7 +356,7 @@ fn original(facts: &Facts) -> Option<Candidate> {
         return unusable(why);
     }
     let is_replaced = volume.is_replaced;
-    let is_other = !is_same_storage(facts, volume);
+    let is_other = !is_same_storage(facts, volume) && !volume.is_restored;
     let doubt = match facts.successor() {
         _ if is_replaced => Some("a rollback or restore has replaced it since".to_owned()),
         _ if is_other => Some(

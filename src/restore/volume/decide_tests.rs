@@ -239,7 +239,7 @@ fn a_newer_volume_is_saved_before_a_controller_gets_it() {
 
 #[test]
 fn only_a_volume_of_this_site_is_marked_as_passed_over() {
-    let marked = |changes: &[Change], source| passed_over(&changed(changes), &source).is_some();
+    let marked = |changes: &[Change], source| !passed_over(&changed(changes), &source).is_empty();
     assert!(marked(&[], Source::Snapshot) && marked(&[RECORDED], Source::Store(None)));
     assert!(!marked(&[], Source::Original) && !marked(&[], Source::Store(Some("pv".into()))));
     assert!(!marked(&[|it| own(it).site_id = Some("another".into())], Source::Snapshot));
@@ -323,5 +323,32 @@ fn finds_the_source_of_a_volume() {
         let mut facts = changed(&[|it| it.wanted.seed = Some("seed".into())]);
         facts.live = Some(LiveClaim { is_ours, ..LiveClaim::of(&live, None, "") });
         assert_eq!(present(&facts), expected, "{live}");
+    }
+}
+
+#[test]
+fn the_last_volume_wins_only_if_it_continues_the_data() {
+    const LATER: Change = |it| {
+        it.cluster.others.push(Volume {
+            class: "c".into(),
+            is_restored: true,
+            ..released("later", 4)
+        })
+    };
+    assert_eq!(choose(&changed(&[LATER])).unwrap().source, Source::Later("later".into()));
+    let doubts: [Change; 4] = [
+        |it| it.cluster.others[0].is_restored = false,
+        |it| it.cluster.others[0].is_replaced = true,
+        |it| it.cluster.others[0].class = "other".into(),
+        |it| it.options.wants_latest = false,
+    ];
+    for doubt in doubts {
+        let facts = changed(&[LATER, doubt]);
+        let chosen = choose(&facts).unwrap();
+        assert_eq!(
+            (&chosen.source, passed_over(&facts, &chosen.source).len()),
+            (&Source::Snapshot, 2)
+        );
+        assert!(chosen.result.message.contains("bin restore site --volume later"), "{chosen:?}");
     }
 }

@@ -58,16 +58,18 @@ impl Facts {
         }
     }
 
-    /// Returns the newest volume that the PVC has had after both the backup and its volume, if that still exists.
-    pub fn successor(&self) -> Option<&Volume> {
+    /// Returns the existing volumes that the PVC has had after both the backup and its volume.
+    pub fn successors(&self) -> impl Iterator<Item = &Volume> {
         let since = self.backup.time.max(self.volume.as_ref().and_then(|own| own.released));
-        let is_later = |it: &&Volume| {
-            it.claim_uid.is_some()
-                && it.is_retained
-                && it.released.is_some_and(|released| Some(released) >= since)
-                && it.site_id.as_ref().is_none_or(|id| *id == self.site_id)
+        let is_later = move |it: &&Volume| {
+            it.may_be_kept_for(&self.site_id) && it.released.is_some() && it.released >= since
         };
-        self.cluster.others.iter().filter(is_later).max_by_key(|it| it.released)
+        self.cluster.others.iter().filter(is_later)
+    }
+
+    /// Returns the last of those volumes.
+    pub fn successor(&self) -> Option<&Volume> {
+        self.successors().max_by_key(|it| (it.released, !it.is_replaced))
     }
 }
 
@@ -316,6 +318,8 @@ pub enum Source {
     Original,
     /// That volume, through a new PersistentVolume.
     Reattach,
+    /// This volume, which a rollback or restore has given to the PVC after the backup.
+    Later(String),
     /// The snapshot in the catalogue.
     Snapshot,
     /// The copy in the store, written to a new volume or to this empty one.

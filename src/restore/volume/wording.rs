@@ -8,6 +8,8 @@ use crate::data::report::{LOST_FILES, LostFiles};
 use crate::kinds::format::{counted, size};
 use crate::kinds::{ClaimResult, ClaimSource, Command, Consistency, Reason, names};
 
+const MAX_NAMED: usize = 3;
+
 /// Joins sentences. The first stays in lower case, because it follows the name of the PVC.
 fn sentences(all: impl IntoIterator<Item = String>) -> String {
     let mut text = String::new();
@@ -43,6 +45,7 @@ fn name(facts: &Facts, it: &Candidate) -> (String, &'static str) {
     match &it.source {
         Source::Snapshot | Source::ArchivedSnapshot => (format!("its snapshot{from}"), "snapshot"),
         Source::Store(_) => (format!("its copy{from} in the backup store"), "store"),
+        Source::Later(name) => (format!("its last volume {name}"), "volume"),
         Source::Reserved(name) => (format!("the reserved volume {name}"), "volume"),
         _ => {
             (format!("its volume {}", facts.wanted.volume.as_deref().unwrap_or_default()), "volume")
@@ -125,6 +128,13 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
                 format!("the PVC gets its volume {}{newer}", own.as_deref().unwrap_or_default());
             (ClaimSource::Volume, own, gets)
         }
+        Source::Later(name) => (
+            ClaimSource::Volume,
+            Some(name.clone()),
+            format!(
+                "the PVC gets the volume {name}, which it had last and which is newer than the backup"
+            ),
+        ),
         Source::Reattach => {
             let what =
                 facts.recorded.as_ref().map(|it| storage_of(&it.manifest)).unwrap_or_default();
@@ -186,9 +196,7 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
             true => why_not(it).or(it.doubt.clone()),
             false => it.doubt.clone(),
         });
-    let later = facts
-        .successor()
-        .filter(|it| source != ClaimSource::Existing && Some(&it.name) != volume.as_ref());
+    let later = (source != ClaimSource::Existing).then(|| later_volumes(facts, volume.as_ref()));
     let remarks = [
         (is_stored && copy.is_some_and(|it| it.consistency == Some(Consistency::Live)))
             .then(|| "the copy was read while the volume was in use, so check its data".to_owned()),
@@ -200,9 +208,7 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
             matches!(source, ClaimSource::Store | ClaimSource::Snapshot)
                 && wanted.operation != Operation::NewClaim
         }),
-        later.map(|it| {
-            format!("the retained volume {} has what the PVC held after the backup", it.name)
-        }),
+        later,
         data.safety.zip(wanted.controller.as_ref()).map(|(safety, controller)| {
             let what = if safety == Safety::Snapshot { "snapshot" } else { "copy" };
             format!("a safety {what} is taken before the controller of {controller} gets it")
@@ -219,6 +225,20 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         lost_files: 0,
         message: sentences(passed.chain([gets]).chain(remarks.into_iter().flatten())),
     }
+}
+
+/// Names each retained volume that may be newer than the backup and is not `used`, with the command that binds it.
+fn later_volumes(facts: &Facts, used: Option<&String>) -> String {
+    let own = facts.volume.iter().filter(|it| {
+        it.released.is_some() && it.may_be_kept_for(&facts.site_id) && facts.wanted.was_bound
+    });
+    let all = own
+        .chain(facts.successors())
+        .filter(|it| Some(&it.name) != used && it.claim.as_ref() == Some(&facts.wanted.target));
+    sentences(all.take(MAX_NAMED).map(|it| {
+        let bind = Command::FromBin { id: &facts.site_id, volumes: vec![it.name.clone()] };
+        format!("the retained volume {} has what the PVC held after the backup; to bind it, run `{bind}`", it.name)
+    }))
 }
 
 /// Adds the files that a mover has left out.
@@ -271,7 +291,12 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
             wanted.target
         )
     });
-    let reasons = all.iter().filter_map(why_not).chain([lacks]).chain(other).chain(advice);
+    let reasons = all
+        .iter()
+        .filter_map(why_not)
+        .chain([lacks, later_volumes(facts, None)])
+        .chain(other)
+        .chain(advice);
     Stop::Failed(blocked.unwrap_or(Reason::DiskMissing), sentences(reasons))
 }
 

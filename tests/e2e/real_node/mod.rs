@@ -2,6 +2,7 @@
 //! the directories of the CSI driver.
 
 mod bad_input;
+mod bin;
 mod clusters;
 mod crashes;
 mod data;

@@ -1,5 +1,6 @@
 //! The storage behind PVCs: PersistentVolumes and their CSI snapshots.
 
+pub mod claim_record;
 pub mod class;
 pub mod data;
 pub mod index;

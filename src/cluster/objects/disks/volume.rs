@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::claim_record::ClaimRecord;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::holder::Holder;
 use crate::kinds::{Time, names};
@@ -21,11 +22,13 @@ pub struct Volume {
     pub released: Option<Time>,
     pub is_retained: bool,
     pub is_deleting: bool,
-    /// The ID of the Site that it is retained for.
+    /// The ID of the Site that it is retained for, or that its PVC belonged to.
     pub site_id: Option<String>,
     pub holders: Vec<Holder>,
     /// Whether a rollback or restore has given its PVC another volume.
     pub is_replaced: bool,
+    /// Whether a rollback or restore has given it to its last PVC.
+    pub is_restored: bool,
     pub class: String,
     pub capacity: Option<String>,
     pub is_block: bool,
@@ -57,6 +60,7 @@ impl Volume {
         let (reference, record) = (&spec["claimRef"], OriginalState::of(live).unwrap_or_default());
         let claim = text(&reference["namespace"]).zip(text(&reference["name"]));
         let is_released = live["status"]["phase"] == "Released";
+        let last_claim = ClaimRecord::of(live);
         Self {
             name: text(&metadata["name"]).unwrap_or_default(),
             uid: text(&metadata["uid"]).unwrap_or_default(),
@@ -66,7 +70,8 @@ impl Volume {
             released: time(&live["status"]["lastPhaseTransitionTime"]).filter(|_| is_released),
             is_retained: spec["persistentVolumeReclaimPolicy"] == RETAIN,
             is_deleting: !metadata["deletionTimestamp"].is_null(),
-            site_id: record.site_id,
+            is_restored: last_claim.as_ref().is_some_and(|it| it.is_restored),
+            site_id: record.site_id.or(last_claim.map(|it| it.site_id)),
             is_replaced: record.holders.iter().any(|it| matches!(it, Holder::Rollback(_)))
                 || reference["uid"].is_string()
                     && metadata["annotations"][names::ANNOTATION_REPLACED_FOR] == reference["uid"],
@@ -101,6 +106,14 @@ impl Volume {
             "the volume {name} may have only a part of a restored copy; if its root has no file .reprieve-restore-*, run \
              `kubectl annotate pv {name} {annotation}-`"
         ))
+    }
+
+    /// Whether it outlives a PVC that it has had, and is not known to be another Site's.
+    pub fn may_be_kept_for(&self, site_id: &str) -> bool {
+        self.claim_uid.is_some()
+            && self.is_retained
+            && !self.is_temporary
+            && self.site_id.as_ref().is_none_or(|id| id == site_id)
     }
 
     /// Whether a user has reserved it for a PVC that has not taken it yet.

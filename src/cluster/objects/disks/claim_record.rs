@@ -1,0 +1,116 @@
+//! Records a PVC on its volume, so that it can be created again without a backup. Pure.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::cluster::objects::canonical::canonical_form;
+use crate::kinds::{ClaimResult, ClaimSource, names};
+
+/// Labels or annotations above this size are left out. Otherwise a tenant could make the volume's patch fail.
+const MAX_BYTES: usize = 16 * 1024;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClaimRecord {
+    pub site_id: String,
+    /// Whether a Restore gave the PVC its data, so that the volume continues an earlier one.
+    pub is_restored: bool,
+    uid: Value,
+    labels: Value,
+    annotations: Value,
+    access_modes: Value,
+    resources: Value,
+}
+
+impl ClaimRecord {
+    pub fn new(claim: &Value, site_id: &str) -> Self {
+        let mut form = canonical_form(claim.clone());
+        if let Some(replaced) =
+            claim["metadata"]["annotations"].get(names::ANNOTATION_REPLACES_VOLUME)
+        {
+            form["metadata"]["annotations"][names::ANNOTATION_REPLACES_VOLUME] = replaced.clone();
+        }
+        let bounded = |field: &str| {
+            json!(form["metadata"].get(field).filter(|it| it.to_string().len() <= MAX_BYTES))
+        };
+        Self {
+            site_id: site_id.to_owned(),
+            is_restored: ClaimResult::recorded_on(claim)
+                .is_some_and(|(_, it)| it.source != ClaimSource::Empty),
+            uid: claim["metadata"]["uid"].clone(),
+            labels: bounded("labels"),
+            annotations: bounded("annotations"),
+            access_modes: claim["spec"]["accessModes"].clone(),
+            resources: claim["spec"]["resources"].clone(),
+        }
+    }
+
+    /// Returns the record of the PVC that the volume has or had last.
+    pub fn of(volume: &Value) -> Option<Self> {
+        let record: Self = serde_json::from_str(
+            volume["metadata"]["annotations"][names::ANNOTATION_CLAIM].as_str()?,
+        )
+        .ok()?;
+        (record.uid == volume["spec"]["claimRef"]["uid"]).then_some(record)
+    }
+
+    /// Returns the merge patch that writes the record, unless the volume has it.
+    pub fn patch(&self, volume: &Value) -> Option<Value> {
+        let annotations = json!({ (names::ANNOTATION_CLAIM): json!(self).to_string() });
+        (Self::of(volume).as_ref() != Some(self))
+            .then(|| json!({ "metadata": { "annotations": annotations } }))
+    }
+}
+
+/// Returns the PVC that a volume had, without its `volumeName`. It has no owners, because they may be gone.
+pub fn former_claim(volume: &Value) -> Value {
+    let (record, spec) = (ClaimRecord::of(volume).unwrap_or_default(), &volume["spec"]);
+    let or = |recorded: Value, derived: Value| if recorded.is_null() { derived } else { recorded };
+    json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {
+            "namespace": spec["claimRef"]["namespace"], "name": spec["claimRef"]["name"],
+            "labels": record.labels, "annotations": record.annotations,
+        },
+        "spec": {
+            "accessModes": or(record.access_modes, spec["accessModes"].clone()),
+            "resources": or(record.resources, json!({ "requests": spec["capacity"] })),
+            "storageClassName": spec["storageClassName"].as_str().unwrap_or_default(),
+            "volumeMode": spec["volumeMode"],
+            "volumeAttributesClassName": spec["volumeAttributesClassName"],
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::objects::hold_record::merge;
+
+    #[test]
+    fn a_record_applies_to_one_pvc_and_omits_oversized_metadata() {
+        let claim = json!({
+            "metadata": {"uid": "c", "labels": {"app": "db"}, "annotations": {"big": "x".repeat(MAX_BYTES)}},
+            "spec": {"resources": {"requests": {"storage": "1Mi"}}},
+        });
+        let mut volume =
+            json!({"spec": {"capacity": {"storage": "1Gi"}, "claimRef": {"uid": "c"}}});
+        let record = ClaimRecord::new(&claim, "s");
+        let patch = record.patch(&volume).unwrap();
+        merge(&mut volume, patch);
+        assert_eq!(record.patch(&volume), None);
+        let summary = |it: Value| {
+            json!([
+                it["metadata"]["labels"],
+                it["metadata"]["annotations"],
+                it["spec"]["resources"]["requests"]
+            ])
+        };
+        assert_eq!(
+            summary(former_claim(&volume)),
+            json!([{"app": "db"}, null, {"storage": "1Mi"}])
+        );
+        volume["spec"]["claimRef"]["uid"] = json!("another");
+        assert_eq!(summary(former_claim(&volume)), json!([null, null, {"storage": "1Gi"}]));
+    }
+}

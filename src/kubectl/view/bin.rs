@@ -1,0 +1,116 @@
+//! Describes the volumes that have outlived their PVCs, and selects those that a user means.
+
+use anyhow::{Result, bail};
+use serde_json::Value;
+
+use super::reader::Reader;
+use crate::cli::text::printable;
+use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::hold_record::OriginalState;
+use crate::cluster::objects::holder::Holder;
+use crate::kinds::{Time, names};
+
+#[derive(Clone, Debug, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Kept {
+    pub site: String,
+    pub site_id: Option<String>,
+    pub claim: String,
+    pub volume: String,
+    pub capacity: String,
+    pub deleted_time: Option<Time>,
+    pub replaced: bool,
+    pub reason: &'static str,
+    /// The earliest time of its release, if that is known.
+    pub release_time: Option<Time>,
+    /// What keeps it for now.
+    pub blocker: Option<String>,
+}
+
+impl Kept {
+    /// Returns `None` for a volume that has a PVC, or names none.
+    pub fn of(live: &Value) -> Option<Self> {
+        let (volume, metadata) = (Volume::of(live), &live["metadata"]);
+        let annotation = |name: &str| metadata["annotations"][name].as_str();
+        let pinned = annotation(names::ANNOTATION_KEEP_DISK)
+            .map(|_| format!("it has the annotation {}", names::ANNOTATION_KEEP_DISK));
+        Some(Self {
+            site: metadata["labels"][names::LABEL_KEPT].as_str().unwrap_or_default().to_owned(),
+            reason: reason(&volume),
+            release_time: OriginalState::of(live).and_then(|it| it.release_time),
+            blocker: pinned.or(annotation(names::ANNOTATION_KEPT_BECAUSE).map(str::to_owned)),
+            claim: volume
+                .claim
+                .filter(|_| live["status"]["phase"] != "Bound" && !volume.is_temporary)?,
+            site_id: volume.site_id,
+            volume: volume.name,
+            capacity: volume.capacity.unwrap_or_default(),
+            deleted_time: volume.released,
+            replaced: volume.is_replaced,
+        })
+    }
+
+    /// The oldest records have no ID.
+    pub fn is_of(&self, name: &str, id: &str) -> bool {
+        self.site_id.as_ref().map_or(self.site == name, |own| own == id)
+    }
+}
+
+fn reason(volume: &Volume) -> &'static str {
+    match volume.holders.iter().min() {
+        _ if volume.is_replaced => "replaced",
+        Some(Holder::Request(_)) => "DeletionRequest",
+        Some(Holder::Binding(_)) => "unfinished restore",
+        _ => "PVC deleted",
+    }
+}
+
+pub fn table(all: &[Kept], reader: &Reader) -> String {
+    let row = |it: &Kept| {
+        let until = match (&it.blocker, it.release_time) {
+            (Some(why), _) => format!("while {}", printable(why)),
+            (None, Some(time)) => format!("until {}", reader.time(time)),
+            (None, None) => "until a week after its backups expire".to_owned(),
+        };
+        let since = it.deleted_time.map(|it| reader.time(it)).unwrap_or_default();
+        vec![
+            it.volume.clone(),
+            it.site.clone(),
+            it.claim.clone(),
+            it.capacity.clone(),
+            since,
+            it.reason.to_owned(),
+            until,
+        ]
+    };
+    reader.table(
+        &["VOLUME", "SITE", "PVC", "SIZE", "SINCE", "WHY", "KEPT"],
+        all.iter().map(row).collect(),
+    )
+}
+
+/// Returns the one volume of a PVC. One that was not replaced comes first.
+pub fn only<'a>(all: &'a [Kept], claim: &str, reader: &Reader) -> Result<&'a Kept> {
+    let mut found: Vec<&Kept> = all.iter().filter(|it| is_named(it, claim)).collect();
+    if found.iter().any(|it| !it.replaced) {
+        found.retain(|it| !it.replaced);
+    }
+    match found[..] {
+        [one] => Ok(one),
+        [] => bail!(
+            "PVC {} has no volume in the recycle bin. To list them, run `kubectl reprieve bin ls`",
+            printable(claim)
+        ),
+        _ => {
+            let table = table(&Vec::from_iter(found.into_iter().cloned()), reader);
+            bail!(
+                "PVC {claim} has several volumes in the recycle bin, and a later one may be empty. Choose one with --volume:\n{table}"
+            )
+        }
+    }
+}
+
+/// `claim` is `NAME` or `NAMESPACE/NAME`.
+pub fn is_named(kept: &Kept, claim: &str) -> bool {
+    kept.claim == claim || kept.claim.split_once('/').is_some_and(|(_, name)| name == claim)
+}
