@@ -1197,6 +1197,11 @@ spec:
                               format: date-time
                               nullable: true
                               type: string
+                            unconfirmed:
+                              description: >-
+                                True if the volume was attached again and nothing has mounted it, so its disk
+                                may not exist.
+                              type: boolean
                             volume:
                               description: The existing PersistentVolume that has the data or is filled with it.
                               nullable: true
@@ -1460,6 +1465,11 @@ spec:
                       format: date-time
                       nullable: true
                       type: string
+                    unconfirmed:
+                      description: >-
+                        True if the volume was attached again and nothing has mounted it, so its disk
+                        may not exist.
+                      type: boolean
                     volume:
                       description: The existing PersistentVolume that has the data or is filled with it.
                       nullable: true

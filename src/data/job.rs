@@ -54,6 +54,14 @@ pub enum Direction {
     Check,
     /// Empties a half-filled volume, without the repository.
     Clear,
+    /// Mounts a volume and lists its root, without the repository.
+    Mount,
+}
+
+impl Direction {
+    pub(super) fn uses_repository(self) -> bool {
+        !matches!(self, Self::Clear | Self::Mount)
+    }
 }
 
 /// One volume or dump on its way to or from the store.
@@ -106,7 +114,7 @@ impl Transfer {
     ) -> Value {
         let name = self.name();
         let capabilities: &[&str] = match self.direction {
-            Direction::Backup => &["DAC_OVERRIDE"],
+            Direction::Backup | Direction::Mount => &["DAC_OVERRIDE"],
             Direction::Restore => &["DAC_OVERRIDE", "CHOWN", "FOWNER", "FSETID", "MKNOD"],
             Direction::Check => &[],
             Direction::Clear => &["DAC_OVERRIDE", "FOWNER"],
@@ -114,7 +122,7 @@ impl Transfer {
         let mut mounts = vec![json!({ "name": "tmp", "mountPath": "/tmp" })];
         let mut volumes = vec![json!({ "name": "tmp", "emptyDir": {} })];
         if self.direction != Direction::Check {
-            let read_only = self.direction == Direction::Backup;
+            let read_only = matches!(self.direction, Direction::Backup | Direction::Mount);
             mounts.push(
                 json!({ "name": VOLUME, "mountPath": format!("/{VOLUME}"), "readOnly": read_only }),
             );
@@ -135,7 +143,7 @@ impl Transfer {
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
             "args": (["move".to_owned()].iter().chain(args).collect::<Vec<_>>()),
-            "envFrom": [{ "secretRef": { "name": name, "optional": self.direction == Direction::Clear } }],
+            "envFrom": [{ "secretRef": { "name": name, "optional": !self.direction.uses_repository() } }],
             "env": [{ "name": "RESTIC_CACHE_DIR", "value": "/tmp/cache" }],
             "resources": settings.resources,
             "volumeMounts": mounts,

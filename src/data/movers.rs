@@ -298,7 +298,7 @@ impl Movers {
         shared: bool,
     ) -> Result<Result<(), Failure>> {
         let provided = match transfer.needs_admission(shared) {
-            _ if transfer.direction == Direction::Clear => Ok(()),
+            _ if !transfer.direction.uses_repository() => Ok(()),
             // The Secret follows in `admit`. A missing key must fail before a volume is provisioned.
             true => self.credentials(&transfer.repository, Access::Read, 0).await?.map(drop),
             false => self.provide_secret(transfer).await?,

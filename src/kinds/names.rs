@@ -66,6 +66,8 @@ pub(crate) const ANNOTATION_HALF_FILLED: &str = "reprieve.dev/half-filled";
 pub(crate) const ANNOTATION_CLAIM: &str = "reprieve.dev/claim";
 /// On a retained PersistentVolume: why the last sweep did not release it.
 pub(crate) const ANNOTATION_KEPT_BECAUSE: &str = "reprieve.dev/kept-because";
+/// On a PersistentVolume that a restore has created: why it has failed its mount test.
+pub(crate) const ANNOTATION_UNMOUNTABLE: &str = "reprieve.dev/mount-test-failed";
 /// On a Backup: the UID of the Restore that has asked for it.
 pub(crate) const ANNOTATION_REPAIR: &str = "reprieve.dev/repair";
 /// On a StorageClass: `true` declares that its PVCs can get the same share or directory.

@@ -925,4 +925,6 @@ reasons! {
     RunsAgain: Some("To skip it, list it in the Restore's `spec.exclude`."),
     /// The data of a PVC was restored into a new PVC.
     VolumeRestored: None,
+    /// A volume was attached again, but nothing has mounted it, so its disk may not exist.
+    VolumeUnconfirmed: Some("Mount the PVC in a Pod. If that fails, run `kubectl reprieve rollback` for the PVC."),
 }

@@ -27,7 +27,6 @@ pub struct Model<S> {
     pub seen: Seen,
     pub is_in_service: bool,
     is_purged: bool,
-    has_lost_cluster: bool,
     backups: Vec<Backup>,
     /// The disks that Reprieve has taken the PVC away from.
     replaced: BTreeSet<String>,
@@ -53,7 +52,6 @@ impl<S: System> Model<S> {
             seen,
             is_in_service: true,
             is_purged: false,
-            has_lost_cluster: false,
             backups: vec![],
             replaced: BTreeSet::new(),
             is_claim_recovered: false,
@@ -70,19 +68,6 @@ impl<S: System> Model<S> {
 
     pub fn backup_times(&self) -> Vec<Time> {
         self.backups.iter().map(|it| it.time).collect()
-    }
-
-    /// Whether a restore might create a PersistentVolume for a disk that is gone. It cannot see that, and waits.
-    pub fn may_attach_lost_disk(&self, request: Request) -> bool {
-        let backups = self.candidates(request.at);
-        let mut disks = backups.iter().filter_map(|it| it.claim.as_ref()?.disk.as_ref());
-        let may_attach = match request.from {
-            DataSource::Best => self.has_lost_cluster && !self.setup.is_static,
-            from => {
-                from == DataSource::Volume && (self.seen.disks.is_empty() || !self.setup.is_static)
-            }
-        };
-        may_attach && !request.is_rollback && disks.any(|it| !self.seen.disks.contains_key(it))
     }
 
     #[track_caller]
@@ -111,7 +96,6 @@ impl<S: System> Model<S> {
             }
             Event::LoseCluster { with_storage } => {
                 self.history.clear();
-                self.has_lost_cluster = true;
                 self.backups.iter_mut().for_each(|it| it.has_snapshot &= !with_storage);
             }
             Event::CreateClaim => self.is_claim_recovered = false,
@@ -267,6 +251,10 @@ impl<S: System> Model<S> {
         let summary = |it: &Outcome| it.clone().ok().map(|it| it.map(|it| (it.source, it.time)));
         let backups = self.candidates(request.at);
         let is_hidden = match summary(predicted).flatten() {
+            Some((ClaimSource::Reattached, _)) => {
+                let mut disks = backups.iter().filter_map(|it| it.claim.as_ref()?.disk.as_ref());
+                disks.any(|it| self.seen.disks.get(it).is_none_or(BTreeSet::is_empty))
+            }
             Some((ClaimSource::Snapshot, _)) => backups.iter().any(|it| !it.has_snapshot),
             Some((ClaimSource::Store, _)) => {
                 self.setup.is_static || backups.iter().any(|it| !it.has_intact_copy)

@@ -2,7 +2,7 @@
 //! source of the data.
 
 use reprieve::cluster::objects::disks::class::Class;
-use reprieve::cluster::objects::disks::volume::Volume;
+use reprieve::cluster::objects::disks::volume::{Volume, lasting_policy};
 use reprieve::cluster::objects::hold_record::merge;
 use reprieve::cluster::objects::holder::Holder;
 use reprieve::hold::gate::Action;
@@ -54,6 +54,7 @@ impl Cluster {
         facts.recorded = recorded.filter(|_| facts.volume.is_none() && !request.is_rollback).map(|live| {
             let (name, mut spec) = (text(&live["metadata"]["name"]), live["spec"].clone());
             spec["claimRef"]["uid"].take();
+            spec["persistentVolumeReclaimPolicy"] = lasting_policy(&live);
             let provisioner = "pv.kubernetes.io/provisioned-by";
             let annotations = json!({provisioner: live["metadata"]["annotations"][provisioner]});
             Recorded {
@@ -85,7 +86,7 @@ impl Cluster {
                 }
                 Source::Later(name) => Ok(Binding::Released(name.clone())),
                 Source::Reserved(name) => Ok(Binding::Volume(name.clone())),
-                Source::Reattach => Ok(self.reattach(&facts)),
+                Source::Reattach => self.reattach(&facts),
                 Source::Snapshot => {
                     let name = self.new_id("reprieve-snapshot");
                     self.staged.insert(name.clone(), handle);
@@ -98,6 +99,9 @@ impl Cluster {
                     self.mark_replaced(passed_over(&facts, &chosen.source));
                     return Ok(Provided { binding, result: chosen.result });
                 }
+                Err(why) if chosen.source == Source::Reattach => {
+                    facts.failed.push((chosen.source, Unusable::Absent(why)))
+                }
                 Err(why) => {
                     facts.failed.push((chosen.source, Unusable::Blocked(Reason::DiskMissing, why)))
                 }
@@ -107,7 +111,8 @@ impl Cluster {
 
     fn mark_replaced(&mut self, all: Vec<Volume>) {
         for old in all {
-            if let Some(live) = self.volumes.get_mut(&old.name) {
+            if let Some(live) = self.volumes.get_mut(&old.name).filter(|_| old.claim_uid.is_some())
+            {
                 live["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =
                     json!(old.claim_uid);
             }
@@ -115,13 +120,29 @@ impl Cluster {
         }
     }
 
-    fn reattach(&mut self, facts: &Facts) -> Binding {
+    fn reattach(&mut self, facts: &Facts) -> Result<Binding, String> {
         let mut manifest = facts.recorded.clone().expect("a record").manifest;
-        assert!(self.disks.contains_key(&Self::disk_of(&manifest)), "attached a disk that is gone");
+        let expects_files = facts.backup.copy.as_ref().is_some_and(|it| it.content.files > 0);
+        let fails = self
+            .disks
+            .get(&Self::disk_of(&manifest))
+            .is_none_or(|it| it.is_empty() && expects_files);
+        if fails {
+            let annotations = json!({"reprieve.dev/mount-test-failed": "gone", names::ANNOTATION_REPLACED_FOR: "restore"});
+            let status = json!({"phase": "Released", "lastPhaseTransitionTime": self.now});
+            merge(
+                &mut manifest,
+                json!({"metadata": {"annotations": annotations}, "spec": {"claimRef": {"uid": "restore"}}, "status": status}),
+            );
+        }
         manifest["metadata"]["annotations"][names::ANNOTATION_RECREATED_FROM] = json!("backup");
         manifest["spec"]["persistentVolumeReclaimPolicy"] = json!("Retain");
         self.create_volume(manifest.clone());
-        Binding::Volume(text(&manifest["metadata"]["name"]))
+        if fails {
+            Err("the mount test has failed".to_owned())
+        } else {
+            Ok(Binding::Volume(text(&manifest["metadata"]["name"])))
+        }
     }
 
     fn fill(&mut self, facts: &Facts, target: Option<&String>) -> Result<Binding, String> {

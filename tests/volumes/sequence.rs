@@ -68,11 +68,7 @@ fn possible<S: System>(model: &Model<S>, step: u32, random: &mut Rng) -> Vec<(u3
     let from = sources.get(random.usize(..7)).copied().unwrap_or(DataSource::Best);
     let at = random.choice(&times).copied().filter(|_| random.u8(..5) < 2);
     if !times.is_empty() && (serves || !has_claim) {
-        let mut request = Request { is_rollback: has_claim, from, at };
-        if model.may_attach_lost_disk(request) {
-            // The guide says to name the source if the disks are lost.
-            request.from = if random.bool() { DataSource::Store } else { DataSource::Snapshot };
-        }
+        let request = Request { is_rollback: has_claim, from, at };
         all.push((
             if has_claim {
                 5

@@ -5573,6 +5573,11 @@ spec:
                               format: date-time
                               nullable: true
                               type: string
+                            unconfirmed:
+                              description: >-
+                                True if the volume was attached again and nothing has mounted it, so its disk
+                                may not exist.
+                              type: boolean
                             volume:
                               description: The existing PersistentVolume that has the data or is filled with it.
                               nullable: true
@@ -5836,6 +5841,11 @@ spec:
                       format: date-time
                       nullable: true
                       type: string
+                    unconfirmed:
+                      description: >-
+                        True if the volume was attached again and nothing has mounted it, so its disk
+                        may not exist.
+                      type: boolean
                     volume:
                       description: The existing PersistentVolume that has the data or is filled with it.
                       nullable: true

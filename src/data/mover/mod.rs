@@ -53,6 +53,12 @@ enum Task {
     Restore(fill::Args),
     /// Remove the files of an unfinished restore that had this token, and no others.
     Clear { token: String },
+    /// Check that the volume can be read.
+    Mount {
+        /// Fail if it is empty.
+        #[arg(long)]
+        expect_files: bool,
+    },
     /// Read all data in the repository.
     Check,
     /// Find the dump with this tag, and read all of it back.
@@ -91,6 +97,7 @@ pub fn main(args: &Args) -> ExitCode {
         Task::Backup(args) => back_up(&restic, mount, args),
         Task::Restore(args) => fill::run(&restic, mount, args),
         Task::Clear { token } => fill::clear(mount, token),
+        Task::Mount { expect_files } => check_mount(mount, *expect_files),
         Task::Check => check_all(&restic),
         Task::CheckDump { tag, name } => check_dump(&restic, tag, name),
         Task::FetchDump { id, name, directory } => fetch_dump(&restic, id, name, directory),
@@ -175,6 +182,15 @@ fn check(restic: &Restic, id: &str, part: Option<(u32, u32)>) -> Result<(), Fail
     let subset = |(part, parts)| format!("--read-data-subset={part}/{parts}");
     let read = part.map_or("--read-data".to_owned(), subset);
     restic.run(&["check", "--no-lock", &read, id]).map(drop)
+}
+
+/// Some drivers create a directory that is missing, so an empty volume can be a lost one.
+fn check_mount(mount: Mount<'_>, expects_files: bool) -> Result<Report, Failure> {
+    let mut entries = fs::read_dir(mount.root).map_err(|error| unreadable(&error))?.flatten();
+    if expects_files && entries.all(|entry| mount.starts_with(&entry.path())) {
+        return Err(permanent("it is empty, although the backup has files"));
+    }
+    Ok(Report::Done)
 }
 
 /// Reads the whole repository.

@@ -49,6 +49,9 @@ pub struct ClaimResult {
     /// True if the volume may have been written after the backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub newer: bool,
+    /// True if the volume was attached again and nothing has mounted it, so its disk may not exist.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
     /// The existing PersistentVolume that has the data or is filled with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,

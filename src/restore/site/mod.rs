@@ -7,6 +7,7 @@ pub mod create;
 pub mod drill;
 pub mod hooks;
 pub mod leftovers;
+pub mod mounts;
 pub mod namespaces;
 pub mod newer_apps;
 pub mod operators;
@@ -95,6 +96,7 @@ impl RestoreContext {
         if !matches!(attempt, Err(Interrupted::Waiting(..))) {
             attempt = self.conclude(job, &plan, progress, attempt).await;
             plan.notices.extend(results::mixed_notices(job, &plan, &progress.volumes));
+            plan.notices.extend(mounts::unconfirmed_notices(&plan, &progress.volumes));
         }
         (attempt, plan.notices)
     }
@@ -204,8 +206,11 @@ impl RestoreContext {
                     self.stages.set(&job.name, SiteStage::WaitingForReady);
                     let mut why = vec![why];
                     why.extend(writer.unbound_claim(plan).await);
-                    if outcome.at.is_none_or(|at| at.elapsed() > MOUNT_DELAY) {
-                        why.extend(writer.unusable_claim(plan).await);
+                    if outcome.at.is_none_or(|at| at.elapsed() > MOUNT_DELAY)
+                        && let Some(warning) = writer.unusable_claim(plan).await
+                    {
+                        self.check_disks(job, plan).await?;
+                        why.push(warning);
                     }
                     let why = why.join("; ");
                     return Err(Interrupted::Waiting(Reason::WaitingForReady, why));

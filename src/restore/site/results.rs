@@ -3,6 +3,7 @@
 use super::attempt::{Attempt, AttemptProgress, Interrupted};
 use super::context::RestoreContext;
 use super::volumes::{claim_key, terminating};
+use crate::cluster::objects::disks::users::is_mounted;
 use crate::cluster::objects::key::ObjectKey;
 use crate::hold::volumes::release_bound;
 use crate::kinds::format::{counted, size};
@@ -107,7 +108,9 @@ impl RestoreContext {
                     if result.source != ClaimSource::Empty {
                         release_bound(&self.cluster, live, &self.uid, &job.site.id).await?;
                     }
-                    results.push(result.clone());
+                    let unconfirmed =
+                        result.unconfirmed && !is_mounted(&self.cluster.client, &name).await?;
+                    results.push(ClaimResult { unconfirmed, ..result.clone() });
                 } else {
                     let is_compared = !self.options.wants_latest
                         && plan.claims.content(&name) == ClaimContent::Data;

@@ -85,7 +85,7 @@ impl Provider<'_> {
 
     /// Marks the volumes for later restores in this cluster.
     pub async fn mark_replaced(&self, all: &[Volume]) -> Result<(), crate::cluster::Error> {
-        for volume in all {
+        for volume in all.iter().filter(|it| it.claim_uid.is_some()) {
             if let Some(live) = volumes::volume(self.ctx, &volume.name).await? {
                 let annotations = json!({ (names::ANNOTATION_REPLACED_FOR): volume.claim_uid });
                 let patch = json!({ "metadata": { "annotations": annotations } });
@@ -151,7 +151,10 @@ impl Provider<'_> {
             Source::Original => Ok(existing(own)),
             Source::Later(name) => Ok(Binding::Released(name)),
             Source::Reserved(name) => Ok(Binding::Volume(name)),
-            Source::Reattach => self.reattach(facts).await?.map(|()| Binding::Volume(own)),
+            Source::Reattach => self.reattach(facts).await?.map(|is_mounted| {
+                result.unconfirmed = !is_mounted;
+                Binding::Volume(own)
+            }),
             Source::ArchivedSnapshot => {
                 let found = facts.wanted.archived_snapshot.clone().and_then(Result::ok);
                 Ok(Binding::Snapshot(found.unwrap_or_default().0, None))

@@ -102,7 +102,8 @@ pub fn predict(facts: &Facts) -> Result<Chosen, (Reason, String)> {
     }
     let mut chosen = choose(&facts)
         .map_err(|(Stop::Wait(reason, why) | Stop::Failed(reason, why))| (reason, why))?;
-    if matches!(chosen.source, Source::Snapshot | Source::Store(_)) {
+    let is_tested = chosen.source == Source::Reattach && !chosen.result.unconfirmed;
+    if is_tested || matches!(chosen.source, Source::Snapshot | Source::Store(_)) {
         let all = sources(&facts);
         let is_other_copy = |it: &&Candidate| {
             matches!(it.source, Source::Snapshot | Source::Store(_))
@@ -340,6 +341,9 @@ fn original(facts: &Facts) -> Option<Candidate> {
     let Some(volume) = &facts.volume else {
         return unusable(format!("its volume {name} no longer exists"));
     };
+    if let Some(why) = wording::unmountable(facts, volume) {
+        return unusable(why);
+    }
     let current = facts.live.as_ref().filter(|live| Some(&live.uid) == volume.claim_uid.as_ref());
     if current.is_some_and(|live| !live.is_deleting) {
         return unusable(format!("it already has the volume {name}"));
@@ -583,7 +587,8 @@ fn stored(facts: &Facts) -> Vec<Candidate> {
     let own = match facts.wanted.operation {
         _ if new.is_ok() || matches!(cluster.supply, Supply::Taken(_)) => None,
         Operation::Restore => facts.volume.as_ref().filter(|it| {
-            it.is_retained
+            it.unmountable.is_none()
+                && it.is_retained
                 && !it.is_deleting
                 && foreign(it, &facts.wanted.target, &facts.site_id, facts.wanted.was_bound)
                     .is_none()

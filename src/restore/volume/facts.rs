@@ -62,7 +62,10 @@ impl Facts {
     pub fn successors(&self) -> impl Iterator<Item = &Volume> {
         let since = self.backup.time.max(self.volume.as_ref().and_then(|own| own.released));
         let is_later = move |it: &&Volume| {
-            it.may_be_kept_for(&self.site_id) && it.released.is_some() && it.released >= since
+            it.may_be_kept_for(&self.site_id)
+                && it.unmountable.is_none()
+                && it.released.is_some()
+                && it.released >= since
         };
         self.cluster.others.iter().filter(is_later)
     }

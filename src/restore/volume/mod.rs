@@ -11,6 +11,7 @@ pub mod decide;
 pub mod facts;
 mod fill;
 pub mod fills;
+mod mount_test;
 mod observe;
 mod provider;
 mod reattach;

@@ -6,12 +6,18 @@ use kube::Api;
 use serde_json::{Value, json};
 
 use super::facts::{Facts, Recorded, Stop, Unusable};
+use super::mount_test::MountTest;
 use super::provider::{Provider, readable};
 use super::wording::storage_of;
+use super::wording::unmountable;
 use crate::cluster::objects::disks::index::Volumes;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::RETAIN;
+use crate::cluster::objects::holder::Holder;
+use crate::cluster::objects::untyped;
 use crate::cluster::{EventRecord, create_if_absent};
+use crate::data::volumes;
+use crate::hold::volumes::held;
 use crate::kinds::{Reason, names};
 use crate::restore::archive::storage_classes;
 use crate::snapshots::api::check_storage_class;
@@ -63,17 +69,30 @@ impl Provider<'_> {
             is_of_this_cluster,
             other_cluster: self.store.other_cluster(),
             has_driver,
-            shared_with: all.sharing(&volume).next().filter(|_| volume.driver.is_some()).cloned(),
+            shared_with: all
+                .sharing(&volume)
+                .find(|it| !self.is_for_mount_test(facts, it))
+                .filter(|_| volume.driver.is_some())
+                .cloned(),
             was_replaced,
             manifest,
         }))
     }
 
-    /// Creates the PersistentVolume, reserved for its PVC.
-    pub(super) async fn reattach(&self, facts: &Facts) -> Result<Result<(), Unusable>, Stop> {
+    /// Creates the PersistentVolume, reserved for its PVC, and returns whether a mover has mounted its disk. One that has failed
+    /// that test is created as `Released`, because the disk may only be out of reach.
+    pub(super) async fn reattach(&self, facts: &Facts) -> Result<Result<bool, Unusable>, Stop> {
         let mut manifest =
             facts.recorded.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();
         let (what, backup) = (storage_of(&manifest), &facts.backup.name);
+        let test = self.test_mount(facts, &manifest).await?;
+        if let MountTest::Failed(why) = &test {
+            manifest["spec"]["claimRef"]["uid"] = json!(self.owner.uid);
+            manifest["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =
+                json!(self.owner.uid);
+            manifest["metadata"]["annotations"][names::ANNOTATION_UNMOUNTABLE] = json!(why);
+        }
+        let summary = Volume::of(&manifest);
         storage_classes::map(&mut manifest, &self.data.storage_classes);
         // If the restore is abandoned, deleting the PVC must not delete the only copy.
         manifest["spec"]["persistentVolumeReclaimPolicy"] = json!(RETAIN);
@@ -88,8 +107,25 @@ impl Provider<'_> {
             }
             result => result?,
         };
+        self.end_mount_test(facts).await;
+        if let Some(why) = unmountable(facts, &summary) {
+            self.keep(&summary.name).await?;
+            return Ok(Err(Unusable::Absent(why)));
+        }
         let note = format!("created for PVC {} from backup {backup}", facts.wanted.target);
         self.ctx.record_event(&volume, &EventRecord::normal(Reason::Restoring, note)).await;
-        Ok(Ok(()))
+        Ok(Ok(test == MountTest::Passed))
+    }
+
+    /// Adds a volume that was just created to the Site's retained volumes.
+    async fn keep(&self, name: &str) -> Result<(), Stop> {
+        if let Some(entry) = self.entries().await?.iter().flatten().next()
+            && let Some(live) = volumes::volume(self.ctx, name).await?
+            && let Some(edit) = held(&live, self.site_id)
+                .keep(&Holder::Binding(self.owner.uid.clone()), &entry.site.name)
+        {
+            untyped::patch(&self.ctx.client, &untyped::in_any_version(&live), edit.patch).await?;
+        }
+        Ok(())
     }
 }

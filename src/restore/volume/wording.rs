@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::facts::{Candidate, Data, Facts, Operation, Safety, Source, Stop, Unusable};
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::data::report::{LOST_FILES, LostFiles};
 use crate::kinds::format::{counted, size};
@@ -90,6 +91,17 @@ pub fn other_class(facts: &Facts, why: &str) -> String {
     )
 }
 
+/// Explains a volume that has failed its mount test.
+pub fn unmountable(facts: &Facts, volume: &Volume) -> Option<String> {
+    let (name, why) = (&volume.name, volume.unmountable.as_ref()?);
+    let bind = Command::FromBin { id: &facts.site_id, volumes: vec![name.clone()] };
+    Some(format!(
+        "its volume {name} is kept but not used, because it has failed a mount test: {why}. If its disk is intact, run \
+         `kubectl annotate pv {name} {}-` and `{bind}`",
+        names::ANNOTATION_UNMOUNTABLE
+    ))
+}
+
 pub fn fallback(facts: &Facts, it: &Candidate) -> String {
     format!(". If that cannot be used, it gets {}", name(facts, it).0)
 }
@@ -138,13 +150,7 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         Source::Reattach => {
             let what =
                 facts.recorded.as_ref().map(|it| storage_of(&it.manifest)).unwrap_or_default();
-            let advice = match backup.copy {
-                Some(_) => {
-                    "; a restore cannot see whether that disk still exists, so use --from=store if it is lost"
-                }
-                None => "",
-            };
-            (ClaimSource::Reattached, own, format!("the PVC gets {what} again{newer}{advice}"))
+            (ClaimSource::Reattached, own, format!("the PVC gets {what} again{newer}"))
         }
         Source::Reserved(name) => {
             let gets = format!("the PVC gets the volume {name}, which was reserved for it");
@@ -219,6 +225,15 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         source,
         time: data.time,
         newer: data.is_newer,
+        unconfirmed: match chosen.source {
+            Source::Reattach => {
+                !facts.cluster.has_movers
+                    || facts.recorded.iter().any(|it| Volume::of(&it.manifest).is_block)
+            }
+            // An earlier attempt has created the PersistentVolume.
+            Source::Original => facts.volume.iter().any(|it| it.is_recreated && it.is_reserved()),
+            _ => false,
+        },
         volume,
         files: counts.map(|it| it.0),
         bytes: counts.map(|it| it.1),
@@ -232,9 +247,11 @@ fn later_volumes(facts: &Facts, used: Option<&String>) -> String {
     let own = facts.volume.iter().filter(|it| {
         it.released.is_some() && it.may_be_kept_for(&facts.site_id) && facts.wanted.was_bound
     });
-    let all = own
-        .chain(facts.successors())
-        .filter(|it| Some(&it.name) != used && it.claim.as_ref() == Some(&facts.wanted.target));
+    let all = own.chain(facts.successors()).filter(|it| {
+        Some(&it.name) != used
+            && it.unmountable.is_none()
+            && it.claim.as_ref() == Some(&facts.wanted.target)
+    });
     sentences(all.take(MAX_NAMED).map(|it| {
         let bind = Command::FromBin { id: &facts.site_id, volumes: vec![it.name.clone()] };
         format!("the retained volume {} has what the PVC held after the backup; to bind it, run `{bind}`", it.name)

@@ -2,9 +2,11 @@
 
 use serde_json::json;
 
+use super::data::WITH_DATA;
 use super::stage::{Stage, eventually};
-use super::tenant::{Database, Rows, create_files, in_files};
-use crate::support::user::{condition, steps};
+use super::tenant::{Database, Rows, create_files, in_files, mount, scale_files};
+use crate::plugin::printed_commands;
+use crate::support::user::steps;
 
 const QUICK_TAKEOVER: [&str; 2] = ["--set-string", "settings.REPRIEVE_STORE_TAKEOVER_SECONDS=30"];
 
@@ -21,10 +23,14 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     first.create_site("cork", &json!({}));
     create_files(&first, "cork", "standard", "cork");
     let doomed = first.volume_of("cork", "files");
-    for volume in [&volumes[0].0, &doomed.0] {
+    first.create_site("dune", &json!({}));
+    create_files(&first, "dune", "standard", "dune");
+    scale_files(&first, "dune", false);
+    for volume in [&volumes[0].0, &doomed.0, &first.volume_of("dune", "files").0] {
         first.admin.run(&["patch", "pv", volume, "-p", retain], "").expect_ok();
     }
     first.back_up("cork", "cork-1");
+    first.back_up("dune", "dune-1");
     let before_backup = [acme.committed(), bolt.committed()];
     first.back_up("acme", "acme-1");
     first.back_up("bolt", "bolt-1");
@@ -47,7 +53,7 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     eventually("the cleanup", || {
         rehearsal.admin.get("volumesnapshotcontents")["items"] == json!([])
     });
-    assert_eq!(snapshots.len(), 3);
+    assert_eq!(snapshots.len(), 4);
     assert_eq!(first.stored("snapshots"), snapshots);
     drop(rehearsal);
 
@@ -56,13 +62,17 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     drop(first);
     let new = start().await.expect("a third node");
     std::fs::remove_dir_all(new.disks().join("volumes").join(&doomed.1)).expect("lose a volume");
-    new.restorer.expect_run(&["restore", "all", "--name=fleet", "--no-wait"], 0, &[]);
-    new.admin.wait_until("restore fleet", "two Sites, and the cause for the third", |live| {
-        let progress = condition(live, "Succeeded");
-        ["2 of 3 sites verified", "PVC cork/files", &doomed.1, "--from=snapshot"]
-            .iter()
-            .all(|it| progress.contains(it))
-    });
+    let report = new.restorer.expect_line(
+        "restore all",
+        3,
+        &[
+            "3 of 4 Sites verified",
+            "cork/files: its disk is lost",
+            &doomed.1,
+            "dune/files: its volume is unconfirmed",
+        ],
+    );
+    assert!(!report.contains("data-db-0: its volume is unconfirmed"), "{report}");
     let [acme, bolt] = ["acme", "bolt"].map(|site| Database { stage: &new, site });
     assert_eq!(acme.volume(), volumes[0]);
     acme.expect_rows(&everything, &Rows::new());
@@ -70,11 +80,47 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     new.back_up("acme", "acme-2");
 
     step("the advice for a volume that no longer exists brings its data back");
-    new.restorer.expect_run(&["cancel", "restore/fleet"], 0, &[]);
-    new.admin.wait_until("restore fleet", "its end", |live| {
-        live["status"]["completionTime"].is_string()
-    });
-    new.admin.kubectl("delete deployment/files pvc/files -n cork").expect_ok();
-    new.restorer.expect_run(&["restore", "site", "site-cork", "--from=snapshot"], 0, &[]);
+    for command in printed_commands(&report).iter().filter(|it| it.contains("site-cork")).take(2) {
+        new.restorer.expect_line(command, 0, &[]);
+    }
     assert_eq!(in_files(&new, "cork", "cat /files/text"), "cork");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn a_lost_disk_never_beats_a_copy() {
+    let (storage, values) =
+        (tempfile::tempdir().expect("a directory"), [WITH_DATA, QUICK_TAKEOVER].concat());
+    let Some(old) = Stage::start(Some(storage.path()), &values).await else { return };
+    old.create_class("kept", json!({"reclaimPolicy": "Retain"}));
+    let sites = ["intact", "lost", "emptied"];
+    let volumes = sites.map(|site| {
+        old.create_site(site, &json!({"data": {"snapshots": false, "store": true}}));
+        create_files(&old, site, "kept", "copy");
+        // No Pod of the tenant will reveal a lost disk.
+        old.admin.kubectl(&format!("delete deployment files -n {site}")).expect_ok();
+        old.volume_of(site, "files")
+    });
+    old.restorer.expect_line("backup site-intact site-lost site-emptied", 0, &[]);
+    let [intact, lost, emptied] =
+        volumes.each_ref().map(|it| old.disks().join("volumes").join(&it.1));
+    drop(old);
+    std::fs::write(intact.join("data/text"), "newer").expect("write after the backup");
+    std::fs::remove_dir_all(lost).expect("lose a disk");
+    std::fs::remove_file(emptied.join("data/text")).expect("empty a disk");
+
+    let new = Stage::start(Some(storage.path()), &values).await.expect("a second node");
+    new.create_class("kept", json!({"reclaimPolicy": "Retain"}));
+    let report = new.restorer.expect_line(
+        "restore all",
+        0,
+        &["failed a mount test", "does not exist", "it is empty"],
+    );
+    assert!(!report.contains("unconfirmed"), "{report}");
+    for (site, text) in sites.into_iter().zip(["newer", "copy", "copy"]) {
+        mount(&new, site, "files");
+        assert_eq!(in_files(&new, site, "cat /files/text"), text, "{site}");
+    }
+    new.restorer.expect_line("bin ls", 0, &[&volumes[1].0, &volumes[2].0]);
+    new.expect_only_tenant_volumes(&Default::default());
 }

@@ -7,6 +7,7 @@ use kube::Client;
 use kube::discovery::ApiResource;
 use serde_json::Value;
 
+use super::volumes::split_claim;
 use crate::cluster::client::error::{Error, Result};
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::objects::discovery::Kind;
@@ -53,6 +54,21 @@ impl ClaimUsers {
     pub fn is_unused(&self, claim: &str) -> bool {
         self.active(claim).next().is_none()
     }
+}
+
+/// Whether a Pod has started a container with this PVC, which proves that its volume can be mounted.
+pub async fn is_mounted(client: &Client, claim: &str) -> Result<bool> {
+    let (kind, (namespace, name)) =
+        (Kind { resource: ApiResource::erase::<Pod>(&()), namespaced: true }, split_claim(claim));
+    let has_started = |it: &Value| it["containerID"].is_string();
+    let mounts = |pod: Value| {
+        let all = ["initContainerStatuses", "containerStatuses"]
+            .into_iter()
+            .filter_map(|it| pod["status"][it].as_array());
+        all.flatten().any(has_started) && claims_in(&pod["spec"]).any(|it| it == name)
+    };
+    let pods = in_namespaces(client, &kind, &[namespace.to_owned()].into(), mounts).await;
+    Ok(pods.map_err(|error| Error::other("list the Pods that use a PVC", error))?.contains(&true))
 }
 
 /// Returns the names of the PVCs in a Pod spec.

@@ -50,6 +50,8 @@ pub struct Volume {
     pub is_temporary: bool,
     /// The mover that has begun to fill it and has not finished.
     pub half_filled_by: Option<String>,
+    /// Why it has failed its mount test.
+    pub unmountable: Option<String>,
 }
 
 impl Volume {
@@ -95,6 +97,7 @@ impl Volume {
             ),
             is_recreated: metadata["annotations"][names::ANNOTATION_RECREATED_FROM].is_string(),
             half_filled_by: text(&metadata["annotations"][names::ANNOTATION_HALF_FILLED]),
+            unmountable: text(&metadata["annotations"][names::ANNOTATION_UNMOUNTABLE]),
             is_temporary: metadata["labels"][names::LABEL_MOVER].is_string(),
         }
     }
@@ -120,6 +123,15 @@ impl Volume {
     pub fn is_reserved(&self) -> bool {
         self.claim.is_some() && self.claim_uid.is_none() && !self.is_deleting && !self.is_temporary
     }
+}
+
+/// Returns the reclaim policy that a backup can rely on. Only a DeletionRequest retains a volume until its backups expire.
+pub fn lasting_policy(live: &Value) -> Value {
+    let record = OriginalState::of(live)
+        .filter(|it| it.holders.iter().all(|holder| holder.request_uid().is_none()));
+    record
+        .and_then(|it| it.reclaim_policy)
+        .map_or_else(|| live["spec"]["persistentVolumeReclaimPolicy"].clone(), Value::from)
 }
 
 fn storage_of(spec: &Value) -> Option<String> {

@@ -21,7 +21,17 @@ pub async fn volume_warnings(client: &Client, namespace: &str) -> VolumeWarnings
     VolumeWarnings(events)
 }
 
+/// Whether a warning has the CSI status for a disk that does not exist.
+pub fn means_lost(warning: &str) -> bool {
+    warning.contains("code = NotFound")
+}
+
 impl VolumeWarnings {
+    /// Returns the newest warning about attaching or mounting this volume.
+    pub fn about_volume(&self, volume: &str) -> Option<String> {
+        self.about("", Some(volume))
+    }
+
     /// Returns the newest warning about the PVC with this name, or about its volume.
     pub fn about(&self, claim: &str, volume: Option<&str>) -> Option<String> {
         let concerns = |event: &&Event| {

@@ -171,7 +171,13 @@ impl RestoredSite {
         for (key, object) in &self.objects {
             let derived = object.derived || is_owned_by_pods(&object.object);
             let owners = self.owners(key);
+            // A hook's Pod can outlast its Job, and must not run again.
+            let is_of_hook = derived
+                && owners
+                    .first()
+                    .is_some_and(|it| it.is("batch", "Job") && it.name.starts_with("hook-"));
             if !self.is_requested(key, &owners, derived)
+                || is_of_hook
                 || live.get(key)?.is_some()
                 || self.is_reported(key, derived)
                 || self.app_is_reported_missing(key, &owners, live)?

@@ -44,7 +44,10 @@ impl Operator {
             let store = Ok(store.clone());
             return Ok(Self { store, keys: Keys::default(), has_site_controller: false });
         }
-        if let Some(storage) = ON_NODE.lock().get(sandbox) {
+        // Without the chart's keys, the operator runs beside the node.
+        if let Some(storage) =
+            ON_NODE.lock().get(sandbox).filter(|it| it.join("keys/identity.txt").exists())
+        {
             let [identity, signing] =
                 ["identity.txt", "signing.pem"].map(|it| storage.join("keys").join(it));
             let keys = Keys::load(&[identity], Some(&signing), &[], false)?;
