@@ -1164,6 +1164,28 @@ spec:
                                 minimum: 1.0
                                 type: integer
                             type: object
+                          recycleBin:
+                            description: "Keeps the volumes of deleted PVCs. If unset, the recycle bin is off. Example: `{\"keepSeconds\": 604800}`."
+                            nullable: true
+                            properties:
+                              excludeStorageClasses:
+                                description: "The StorageClasses whose volumes are not kept, at most 32. Example: `[\"local\"]`."
+                                items:
+                                  maxLength: 253
+                                  type: string
+                                maxItems: 32
+                                type: array
+                                x-kubernetes-list-type: set
+                              keepSeconds:
+                                default: 604800
+                                description: |-
+                                  How long a volume outlives its PVC, in seconds. 0 turns the recycle bin off. A lower value does not affect the volumes
+                                  that are already in it. Defaults to 604800 (7 days).
+                                format: int64
+                                maximum: 7776000.0
+                                minimum: 0.0
+                                type: integer
+                            type: object
                           retention:
                             default:
                               defaultSeconds: 259200

@@ -13,6 +13,9 @@
 mod frozen;
 
 pub use self::frozen::conditions::Conditions;
+pub use self::frozen::deletion::{
+    DeletionPolicy, DeletionPolicySpec, DeletionRequest, DeletionRequestStatus, Plan, PlanHead,
+};
 pub use self::frozen::restore::{
     Restore, RestoreData, RestoreSpec, RestoreStatus, RollbackStatus, RollbackVolume,
 };
@@ -26,20 +29,19 @@ pub use crate::kinds::{
     Approval, Audience, Backup, BackupData, BackupPurpose, BackupRequirement, BackupSchedule,
     BackupSpec, BackupStatus, BlastRadius, CRD_FILES, Cancellation, ChangedObjects, ClaimContent,
     ClaimRule, CloudEvents, Condition, ConditionStatus, Consistency, Contact, CopyContent,
-    CopyState, DataCopy, DataSource, Deletion, DeletionPhase, DeletionPolicy, DeletionPolicySpec,
-    DeletionPolicyStatus, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Delivery,
-    DrillOutcome, DrillRun, DrillSample, DrillSource, DrillStage, DrillState, DrillStrategy,
-    DrillTrigger, DrilledArchive, DryRunReport, Email, EntityPhase, Environment, Erased,
-    EstimateBasis, ExternalKind, ExternalResource, HeldBackup, Hook, HookMetadata, HookState,
-    HookStatus, HookTemplate, Hooks, Inventory, LastBackup, LastDrill, LastRestore, LegalHold,
-    LegalHoldStatus, ManifestFailure, MessageEvent, MessageTemplate, NamespaceRef, NotProved,
-    Notifier, NotifierSpec, NotifierStatus, ObjectCounts, ObjectOutcome, ObjectRef, ObjectSelector,
-    OnConflict, OnHookError, OutcomeCount, Override, Plan, PlanApp, PlanApplied, PlanBackup,
-    PlanEntity, PlanHead, PlanServed, PlanSite, PlanTotals, Progress, Protection, Provider,
-    Quarantine, QuietTime, Quorum, RESTORE_STOPPED, ReadVersions, Refusal, RefusalCount, Rejection,
-    ReportOptions, ReportType, ReportedBackup, ReportedObject, RequestAction, RequestState,
-    RestoreDrill, RestoreDrillSpec, RestoreDrillStatus, RestoreFailure, RestoreHooks, RestoreIds,
-    RestoreSource, RestoreStore, RestoredVolume, Retention, RetentionWindow, Rollback,
+    CopyState, DataCopy, DataSource, Deletion, DeletionPhase, DeletionPolicyStatus,
+    DeletionRequestSpec, Delivery, DrillOutcome, DrillRun, DrillSample, DrillSource, DrillStage,
+    DrillState, DrillStrategy, DrillTrigger, DrilledArchive, DryRunReport, Email, EntityPhase,
+    Environment, Erased, EstimateBasis, ExternalKind, ExternalResource, HeldBackup, Hook,
+    HookMetadata, HookState, HookStatus, HookTemplate, Hooks, Inventory, LastBackup, LastDrill,
+    LastRestore, LegalHold, LegalHoldStatus, ManifestFailure, MessageEvent, MessageTemplate,
+    NamespaceRef, NotProved, Notifier, NotifierSpec, NotifierStatus, ObjectCounts, ObjectOutcome,
+    ObjectRef, ObjectSelector, OnConflict, OnHookError, OutcomeCount, Override, PlanApp,
+    PlanApplied, PlanBackup, PlanEntity, PlanServed, PlanSite, PlanTotals, Progress, Protection,
+    Provider, Quarantine, QuietTime, Quorum, RESTORE_STOPPED, ReadVersions, Refusal, RefusalCount,
+    Rejection, ReportOptions, ReportType, ReportedBackup, ReportedObject, RequestAction,
+    RequestState, RestoreDrill, RestoreDrillSpec, RestoreDrillStatus, RestoreFailure, RestoreHooks,
+    RestoreIds, RestoreSource, RestoreStore, RestoredVolume, Retention, RetentionWindow, Rollback,
     RollbackClaim, RollbackStage, Rolling, Site, SiteCounts, SiteData, SiteDrill, SiteRef,
     SiteRestore, SiteSpec, SiteState, SiteStatus, Slack, SnapshotState, SnapshotStatus,
     StageEstimate, StatusRule, StoredVolume, Target, TargetKind, Tenant, Time, UnexpectedDelete,

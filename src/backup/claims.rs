@@ -10,7 +10,7 @@ use super::claim::Claim;
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::{ClaimSnapshot, Content, is_reserved_name};
-use crate::cluster::objects::disks::volume::lasting_policy;
+use crate::cluster::objects::disks::volume::with_lasting_policy;
 use crate::cluster::objects::disks::volumes::{split_claim, volume_mismatch};
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::{Context, During, Error, Result};
@@ -55,8 +55,7 @@ pub async fn locate(
             // names.
             None if !bound => continue,
             None => {
-                let mut live = json!(live);
-                live["spec"]["persistentVolumeReclaimPolicy"] = lasting_policy(&live);
+                let live = with_lasting_policy(json!(live));
                 if live["spec"]["persistentVolumeReclaimPolicy"] == RETAIN {
                     protection = Protection::RetainedDisk;
                 }

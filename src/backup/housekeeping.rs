@@ -47,7 +47,8 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
             tokio::time::sleep(ORDER_PAUSE).await;
         }
     };
-    tokio::select! { () = sweeps => {}, () = orders => {}, () = down.wait() => {} }
+    let bin = retained_volumes::due::run(&ctx, &store);
+    tokio::select! { () = sweeps => {}, () = bin => {}, () = orders => {}, () = down.wait() => {} }
 }
 
 /// Expires backups, then checks the retained volumes and snapshots. Failures are logged and retried in the next
@@ -62,7 +63,10 @@ async fn run_with(ctx: &Context, store: &Store, expire: impl Future<Output = ()>
         Ok(()) => {
             warn("erase backups", erase::all(ctx, store).await);
             expire.await;
-            warn("release retained volumes", retained_volumes::release_unneeded(ctx, store).await);
+            warn(
+                "release retained volumes",
+                retained_volumes::sweep::release_unneeded(ctx, store).await,
+            );
         }
         Err(error) => {
             tracing::info!("skipping backup expiry and the release of retained volumes: {error}")

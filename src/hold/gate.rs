@@ -23,7 +23,10 @@ pub enum Action<'a> {
     /// Replace the holders that wait for a PVC with the operation that is about to bind one. `claim` is the PVC that
     /// the volume names, if it exists.
     TakeOver { volume: &'a Value, claim: Option<&'a Value>, own: &'a Holder },
-    /// Remove all holders, as announced. A snapshot content that `is_shared` stays retained.
+    /// Remove all holders of a `Released` volume, as a user with the verb `weaken` has ordered.
+    Empty { volume: &'a Value },
+    /// Remove the holders, as announced. A snapshot content that `is_shared` stays retained, and the recycle bin keeps its
+    /// holder until the volume is `Released`.
     Expire { disk: &'a Value, is_shared: bool, now: Time },
     /// Let the provisioner delete a temporary volume with its PVC.
     Discard { volume: &'a Value, provenance: &'a Provenance, own: &'a [Holder] },
@@ -91,14 +94,13 @@ pub fn permit(action: Action<'_>) -> Result<VolumeToken, String> {
             Ok(VolumeToken { target: disk.precondition, edit })
         }
         Action::Expire { disk, is_shared, now } => {
-            let mut record = OriginalState::of(disk).unwrap_or_default();
-            require(record.release_time.is_some_and(|time| time <= now), "its release is not due")?;
-            require(!is_pinned(disk), PINNED)?;
-            let is_known = |it: &Holder| !matches!(it, Holder::Unknown(_));
-            require(record.holders.iter().all(is_known), "a later release of Reprieve holds it")?;
-            record.reclaim_policy.take_if(|_| is_shared);
-            let disk = held(disk);
-            Ok(VolumeToken { edit: disk.without(record, |_| true), target: disk.precondition })
+            let announced = OriginalState::of(disk).and_then(|it| it.release_time);
+            require(announced.is_some_and(|time| time <= now), "its release is not due")?;
+            give_up(disk, is_shared)
+        }
+        Action::Empty { volume } => {
+            require(volume["status"]["phase"] == "Released", "it is in use")?;
+            give_up(volume, false)
         }
         Action::Discard { volume, provenance, own } => {
             let (disk, record) = (held(volume), OriginalState::of(volume).unwrap_or_default());
@@ -135,6 +137,19 @@ pub fn permit(action: Action<'_>) -> Result<VolumeToken, String> {
             Ok(VolumeToken { target: version_of(&claim["metadata"]), edit: None })
         }
     }
+}
+
+fn give_up(live: &Value, is_shared: bool) -> Result<VolumeToken, String> {
+    let mut record =
+        OriginalState { release_time: None, ..OriginalState::of(live).unwrap_or_default() };
+    require(!is_pinned(live), PINNED)?;
+    let is_known = |it: &Holder| !matches!(it, Holder::Unknown(_));
+    require(record.holders.iter().all(is_known), "a later release of Reprieve holds it")?;
+    record.reclaim_policy.take_if(|_| is_shared);
+    let (disk, ends) = (held(live), |it: &Holder| {
+        it.bin_seconds().is_none() || live["status"]["phase"] == "Released"
+    });
+    Ok(VolumeToken { edit: disk.without(record, ends), target: disk.precondition })
 }
 
 const PINNED: &str = "it has the annotation reprieve.dev/keep-disk";

@@ -277,6 +277,7 @@ impl HeldObject {
             ..OriginalState::default()
         });
         if !record.holders.contains(holder) {
+            record.holders.retain(|it| it.bin_seconds().and(holder.bin_seconds()).is_none());
             record.holders.push(holder.clone());
             // A new hold cancels any announced release of the volume.
             record.release_time = None;
@@ -286,7 +287,7 @@ impl HeldObject {
 
     /// Returns the edit that retains a volume or a StatefulSet's PVCs, if one is needed. `site` is
     /// the Site that a volume is retained for.
-    pub(crate) fn keep(&self, holder: &Holder, site: &str) -> Option<Edit> {
+    pub fn keep(&self, holder: &Holder, site: &str) -> Option<Edit> {
         match self.kind {
             HeldKind::Volume | HeldKind::SnapshotContent => self.keep_disk(holder, site),
             HeldKind::StatefulSet => self.keep_claims(holder),

@@ -40,6 +40,7 @@ pub use condition_reasons::{CONDITIONS, KindConditions, condition_reasons};
 pub(crate) use crds::with_defaults;
 pub use crds::{CRD_FILES, crds};
 pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
+pub use deletion::bin::RecycleBin;
 pub use deletion::plan::{
     EntityPhase, ExternalResource, Plan, PlanApp, PlanApplied, PlanEntity, PlanHead, PlanServed,
     PlanSite, PlanTotals, Refusal, RefusalCount, RequestAction, TargetKind,

@@ -68,6 +68,9 @@ pub(crate) const ANNOTATION_CLAIM: &str = "reprieve.dev/claim";
 pub(crate) const ANNOTATION_KEPT_BECAUSE: &str = "reprieve.dev/kept-because";
 /// On a PersistentVolume that a restore has created: why it has failed its mount test.
 pub(crate) const ANNOTATION_UNMOUNTABLE: &str = "reprieve.dev/mount-test-failed";
+/// On a DeletionPolicy, followed by the UID of a retained volume: the order to release it now. The value is the volume's name, a
+/// slash and the UID in its `claimRef`. The operator removes it after one attempt.
+pub(crate) const EMPTY_PREFIX: &str = "empty.reprieve.dev/";
 /// On a Backup: the UID of the Restore that has asked for it.
 pub(crate) const ANNOTATION_REPAIR: &str = "reprieve.dev/repair";
 /// On a StorageClass: `true` declares that its PVCs can get the same share or directory.

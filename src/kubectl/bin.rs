@@ -1,5 +1,7 @@
 //! The `bin` commands, for the volumes that have outlived their PVCs.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::ResourceExt as _;
@@ -9,11 +11,14 @@ use super::output::{print_value, say, show};
 use super::session::{Session, with_operation};
 use super::view::bin::{Kept, is_named, only, table};
 use super::{Exit, kinds, rollback};
+use crate::cli::permissions::require;
+use crate::cli::terminal::{Interrupt, confirm, is_interactive};
 use crate::cluster::Pages;
 use crate::kinds::format::quoted;
-use crate::kinds::{Site, names};
+use crate::kinds::{DeletionPolicy, Site, names};
 
 const PAGE: u32 = 500;
+const OPERATOR_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -34,6 +39,17 @@ pub enum Command {
         #[command(flatten)]
         review: rollback::Review,
     },
+    /// Release volumes now. This deletes their data, unless their own reclaim policy is Retain.
+    ///
+    /// It needs the verb `weaken` on the Site's DeletionPolicy, which the role reprieve-policy-admin has.
+    #[command(group = clap::ArgGroup::new("volumes").args(["claim", "volume"]).required(true).multiple(true))]
+    Empty {
+        #[command(flatten)]
+        selection: Selection,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -51,6 +67,7 @@ pub struct Selection {
 
 pub async fn run(session: &Session, command: &Command) -> Result<Exit> {
     match command {
+        Command::Empty { selection, yes } => empty(session, selection, *yes).await,
         Command::Ls { site } => ls(session, site.as_deref()).await,
         Command::Restore { selection, review } => restore(session, selection, review).await,
     }
@@ -155,4 +172,90 @@ async fn restore(
         chosen.iter().map(|it| json!({ "claim": it.claim, "volume": it.volume })).collect();
     let spec = json!({ "source": { "sites": { "ids": [site.spec.id] } }, "rollback": { "claims": claims } });
     rollback::run(session, spec, review).await
+}
+
+async fn empty(session: &Session, selection: &Selection, yes: bool) -> Result<Exit> {
+    let (site, own) = of_site(session, &selection.site).await?;
+    let policy = site.as_ref().map_or(names::DEFAULT_POLICY, |it| &it.spec.policy_ref.name);
+    require::<DeletionPolicy>(&session.client, names::VERB_WEAKEN, policy, "reprieve-policy-admin")
+        .await?;
+    let chosen = selection.resolve(session, &own).await?;
+    if let Some(other) = chosen.iter().find(|it| own.iter().all(|own| own.volume != it.volume)) {
+        bail!(
+            "the volume {} of PVC {} is not kept for Site {}",
+            other.volume,
+            other.claim,
+            selection.site
+        );
+    }
+    if with_operation(
+        session.all::<DeletionPolicy>().get_opt(policy).await,
+        "read the DeletionPolicy",
+    )?
+    .is_none()
+    {
+        bail!(
+            "DeletionPolicy {policy} does not exist, and this command works through it. Create it from deploy/samples/policy.yaml"
+        );
+    }
+    show!("{}", table(&chosen, &session.reader));
+    if !yes && !is_interactive() {
+        bail!(
+            "cannot ask for confirmation without a terminal. To delete this data permanently, pass --yes"
+        );
+    }
+    if !yes && !tokio::task::spawn_blocking(|| confirm("Delete this data permanently?")).await?? {
+        say!("Nothing was changed.");
+        return Ok(Exit::Unsuccessful);
+    }
+    order_release(session, policy, &chosen).await?;
+    let mut exit = Exit::Success;
+    for Kept { volume, original_policy, .. } in &chosen {
+        let live = with_operation(
+            session.all::<PersistentVolume>().get_opt(volume).await,
+            "read the PersistentVolume",
+        )?;
+        if let Some(live) = live.filter(|it| it.labels().contains_key(names::LABEL_KEPT)) {
+            match Kept::of(&json!(live)).and_then(|it| it.blocker) {
+                Some(why) => {
+                    say!("{volume} is kept, because {}", crate::cli::text::printable(&why))
+                }
+                None => say!(
+                    "{volume} is kept, because it has changed or the operator could not check it. Run `kubectl reprieve doctor`"
+                ),
+            }
+            exit = Exit::Unsuccessful;
+        } else if original_policy.as_deref() == Some("Retain") {
+            say!(
+                "{volume} is released. Its own reclaim policy is Retain, so delete it and its disk yourself."
+            );
+        } else {
+            say!("{volume} is released, and Kubernetes deletes it.");
+        }
+    }
+    print_value(&chosen)?;
+    Ok(exit)
+}
+
+/// Waits until the operator has handled the orders. Otherwise it withdraws them.
+async fn order_release(session: &Session, policy: &str, volumes: &[Kept]) -> Result<()> {
+    let write = async |is_set: bool| {
+        let orders =
+            volumes.iter().map(|it| (it.order.0.clone(), json!(is_set.then_some(&it.order.1))));
+        let patch = json!({ "metadata": { "annotations": serde_json::Map::from_iter(orders) } });
+        session
+            .patch::<DeletionPolicy>(policy, &patch, "annotate the DeletionPolicy")
+            .await
+            .map(drop)
+    };
+    let interrupt = Interrupt::catch();
+    write(true).await?;
+    let is_handled = |live: &DeletionPolicy| {
+        volumes.iter().all(|it| !live.annotations().contains_key(&it.order.0))
+    };
+    let waited = tokio::select! {
+        () = interrupt.wait() => Err(super::Interrupted.into()),
+        waited = session.wait_until(policy, OPERATOR_TIMEOUT, is_handled) => waited,
+    };
+    write(false).await.and(waited.map(drop))
 }

@@ -113,7 +113,7 @@ enum Command {
     ///
     /// The Site keeps running, and its PVC is not changed.
     RestoreVolume(restore_volume::Args),
-    /// List the volumes that have outlived their PVCs, or give them back to those PVCs.
+    /// List the volumes that have outlived their PVCs, give them back to those PVCs, or free them.
     #[command(subcommand)]
     Bin(bin::Command),
     /// Back up Sites now, or list, inspect and release Backups.

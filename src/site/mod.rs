@@ -8,6 +8,7 @@ mod act;
 pub mod app;
 mod awaiting_restore;
 mod backup_lookup;
+mod bin;
 mod decide;
 mod decision;
 mod facts;
@@ -69,8 +70,9 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         reconciler.clone().reconcile(site)
     });
     let apps = app::run(ctx.clone(), fleet.clone(), controllers.apps, down.clone());
+    let bin = bin::run(ctx.clone(), fleet.clone(), down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
-    spawn_all([sites.boxed(), apps.boxed(), counted.boxed(), holds.boxed()]).await;
+    spawn_all([sites.boxed(), apps.boxed(), counted.boxed(), holds.boxed(), bin.boxed()]).await;
 }
 
 #[derive(Clone)]

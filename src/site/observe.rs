@@ -73,7 +73,10 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
     Facts {
         holders: rows.holders(&site.spec.id),
         policy_exists: policy == names::DEFAULT_POLICY || rows.policies.get(policy).is_some(),
-        max_backup_age: rows.policies.get(policy).copied().flatten(),
+        max_backup_age: rows
+            .policies
+            .get(policy)
+            .and_then(|it| it.as_ref()?.backup.max_age_seconds),
         role_exists: rows.roles.get(names::APP_ACCOUNT).is_some(),
         loss: None,
         store_lookup: StoreLookup::Skipped,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use reprieve::cluster::objects::hold_record::merge;
-use reprieve::hold::volumes::retain;
+use reprieve::hold::volumes::{held, retain, with_claim};
 use reprieve::kinds::{BackupPurpose, Time};
 use serde_json::{Value, json};
 
@@ -75,7 +75,7 @@ impl Cluster {
 
     pub fn create_volume(&mut self, mut manifest: Value) {
         let metadata = json!({"uid": self.new_id("volume"), "creationTimestamp": self.now});
-        merge(&mut manifest["metadata"], metadata);
+        merge(&mut manifest, json!({"kind": "PersistentVolume", "metadata": metadata}));
         self.volumes.insert(text(&manifest["metadata"]["name"]), manifest);
     }
 
@@ -129,17 +129,15 @@ impl Cluster {
         Some(Claim { files: files.cloned().unwrap_or_default(), disk })
     }
 
-    /// Retains the PVC's volume as a rollback or a DeletionRequest does.
+    /// Retains the PVC's volume as a rollback, a DeletionRequest or the recycle bin does.
     pub fn keep_volume(&mut self, holder: &str) {
         let Some(volume) = self.bound().and_then(|name| self.volumes.get_mut(&name)) else {
             return;
         };
-        let record = json!({
-            "uid": volume["metadata"]["uid"], "requests": [holder], "siteId": SITE_ID,
-            "reclaimPolicy": volume["spec"]["persistentVolumeReclaimPolicy"],
-        });
-        volume["metadata"]["annotations"]["reprieve.dev/former"] = json!(record.to_string());
-        volume["spec"]["persistentVolumeReclaimPolicy"] = json!("Retain");
+        let edit = held(volume, SITE_ID).keep(&holder.to_owned().into(), "acme");
+        if let Some(edit) = with_claim(edit, volume, self.claim.as_ref().expect("a PVC"), SITE_ID) {
+            merge(volume, edit.patch);
+        }
     }
 
     /// Binds the PVC, and reclaims the volumes whose PVC is gone.
@@ -160,6 +158,9 @@ impl Cluster {
                 merge(self.volumes.get_mut(&name).expect("a volume"), bound);
                 merge(claim, json!({"spec": {"volumeName": name}, "status": {"phase": "Bound"}}));
             }
+        }
+        if self.setup.bin {
+            self.keep_volume("bin");
         }
         let bound = self.bound();
         self.volumes.retain(|name, volume| {

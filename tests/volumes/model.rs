@@ -94,6 +94,9 @@ impl<S: System> Model<S> {
             | Event::DeleteClaim { is_in_use: true } => {
                 self.check_disks(&before);
             }
+            Event::DeleteClaim { .. } | Event::LoseNamespace if self.setup.bin => {
+                self.check_disks(&before)
+            }
             Event::LoseCluster { with_storage } => {
                 self.history.clear();
                 self.backups.iter_mut().for_each(|it| it.has_snapshot &= !with_storage);

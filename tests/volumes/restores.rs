@@ -2,7 +2,7 @@
 //! source of the data.
 
 use reprieve::cluster::objects::disks::class::Class;
-use reprieve::cluster::objects::disks::volume::{Volume, lasting_policy};
+use reprieve::cluster::objects::disks::volume::{Volume, with_lasting_policy};
 use reprieve::cluster::objects::hold_record::merge;
 use reprieve::cluster::objects::holder::Holder;
 use reprieve::hold::gate::Action;
@@ -50,12 +50,11 @@ impl Cluster {
             (!self.setup.is_static).then(|| Class::of(&json!({"provisioner": DRIVER})));
         facts.is_damaged =
             facts.backup.copy.as_ref().is_some_and(|it| self.store.marked.contains(&it.generation));
-        let recorded = self.store.archives[&entry.location].volume.clone();
+        let recorded = self.store.archives[&entry.location].volume.clone().map(with_lasting_policy);
         facts.recorded = recorded.filter(|_| facts.volume.is_none() && !request.is_rollback).map(|live| {
             let (name, mut spec) = (text(&live["metadata"]["name"]), live["spec"].clone());
             spec["claimRef"]["uid"].take();
-            spec["persistentVolumeReclaimPolicy"] = lasting_policy(&live);
-            let provisioner = "pv.kubernetes.io/provisioned-by";
+                        let provisioner = "pv.kubernetes.io/provisioned-by";
             let annotations = json!({provisioner: live["metadata"]["annotations"][provisioner]});
             Recorded {
                 has_its_store: true,

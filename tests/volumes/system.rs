@@ -17,6 +17,8 @@ pub struct Setup {
     pub waits_for_pod: bool,
     pub snapshots: bool,
     pub store: bool,
+    /// Whether the recycle bin is on.
+    pub bin: bool,
 }
 
 impl Setup {
@@ -28,6 +30,7 @@ impl Setup {
             waits_for_pod: !is_static && random.u8(..3) > 0,
             snapshots: !is_static && random.u8(..3) > 0,
             store: is_static || random.u8(..5) > 0,
+            bin: random.bool(),
         }
     }
 }

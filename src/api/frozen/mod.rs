@@ -103,4 +103,5 @@ macro_rules! frozen_kind {
 }
 
 pub mod conditions;
+pub mod deletion;
 pub mod restore;

@@ -6,32 +6,37 @@ use serde_json::{Value, json};
 
 use super::blockers::Blocker;
 use super::decide::Decision;
-use super::facts::{Counts, RetainedVolume};
+use super::facts::RetainedVolume;
 use super::observe;
+use crate::cluster::objects::hold_record::merge;
 use crate::cluster::{Context, EventRecord, patch_if_unchanged};
 use crate::kinds::names;
 
-/// Applies a decision to a volume and updates the counts. If the patch fails, for example because
-/// of a conflict, the next sweep decides again.
-pub async fn act(ctx: &Context, volume: &RetainedVolume, decision: Decision, counts: &mut Counts) {
+/// Applies a decision to a volume. Returns whether its release is announced now, or `None` if it was released. If the patch
+/// fails, for example because of a conflict, the next sweep decides again.
+pub async fn act(ctx: &Context, volume: &RetainedVolume, decision: Decision) -> Option<bool> {
     let before = Some(volume.is_announced());
-    let (mut patch, event, after) = match decision {
-        Decision::Keep(Blocker::Needed(why) | Blocker::Unknown(why)) => {
-            tracing::debug!(disk = volume.precondition.name, "the volume stays retained: {why}");
-            if volume.value["status"]["phase"] == "Released"
-                && volume.value["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE] != why
-            {
-                write(ctx, volume, json!({ "metadata": { "annotations": { (names::ANNOTATION_KEPT_BECAUSE): why } } }), None).await;
+    let blocker = match &decision {
+        Decision::Keep(Blocker::Needed(why) | Blocker::Unknown(why)) => Some(why),
+        _ => None,
+    };
+    let mut patch =
+        json!({ "metadata": { "annotations": { (names::ANNOTATION_KEPT_BECAUSE): blocker } } });
+    let (fields, event, after) = match &decision {
+        Decision::Keep(_) | Decision::Wait => {
+            tracing::debug!(disk = volume.precondition.name, blocker, "the volume stays retained");
+            let noted = &volume.value["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE];
+            if volume.value["status"]["phase"] == "Released" && *noted != json!(blocker) {
+                write(ctx, volume, patch, None).await;
             }
-            return counts.add(before);
+            return before;
         }
-        Decision::Wait => return counts.add(before),
         Decision::Announce(patch, event) => (patch, event, Some(true)),
         Decision::Withdraw(patch, event) => (patch, event, Some(false)),
         Decision::Release(patch, event) => (patch, event, None),
     };
-    patch["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE] = Value::Null;
-    counts.add(if write(ctx, volume, patch, Some(&event)).await { after } else { before });
+    merge(&mut patch, fields.clone());
+    if write(ctx, volume, patch, Some(event)).await { after } else { before }
 }
 
 /// Patches the volume and emits the event. Returns whether the patch succeeded.

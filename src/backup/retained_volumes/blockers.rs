@@ -5,6 +5,7 @@ use kube::ResourceExt;
 
 use super::facts::{Facts, RetainedVolume, Used};
 use crate::cluster::objects::hold_record::OriginalState;
+use crate::cluster::objects::holder::Holder;
 use crate::kinds::{
     Backup, DeletionRequest, EntityPhase, Site, SiteState, TargetKind, Time, names,
 };
@@ -91,10 +92,18 @@ pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
     if by_site.is_some() {
         return by_site;
     }
-    for holder in OriginalState::of(&volume.value)?.holders {
-        if let Some(why) = by_request(volume, &String::from(holder), facts) {
-            return Some(why);
-        }
+    if facts.has_legal_hold {
+        return needed(format!("Site {} is under a legal hold", volume.kept_for));
+    }
+    let by_holder = |holder| match holder {
+        // Only an erasure ends early what a quorum has approved.
+        Holder::Request(uid) => by_request(volume, &uid, facts),
+        _ if facts.is_emptied(volume) => None,
+        Holder::Bin(_) => by_bin(volume, facts),
+        other => by_request(volume, &String::from(other), facts),
+    };
+    if let Some(why) = OriginalState::of(&volume.value)?.holders.into_iter().find_map(by_holder) {
+        return Some(why);
     }
     if let Some(why) = &facts.ledger_refused {
         return unknown(format!("part of the ledger is unreadable: {why}"));
@@ -106,6 +115,26 @@ pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
         Some(problem) => unknown(format!("the guard is not enforced: {problem}")),
         None => None,
     }
+}
+
+/// Checks a volume in the recycle bin, apart from its window.
+fn by_bin(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
+    if volume.used == Used::Bound {
+        return volume.only_bin().and(needed("it is in use"));
+    }
+    let (summary, name) = (volume.summary(), &volume.kept_for);
+    let Some(deleted) = summary.released else {
+        return needed("the time at which its PVC was deleted is unknown");
+    };
+    let is_own = |id: &String| summary.site_id.as_ref() == Some(id);
+    if let Some(site) = facts.site.as_ref().filter(|it| is_own(&it.spec.id)) {
+        let held = site.status.as_ref()?.held_backups.first()?;
+        return needed(format!("Site {name} reports LossDetected and holds backup {}", held.name));
+    }
+    let has_left =
+        |it: &Purge| is_own(&it.id) && deleted.seconds_since(it.time) < UPLOAD_MARGIN_SECONDS;
+    needed(format!("Site {name} is missing, and was neither purged nor released"))
+        .filter(|_| !facts.purges.iter().any(has_left))
 }
 
 /// Checks whether an existing Site is held or not completely restored.

@@ -14,7 +14,7 @@ use crate::kinds::{Reason, Time, names};
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
     Keep(Blocker),
-    /// The release is announced, but not due yet.
+    /// The announcement or the release is not due yet.
     Wait,
     /// Announce the release with this JSON merge patch and this event.
     Announce(Value, EventRecord),
@@ -22,10 +22,37 @@ pub enum Decision {
     Release(Value, EventRecord),
 }
 
+/// Returns the time between the announcement and the release: a day for the recycle bin, and otherwise a week.
+pub fn notice_seconds(volume: &RetainedVolume) -> i64 {
+    volume.only_bin().map_or(7 * 86_400, |window| (window / 2).min(86_400))
+}
+
+/// Returns when a volume in the recycle bin is to be announced or released, unless something blocks that.
+pub fn next_step(volume: &RetainedVolume) -> Option<Time> {
+    let end = volume.summary().bin_end()?;
+    announcement(volume, Some(end)).or(Some(end.plus_seconds(-notice_seconds(volume))))
+}
+
+/// An announcement for a time within the window is from before the volume's last PVC.
+fn announcement(volume: &RetainedVolume, window_end: Option<Time>) -> Option<Time> {
+    OriginalState::of(&volume.value)?.release_time.filter(|time| Some(*time) >= window_end)
+}
+
+fn release(action: Action<'_>, text: String) -> Decision {
+    match permit(action).map(|token| token.into_edit()) {
+        Ok(Some((edit, _))) => {
+            Decision::Release(edit.patch, EventRecord::normal(Reason::DiskReleased, text))
+        }
+        Ok(None) => Decision::Wait,
+        Err(why) => Decision::Keep(Blocker::Needed(why)),
+    }
+}
+
 pub fn decide(volume: &RetainedVolume, facts: &Facts, notice_seconds: i64) -> Decision {
     let blocker = blocker(volume, facts);
     let original = OriginalState::of(&volume.value);
-    let announced = original.as_ref().and_then(|original| original.release_time);
+    let window_end = volume.summary().bin_end().filter(|_| !facts.is_erased);
+    let announced = announcement(volume, window_end);
     let (blocker, original) = match (blocker, original) {
         (blocker, Some(original)) => (blocker, original),
         (Some(blocker), None) => return Decision::Keep(blocker),
@@ -41,13 +68,29 @@ pub fn decide(volume: &RetainedVolume, facts: &Facts, notice_seconds: i64) -> De
         (Some(Blocker::Needed(why)), Some(_)) => {
             let text = format!("the release of {name} is withdrawn and it stays retained: {why}");
             let event = EventRecord::normal(Reason::DiskReleaseWithdrawn, text);
-            Decision::Withdraw(record(None), event)
+            let mut patch = record(None);
+            patch["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE] = json!(why);
+            Decision::Withdraw(patch, event)
         }
         (Some(blocker), _) => Decision::Keep(blocker),
+        (None, _) if facts.is_emptied(volume) => {
+            let text = format!(
+                "{name} of Site {} is released early, on request: {}",
+                volume.kept_for,
+                volume.release_effect(policy)
+            );
+            release(Action::Empty { volume: &volume.value }, text)
+        }
+        (None, None) if Some(facts.now.plus_seconds(notice_seconds)) < window_end => Decision::Wait,
         (None, None) => {
             let at = facts.now.plus_seconds(notice_seconds);
+            let why = if volume.only_bin().is_some() {
+                "its time in the recycle bin ends"
+            } else {
+                "no backup needs it any more"
+            };
             let text = format!(
-                "{name} was retained for Site {}, and no backup needs it any more. At {at}, {}. \
+                "{name} was retained for Site {}, and {why}. At {at}, {}. \
                  To keep it: kubectl annotate {} {} {}=why",
                 volume.kept_for,
                 volume.release_effect(policy),
@@ -67,13 +110,7 @@ pub fn decide(volume: &RetainedVolume, facts: &Facts, notice_seconds: i64) -> De
             );
             let expire =
                 Action::Expire { disk: &volume.value, is_shared: volume.shared, now: facts.now };
-            match permit(expire).map(|token| token.into_edit()) {
-                Ok(Some((edit, _))) => {
-                    Decision::Release(edit.patch, EventRecord::normal(Reason::DiskReleased, text))
-                }
-                Ok(None) => Decision::Wait,
-                Err(why) => Decision::Keep(Blocker::Needed(why)),
-            }
+            release(expire, text)
         }
     }
 }
@@ -88,6 +125,9 @@ impl RetainedVolume {
     /// Describes the effect of the release.
     fn release_effect(&self, policy: &str) -> String {
         match policy {
+            _ if self.used == Used::Bound && self.summary().bin_seconds().is_some() => {
+                "only the recycle bin still retains it".to_owned()
+            }
             _ if self.shared => {
                 "Reprieve stops guarding it but does not change its policy, because another \
                  VolumeSnapshotContent refers to the same storage snapshot"

@@ -104,6 +104,9 @@ fn facts(kind: TargetKind) -> Facts {
         partly_restored: None,
         restore: None,
         guard: vec![],
+        has_legal_hold: false,
+        is_erased: false,
+        orders: BTreeSet::new(),
     }
 }
 
@@ -537,4 +540,66 @@ fn release_keeps_the_policy_of_a_shared_snapshot() {
         assert_eq!(patch["spec"], spec, "{shared}");
         assert!(patch["metadata"]["labels"]["reprieve.dev/kept"].is_null());
     }
+}
+
+/// The PVC was deleted on day 9, so the window ends on day 16.
+#[test]
+fn the_bin_announces_a_day_ahead_and_yields_to_every_need() {
+    type Change = fn(&mut RetainedVolume, &mut Facts);
+    const EMPTIED: Change = |d, f| f.orders.extend([d.summary().empty_order()]);
+    const PURGED: Change = |_, f| (f.site, f.purges) = (None, vec![purge(S)]);
+    const REQUESTED: Change = |d, _| former(d, |it| it.holders.push(Holder::request("r")));
+    const LOSS: Change = |_, f| {
+        let held = json!([{"name": "b1", "time": at(1), "objects": 1, "reason": "VolumeLost", "message": ""}]);
+        f.site.as_mut().unwrap().status.as_mut().unwrap().held_backups =
+            serde_json::from_value(held).unwrap();
+    };
+    let rows: [(i64, Option<i64>, &[Change], &str); 17] = [
+        (14, None, &[], "Wait"),
+        (15, None, &[], "announced for 16"),
+        (16, Some(16), &[], "Release("),
+        (40, None, &[], "announced for 41"),
+        (40, Some(8), &[], "announced for 41"),
+        (16, Some(16), &[|_, f| f.has_legal_hold = true], "legal hold"),
+        (16, Some(16), &[|_, f| f.site = Some(site("s-1", "PendingDeletion", 0))], "not active"),
+        (16, Some(16), &[|_, f| f.restore = Some("back".into())], "Restore back"),
+        (16, Some(16), &[|_, f| f.site = None], "neither purged nor released"),
+        (16, Some(16), &[LOSS], "LossDetected"),
+        (11, None, &[PURGED], "Wait"),
+        (16, Some(16), &[PURGED], "Release("),
+        (11, None, &[PURGED, |_, f| f.is_erased = true], "announced for 12"),
+        (10, None, &[EMPTIED, LOSS], "Release("),
+        (10, None, &[EMPTIED, |_, f| f.has_legal_hold = true], "legal hold"),
+        (10, None, &[EMPTIED, PURGED, REQUESTED], "b8"),
+        (10, None, &[EMPTIED, |d, _| set(d, "/spec/claimRef/uid", json!("later"))], "Wait"),
+    ];
+    for (row, (day, announced, changes, expected)) in rows.into_iter().enumerate() {
+        let (mut disk, mut facts) =
+            (disk("Delete", announced.map(at)), Facts { now: at(day), purges: vec![], ..facts(A) });
+        former(&mut disk, |it| {
+            (it.holders, it.site_id) = (vec![Holder::Bin(7 * DAY)], Some("s-1".into()))
+        });
+        archives(&mut facts).listing.entries.push(entry("su", 8));
+        changes.iter().for_each(|change| change(&mut disk, &mut facts));
+        let found = match decide(&disk, &facts, super::notice_seconds(&disk)) {
+            Decision::Announce(patch, _) => {
+                let time = OriginalState::written_on(&patch).unwrap().release_time.unwrap();
+                format!("announced for {}", time.seconds_since(at(0)) / DAY)
+            }
+            other => format!("{other:?}"),
+        };
+        assert!(found.contains(expected), "row {row}: {found}");
+    }
+}
+
+#[test]
+fn the_end_of_a_purge_leaves_a_bound_volume_in_the_care_of_the_bin() {
+    let mut disk = bound(disk("Delete", Some(at(50))));
+    former(&mut disk, |it| it.holders.push(Holder::Bin(60)));
+    let Decision::Release(patch, _) = decide(&disk, &facts(A), DAY) else { panic!() };
+    let record = OriginalState::written_on(&patch).unwrap();
+    assert_eq!(
+        (patch.get("spec"), record.holders, record.release_time),
+        (None, vec![Holder::Bin(60)], None)
+    );
 }

@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::snapshots::CONTENT;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::OriginalState;
+use crate::cluster::objects::holder::Holder;
 use crate::kinds::{Backup, DeletionRequest, Site, TargetKind, Time};
 use crate::store::{Purge, SiteArchives};
 
@@ -53,9 +55,34 @@ pub struct Facts {
     pub partly_restored: Option<String>,
     pub restore: Option<String>,
     pub guard: Vec<String>,
+    /// Whether the store has a legal hold for the Site ID of the volumes.
+    pub has_legal_hold: bool,
+    /// Whether an erasure of that ID was approved.
+    pub is_erased: bool,
+    /// The annotations of the Site's DeletionPolicy that order an early release.
+    pub orders: BTreeSet<(String, String)>,
+}
+
+impl Facts {
+    pub fn is_emptied(&self, volume: &RetainedVolume) -> bool {
+        self.orders.contains(&volume.summary().empty_order())
+    }
 }
 
 impl RetainedVolume {
+    pub fn summary(&self) -> Volume {
+        Volume::of(&self.value)
+    }
+
+    /// Returns its window if the recycle bin is its only holder.
+    pub fn only_bin(&self) -> Option<i64> {
+        if let [Holder::Bin(seconds)] = OriginalState::of(&self.value)?.holders[..] {
+            Some(seconds)
+        } else {
+            None
+        }
+    }
+
     pub fn is_announced(&self) -> bool {
         OriginalState::of(&self.value).is_some_and(|original| original.release_time.is_some())
     }

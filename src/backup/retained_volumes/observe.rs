@@ -19,6 +19,7 @@ use crate::cluster::{
     Context, During, Error, ObjectVersion, Pages, ProbeTargets, Result, find_by_id, is_not_found,
     observe_guard,
 };
+use crate::kinds::DeletionPolicy;
 use crate::kinds::{App, DeletionRequest, Site, TargetKind, names};
 use crate::store::{Documents, Purge, Store, layout};
 
@@ -31,7 +32,29 @@ pub fn kind(volume: &RetainedVolume) -> ApiResource {
     if volume.is_content() { snapshot_lists::content_kind().resource } else { volume_kind() }
 }
 
-fn volume_kind() -> ApiResource {
+/// Reads those of these PersistentVolumes that are retained.
+pub async fn named(ctx: &Context, volumes: &BTreeSet<String>) -> Result<Vec<RetainedVolume>> {
+    let (api, mut all) = (Api::all_with(ctx.client.clone(), &volume_kind()), vec![]);
+    for name in volumes {
+        let live = api.get_opt(name).await.during(format!("read PersistentVolume {name}"))?;
+        all.extend(
+            live.map(|live| from_live(&volume_kind(), &live)).filter(|it| !it.kept_for.is_empty()),
+        );
+    }
+    Ok(all)
+}
+
+/// Returns the annotations of a DeletionPolicy that order an early release.
+pub fn orders_of(policy: &impl ResourceExt) -> BTreeSet<(String, String)> {
+    policy
+        .annotations()
+        .clone()
+        .into_iter()
+        .filter(|(key, _)| key.starts_with(names::EMPTY_PREFIX))
+        .collect()
+}
+
+pub fn volume_kind() -> ApiResource {
     ApiResource::erase::<PersistentVolume>(&())
 }
 
@@ -71,12 +94,15 @@ async fn list_retained(ctx: &Context, kind: &ApiResource) -> kube::Result<Vec<Re
     while let Some(params) = pages.next() {
         let page = api.list(&params.clone().labels(&labels)).await?;
         pages.advance(&page.metadata);
-        kept.extend(page.iter().map(|live| from_live(kind, live)));
+        // With the recycle bin, every volume of the fleet has the label.
+        let is_in_use =
+            |it: &RetainedVolume| it.value["status"]["phase"] == "Bound" && it.only_bin().is_some();
+        kept.extend(page.iter().map(|live| from_live(kind, live)).filter(|it| !is_in_use(it)));
     }
     Ok(kept)
 }
 
-fn from_live(kind: &ApiResource, live: &DynamicObject) -> RetainedVolume {
+pub fn from_live(kind: &ApiResource, live: &DynamicObject) -> RetainedVolume {
     let mut value = json!(live);
     // List items do not include their kind.
     value["kind"] = json!(kind.kind);
@@ -93,7 +119,7 @@ fn from_live(kind: &ApiResource, live: &DynamicObject) -> RetainedVolume {
 pub fn groups(volumes: Vec<RetainedVolume>) -> Vec<Vec<RetainedVolume>> {
     let mut groups: BTreeMap<_, Vec<RetainedVolume>> = BTreeMap::new();
     for volume in volumes {
-        let requests = OriginalState::of(&volume.value).map(|original| original.holders);
+        let requests = OriginalState::of(&volume.value).map(|it| (it.holders, it.site_id));
         groups.entry((volume.kept_for.clone(), requests)).or_default().push(volume);
     }
     groups.into_values().collect()
@@ -193,6 +219,9 @@ pub async fn in_cluster(
         partly_restored: half_restored,
         restore,
         guard: vec![],
+        has_legal_hold: false,
+        is_erased: false,
+        orders: BTreeSet::new(),
     })
 }
 
@@ -239,6 +268,22 @@ pub async fn in_store(
     }
     facts.guard = observe_guard(ctx, &ProbeTargets::default()).await?.problems;
     store.check_available().await.map_err(release_error)?;
+    let mut own = facts.site.as_ref();
+    if let Some(id) = facts.volumes.first().and_then(|it| it.summary().site_id) {
+        own = own.filter(|site| site.spec.id == id);
+        facts.has_legal_hold = store.legal_hold(&id).await.map_err(release_error)?.is_some();
+        let purged =
+            if own.is_none() { store.purged_site(&id).await.map_err(release_error)? } else { None };
+        facts.is_erased = purged.is_some_and(|it| {
+            it.order.is_some() && it.doubt.is_none() && it.purge.name == kept_for
+        });
+    }
+    let policy = own.map_or(names::DEFAULT_POLICY, |site| &site.spec.policy_ref.name);
+    let policy = Api::<DeletionPolicy>::all(ctx.client.clone())
+        .get_metadata_opt(policy)
+        .await
+        .during("read the DeletionPolicy")?;
+    facts.orders = policy.as_ref().map(orders_of).unwrap_or_default();
     let mut sites: BTreeSet<String> = facts.site.iter().map(|site| site.spec.id.clone()).collect();
     for purge in &facts.purges {
         let found = find_by_id(&ctx.client, &purge.id).await?;
@@ -276,8 +321,10 @@ fn used_by(volume: &RetainedVolume, live: &Value) -> Used {
     let same = live["metadata"]["uid"] == *uid;
     let (spec, status) = (&live["spec"], &live["status"]);
     // A rollback gives the PVC another volume on purpose, so the PVC is not waiting for this one.
-    let is_replaced =
-        !same && uid.is_string() && status["phase"] == "Bound" && spec["volumeName"] != own;
+    let is_replaced = !same
+        && uid.is_string()
+        && (status["phase"] == "Bound" || volume.only_bin().is_some())
+        && spec["volumeName"] != own;
     let bound = match volume.is_content() {
         // A recreated VolumeSnapshot has a different content.
         true if !same && uid.is_string() => return Used::No,

@@ -1,9 +1,13 @@
 //! The reasons for which Reprieve holds an object. Pure.
 
+use crate::kinds::RecycleBin;
+
 use serde::{Deserialize, Serialize};
 
 const ROLLBACK: &str = "restore:";
 const CLAIM: &str = "claim:";
+/// It has no colon, because earlier releases use a holder that they do not know as a label value.
+const BIN: &str = "bin";
 /// Earlier releases read this as a deleted PVC, which keeps the volume in the same way.
 const BINDING: &str = "claim:of-";
 
@@ -19,6 +23,9 @@ pub enum Holder {
     Claim(String),
     /// The Restore or Backup with this UID, while it changes the binding of the volume.
     Binding(String),
+    /// The recycle bin, which keeps the volume for this many seconds after its PVC. The window is part of the holder, so that it
+    /// outlasts the Site and the policy.
+    Bin(i64),
     /// A holder of a later release. It is never removed.
     Unknown(String),
 }
@@ -32,11 +39,15 @@ impl Holder {
         if let Self::Request(uid) = self { Some(uid) } else { None }
     }
 
+    pub fn bin_seconds(&self) -> Option<i64> {
+        if let Self::Bin(seconds) = self { Some(*seconds) } else { None }
+    }
+
     /// Whether it keeps a volume only because the volume has no PVC.
     pub fn awaits_claim(&self) -> bool {
         match self {
             Self::Rollback(_) | Self::Claim(_) | Self::Binding(_) => true,
-            Self::Request(_) | Self::Unknown(_) => false,
+            Self::Request(_) | Self::Bin(_) | Self::Unknown(_) => false,
         }
     }
 }
@@ -46,7 +57,11 @@ impl From<String> for Holder {
         let after = |prefix| text.strip_prefix(prefix).map(str::to_owned);
         let known = (after(BINDING).map(Self::Binding))
             .or(after(CLAIM).map(Self::Claim))
-            .or(after(ROLLBACK).map(Self::Rollback));
+            .or(after(ROLLBACK).map(Self::Rollback))
+            .or((text == BIN).then_some(Self::Bin(RecycleBin::DEFAULT_SECONDS)))
+            .or(after(BIN)
+                .and_then(|it| it.strip_prefix('-')?.parse::<u32>().ok())
+                .map(|it| Self::Bin(it.into())));
         known.unwrap_or(if text.contains(':') { Self::Unknown(text) } else { Self::Request(text) })
     }
 }
@@ -55,6 +70,8 @@ impl From<Holder> for String {
     fn from(holder: Holder) -> Self {
         match holder {
             Holder::Request(text) | Holder::Unknown(text) => text,
+            Holder::Bin(RecycleBin::DEFAULT_SECONDS) => BIN.to_owned(),
+            Holder::Bin(seconds) => format!("{BIN}-{seconds}"),
             Holder::Rollback(uid) => format!("{ROLLBACK}{uid}"),
             Holder::Claim(uid) => format!("{CLAIM}{uid}"),
             Holder::Binding(uid) => format!("{BINDING}{uid}"),

@@ -100,7 +100,8 @@ pub(super) fn kept_volumes() -> GuardPolicy {
                 allow: "variables.isOperator || request.operation != 'DELETE' || !variables.kept",
                 message: "a retained volume or snapshot cannot be deleted",
                 explain: "variables.what + ' is retained for a Site and cannot be deleted until the \
-                     last backup that needs it expires. The operator then restores its original \
+                     last backup that needs it expires, and it has left the recycle bin (kubectl reprieve bin ls). \
+                          The operator then restores its original \
                      policy and stops protecting it' + variables.how",
             },
             Check {

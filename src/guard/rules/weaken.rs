@@ -51,7 +51,7 @@ pub(super) fn weaken() -> GuardPolicy {
             Check {
                 what: "UPDATE that weakens a DeletionPolicy: a shorter retention window, higher \
                      limits, a smaller quorum, shorter backup retention, a higher or removed \
-                     maximum backup age, a removed entry of `externalKinds`, or any change to \
+                     maximum backup age, a smaller recycle bin, a removed entry of `externalKinds`, or any change to \
                      `alerts` or to another requirement",
                 who: "users with the RBAC verb `weaken` on it",
                 allow: "request.operation != 'UPDATE' || variables.weaker.size() == 0
@@ -71,6 +71,16 @@ pub(super) fn weaken() -> GuardPolicy {
                 explain: "request.userInfo.username + ' cannot create DeletionPolicy $DEFAULT_POLICY, \
                      because it is weaker (' + variables.weaker.join(', ') + ') than the built-in \
                      policy that it replaces. ' + variables.how",
+            },
+            Check {
+                what: "Setting an annotation `empty.reprieve.dev/…` on a DeletionPolicy, which frees a retained volume",
+                who: "users with the RBAC verb `weaken` on it",
+                allow: "object == null || object.metadata.?annotations.orValue({}).all(k, !k.startsWith('empty.$GROUP/')
+                        || (oldObject != null && oldObject.metadata.?annotations[?k].orValue('') == object.metadata.annotations[k]))
+                        || variables.mayWeaken",
+                message: "emptying the recycle bin needs the RBAC verb weaken on the DeletionPolicy",
+                explain: "request.userInfo.username + ' cannot empty the recycle bin of DeletionPolicy ' + variables.name \
+                          + '. ' + variables.how",
             },
         ],
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::literal::literal;
+use crate::kinds::RecycleBin;
 use crate::kinds::{Alerts, DeletionPolicySpec};
 
 /// Spec fields in which a lower value weakens the policy.
@@ -39,6 +40,9 @@ const MAX_AGE: &str = "backup.maxAgeSeconds";
 /// A list of protections. Removing or changing an entry weakens the policy.
 const EXTERNAL_KINDS: &str = "externalKinds";
 
+/// An optional section. Removing it, shortening its window or excluding a class weakens the policy.
+const BIN: &str = "recycleBin";
+
 /// A section that is compared as a whole, after applying its defaults.
 const ALERTS: &str = "alerts";
 
@@ -60,10 +64,10 @@ pub(super) fn weaker() -> String {
             terms.push(format!("({after} {comparison} {before} ? ['{f}'] : [])"));
         }
     }
-    terms.extend([raised_or_removed(MAX_AGE), lost_entry(EXTERNAL_KINDS)]);
+    terms.extend([raised_or_removed(MAX_AGE), lost_entry(EXTERNAL_KINDS), smaller_bin()]);
     // Collect the known fields and subsections of each section of the spec.
     let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[MAX_AGE, EXTERNAL_KINDS]) {
+    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[MAX_AGE, EXTERNAL_KINDS, BIN]) {
         let mut path = *field;
         while !path.is_empty() {
             let (part, key) = path.rsplit_once('.').unwrap_or(("", path));
@@ -113,6 +117,21 @@ fn lost_entry(field: &str) -> String {
     format!(
         "(!({was_unset}) && {before}.{field}.exists(e, {is_unset} || !(e in {after}.{field}))
             ? ['{field}'] : [])"
+    )
+}
+
+/// Returns CEL for the value of a field, in the old and in the new spec.
+fn or_default(field: &str, default: impl std::fmt::Display) -> [String; 2] {
+    let unset = unset(field);
+    [0, 1].map(|side| format!("({} ? dyn({default}) : {}.{field})", unset[side], SIDES[side]))
+}
+
+fn smaller_bin() -> String {
+    let [was_off, is_off] = unset(BIN);
+    let [kept, keeps] = or_default("recycleBin.keepSeconds", RecycleBin::DEFAULT_SECONDS);
+    let [excluded, excludes] = or_default("recycleBin.excludeStorageClasses", "[]");
+    format!(
+        "(!({was_off}) && {kept} > 0 && ({is_off} || {keeps} < {kept} || {excludes}.exists(c, !(c in {excluded}))) ? ['{BIN}'] : [])"
     )
 }
 

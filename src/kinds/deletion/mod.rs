@@ -1,5 +1,6 @@
 //! The DeletionRequest and DeletionPolicy kinds, and the plan of a request.
 
+pub mod bin;
 pub mod plan;
 pub mod policy;
 pub mod request;

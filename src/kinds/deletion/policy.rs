@@ -5,6 +5,7 @@ use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::bin::RecycleBin;
 use crate::kinds::condition::Condition;
 use crate::kinds::nullable;
 use crate::kinds::references::ObjectRef;
@@ -108,6 +109,13 @@ pub struct DeletionPolicySpec {
     )]
     #[schemars(length(max = 100))]
     pub external_kinds: Vec<ExternalKind>,
+    /// Keeps the volumes of deleted PVCs. If unset, the recycle bin is off. Example: `{"keepSeconds": 604800}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub recycle_bin: Option<RecycleBin>,
 }
 
 /// A kind of custom resource that owns data outside the cluster, and the setting that makes its
@@ -458,7 +466,13 @@ impl DeletionPolicySpec {
             waves: Waves::default(),
             alerts: None,
             external_kinds: vec![],
+            recycle_bin: None,
         }
+    }
+
+    /// Returns the settings of the recycle bin if it is on.
+    pub fn bin(&self) -> Option<&RecycleBin> {
+        self.recycle_bin.as_ref().filter(|it| it.keep_seconds > 0)
     }
 }
 

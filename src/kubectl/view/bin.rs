@@ -25,6 +25,10 @@ pub struct Kept {
     pub release_time: Option<Time>,
     /// What keeps it for now.
     pub blocker: Option<String>,
+    pub original_policy: Option<String>,
+    /// The annotation that releases it early.
+    #[serde(skip)]
+    pub order: (String, String),
 }
 
 impl Kept {
@@ -34,10 +38,15 @@ impl Kept {
         let annotation = |name: &str| metadata["annotations"][name].as_str();
         let pinned = annotation(names::ANNOTATION_KEEP_DISK)
             .map(|_| format!("it has the annotation {}", names::ANNOTATION_KEEP_DISK));
+        let record = OriginalState::of(live).unwrap_or_default();
         Some(Self {
             site: metadata["labels"][names::LABEL_KEPT].as_str().unwrap_or_default().to_owned(),
             reason: reason(&volume),
-            release_time: OriginalState::of(live).and_then(|it| it.release_time),
+            release_time: record
+                .release_time
+                .max(volume.bin_end().filter(|_| volume.holders.len() == 1)),
+            original_policy: record.reclaim_policy,
+            order: volume.empty_order(),
             blocker: pinned.or(annotation(names::ANNOTATION_KEPT_BECAUSE).map(str::to_owned)),
             claim: volume
                 .claim
@@ -68,6 +77,9 @@ fn reason(volume: &Volume) -> &'static str {
 pub fn table(all: &[Kept], reader: &Reader) -> String {
     let row = |it: &Kept| {
         let until = match (&it.blocker, it.release_time) {
+            (Some(why), Some(time)) if time > reader.now => {
+                format!("until {}, and while {}", reader.time(time), printable(why))
+            }
             (Some(why), _) => format!("while {}", printable(why)),
             (None, Some(time)) => format!("until {}", reader.time(time)),
             (None, None) => "until a week after its backups expire".to_owned(),

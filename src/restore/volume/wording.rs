@@ -203,7 +203,21 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
             false => it.doubt.clone(),
         });
     let later = (source != ClaimSource::Existing).then(|| later_volumes(facts, volume.as_ref()));
+    // A user may have deleted the PVC in order to get rid of damaged data.
+    let is_from_bin = facts
+        .volume
+        .iter()
+        .chain(facts.successor())
+        .any(|it| Some(&it.name) == volume.as_ref() && it.bin_end().is_some());
+    let offers_backup =
+        is_from_bin && data.is_newer && backup.has_data() && wanted.operation == Operation::Restore;
     let remarks = [
+        backup.time.filter(|_| offers_backup).map(|at| {
+            format!(
+                "for the data of the backup instead, run `{}`",
+                Command::Rollback { id: &facts.site_id, at, claims: backup.set.clone() }
+            )
+        }),
         (is_stored && copy.is_some_and(|it| it.consistency == Some(Consistency::Live)))
             .then(|| "the copy was read while the volume was in use, so check its data".to_owned()),
         (is_stored && facts.is_damaged)

@@ -3,9 +3,12 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use super::rows::ClaimRow;
 use super::rows::{Account, AppRow, BindingRow, NamespaceRow, SiteRow};
 use super::table::{Change, Table};
 use crate::cluster::EntityRef;
+use crate::cluster::objects::disks::volume::Volume;
+use crate::kinds::DeletionPolicySpec;
 
 #[derive(Debug, Default)]
 pub struct Rows {
@@ -18,8 +21,11 @@ pub struct Rows {
     /// The RoleBinding of that ServiceAccount, by namespace.
     pub bindings: Table<BindingRow>,
     pub roles: Table<()>,
-    /// The maximum backup age of each policy.
-    pub policies: Table<Option<i64>>,
+    /// The spec of each policy, unless it cannot be parsed.
+    pub policies: Table<Option<DeletionPolicySpec>>,
+    pub volumes: Table<Volume>,
+    /// Keyed by `namespace/name`.
+    pub pvcs: Table<ClaimRow>,
     /// The PVCs that are being deleted, by `namespace/name`.
     pub terminating: Table<()>,
     ids: HashMap<String, BTreeSet<EntityRef>>,
@@ -53,6 +59,11 @@ impl Rows {
     pub fn apps_in(&self, namespace: &str) -> impl Iterator<Item = &AppRow> {
         let names = self.apps_in.get(namespace).into_iter().flatten();
         names.filter_map(move |name| self.apps.get(&format!("{namespace}/{name}")))
+    }
+
+    /// Whether the spec of any Site lists the namespace.
+    pub fn is_listed(&self, namespace: &str) -> bool {
+        self.claims.contains_key(namespace)
     }
 
     pub fn awaiting(&self, namespace: &str) -> Option<String> {

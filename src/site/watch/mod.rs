@@ -1,4 +1,4 @@
-//! Watches Sites, Apps, namespaces, PVCs, ServiceAccounts, their RBAC objects and DeletionPolicies.
+//! Watches Sites, Apps, namespaces, PVCs, volumes, ServiceAccounts, their RBAC objects and DeletionPolicies.
 //!
 //! The results are cached in [`Rows`], which every reconcile reads and which determines what to
 //! requeue. A stale cache only causes an extra reconcile, because writes are confirmed with live
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures::channel::mpsc;
 use futures::{Stream, StreamExt, TryStreamExt};
+use k8s_openapi::api::core::v1::PersistentVolume;
 use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
 use k8s_openapi::api::rbac::v1::{ClusterRole, RoleBinding};
 use kube::api::{Api, PartialObjectMeta};
@@ -26,8 +27,10 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use self::index::{Requeue, Rows};
+use self::rows::ClaimRow;
 use self::rows::{AppRow, BindingRow, NamespaceRow, SiteRow};
 use self::table::{Change, Table, WatchEvent};
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::{Context, Shutdown, events};
 use crate::kinds::{App, DeletionPolicy, Site, names};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -46,6 +49,7 @@ pub struct Fleet(Arc<Inner>);
 struct Inner {
     rows: Mutex<Rows>,
     complete: watch::Sender<bool>,
+    changed: watch::Sender<()>,
     sites: Store<DeserializeGuard<Site>>,
     site_queue: mpsc::UnboundedSender<SiteRef>,
     app_queue: mpsc::UnboundedSender<AppRef>,
@@ -66,6 +70,7 @@ impl Fleet {
         let fleet = Self(Arc::new(Inner {
             rows: Mutex::default(),
             complete: watch::Sender::new(false),
+            changed: watch::Sender::new(()),
             sites: sites.clone(),
             site_queue: sites_again,
             app_queue: apps_again,
@@ -116,12 +121,32 @@ impl Fleet {
             |rows| &mut rows.accounts,
             |rows, change| rows.account_changed(&change.key),
         );
-        self.spawn(
+        let fleet = self.clone();
+        follow(
+            None,
             events::<PartialObjectMeta<PersistentVolumeClaim>>(Api::all(all()), None),
             down,
-            |claim| claim.metadata.deletion_timestamp.as_ref().map(|_| (key(claim), ())),
-            |rows| &mut rows.terminating,
-            |rows, change| rows.claim_changed(&change.key),
+            move |event| {
+                fleet.apply(
+                    &event,
+                    |claim| claim.metadata.deletion_timestamp.as_ref().map(|_| (key(claim), ())),
+                    |rows| &mut rows.terminating,
+                    |rows, change| rows.claim_changed(&change.key),
+                );
+                fleet.apply(
+                    &event,
+                    |claim| Some((key(claim), ClaimRow::of(&claim.metadata))),
+                    |rows| &mut rows.pvcs,
+                    |_, _| Requeue::default(),
+                );
+            },
+        );
+        self.spawn(
+            events::<PersistentVolume>(Api::all(all()), None),
+            down,
+            |volume| Some((volume.name_any(), Volume::of(&serde_json::json!(volume)))),
+            |rows| &mut rows.volumes,
+            |_, _| Requeue::default(),
         );
         self.spawn(
             events::<RoleBinding>(Api::all(all()), own.clone()),
@@ -140,10 +165,7 @@ impl Fleet {
         self.spawn(
             events::<DeserializeGuard<DeletionPolicy>>(Api::all(all()), None),
             down,
-            |policy| {
-                let max_age = policy.0.as_ref().ok().and_then(|it| it.spec.backup.max_age_seconds);
-                Some((policy.name_any(), max_age))
-            },
+            |policy| Some((policy.name_any(), policy.0.as_ref().ok().map(|it| it.spec.clone()))),
             |rows| &mut rows.policies,
             |rows, change| rows.policy_changed(&change.key),
         );
@@ -189,6 +211,7 @@ impl Fleet {
             }
             requeue
         };
+        self.0.changed.send_replace(());
         for requeue in requeue {
             self.requeue(requeue);
         }
@@ -240,7 +263,16 @@ impl Fleet {
     }
 
     pub fn site(&self, name: &str) -> Option<Site> {
-        self.0.sites.get(&ObjectRef::new(name))?.0.as_ref().ok().cloned()
+        self.shared_site(name)?.0.as_ref().ok().cloned()
+    }
+
+    pub fn shared_site(&self, name: &str) -> Option<Arc<DeserializeGuard<Site>>> {
+        self.0.sites.get(&ObjectRef::new(name))
+    }
+
+    /// Signals every watch event.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.0.changed.subscribe()
     }
 
     pub fn sites(&self) -> Vec<Arc<DeserializeGuard<Site>>> {

@@ -7,6 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::ResourceExt;
 
 use crate::cluster::EntityRef;
+use crate::cluster::objects::disks::claim_record::stamp;
+use crate::cluster::objects::exclusions::is_derived;
 use crate::kinds::{
     App, ConditionType, Conditions, Deletion, NamespaceRef, Site, SiteState, TargetKind, Time,
     names,
@@ -169,6 +171,25 @@ impl BindingRow {
                     && s.namespace == namespace
             }),
             created: binding.metadata.creation_timestamp.as_ref().map(Time::from),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimRow {
+    pub uid: String,
+    pub stamp: String,
+    /// Whether it belongs to a Pod's ephemeral volume.
+    pub is_ephemeral: bool,
+}
+
+impl ClaimRow {
+    pub fn of(metadata: &impl serde::Serialize) -> Self {
+        let claim = serde_json::json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata });
+        Self {
+            uid: claim["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
+            stamp: stamp(&claim),
+            is_ephemeral: is_derived(&claim),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::support::user::{expect_condition, steps};
 
 /// How many writes each process may make. Some steps need several writes to make progress.
 const WRITES: [usize; 8] = [1, 1, 1, 1, 2, 1, 1, 5];
-const SHORT_LEASE: [&str; 3] = [
+pub const SHORT_LEASE: [&str; 3] = [
     "--leader-elect-lease-duration=3s",
     "--leader-elect-renew-deadline=2s",
     "--leader-elect-retry-period=1s",

@@ -92,6 +92,14 @@ impl Stage {
         self.admin.create(&fields).expect_ok();
     }
 
+    /// Sets the window of the recycle bin in the default policy. 0 turns it off.
+    pub fn set_bin(&self, seconds: i64) {
+        self.patch(
+            "deletionpolicy/default",
+            &json!({"spec": {"recycleBin": {"keepSeconds": seconds}}}).to_string(),
+        );
+    }
+
     /// Applies a merge patch to the spec of a Site.
     pub fn patch_site(&self, name: &str, spec: &Value) {
         self.patch(&format!("site/{name}"), &json!({"spec": spec}).to_string());

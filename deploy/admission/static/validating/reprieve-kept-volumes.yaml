@@ -41,8 +41,9 @@ spec:
     message: a retained volume or snapshot cannot be deleted
     messageExpression: >-
       variables.what + ' is retained for a Site and cannot be deleted until the last
-      backup that needs it expires. The operator then restores its original policy and
-      stops protecting it' + variables.how
+      backup that needs it expires, and it has left the recycle bin (kubectl reprieve
+      bin ls). The operator then restores its original policy and stops protecting it' +
+      variables.how
     reason: Forbidden
   - expression: >-
       variables.isOperator || request.operation == 'DELETE' ||

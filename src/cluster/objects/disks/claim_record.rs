@@ -1,9 +1,12 @@
 //! Records a PVC on its volume, so that it can be created again without a backup. Pure.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::cluster::objects::canonical::canonical_form;
+use crate::cluster::objects::digest::digest_of;
 use crate::kinds::{ClaimResult, ClaimSource, names};
 
 /// Labels or annotations above this size are left out. Otherwise a tenant could make the volume's patch fail.
@@ -15,6 +18,8 @@ pub struct ClaimRecord {
     pub site_id: String,
     /// Whether a Restore gave the PVC its data, so that the volume continues an earlier one.
     pub is_restored: bool,
+    /// See [`stamp`].
+    pub stamp: String,
     uid: Value,
     labels: Value,
     annotations: Value,
@@ -38,6 +43,7 @@ impl ClaimRecord {
             is_restored: ClaimResult::recorded_on(claim)
                 .is_some_and(|(_, it)| it.source != ClaimSource::Empty),
             uid: claim["metadata"]["uid"].clone(),
+            stamp: stamp(claim),
             labels: bounded("labels"),
             annotations: bounded("annotations"),
             access_modes: claim["spec"]["accessModes"].clone(),
@@ -56,10 +62,17 @@ impl ClaimRecord {
 
     /// Returns the merge patch that writes the record, unless the volume has it.
     pub fn patch(&self, volume: &Value) -> Option<Value> {
-        let annotations = json!({ (names::ANNOTATION_CLAIM): json!(self).to_string() });
+        let annotations = json!({ (names::ANNOTATION_CLAIM): json!(self).to_string(), (names::ANNOTATION_KEPT_BECAUSE): null });
         (Self::of(volume).as_ref() != Some(self))
             .then(|| json!({ "metadata": { "annotations": annotations } }))
     }
+}
+
+/// Summarizes the labels and annotations of a PVC, so that a watch of its metadata shows when the record is out of date.
+pub fn stamp(claim: &Value) -> String {
+    let sorted = ["labels", "annotations"]
+        .map(|it| BTreeMap::from_iter(claim["metadata"][it].as_object().into_iter().flatten()));
+    digest_of(json!(sorted).to_string().as_bytes())["sha256:".len()..][..12].to_owned()
 }
 
 /// Returns the PVC that a volume had, without its `volumeName`. It has no owners, because they may be gone.

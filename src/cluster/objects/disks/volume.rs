@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::claim_record::ClaimRecord;
+use crate::cluster::objects::hold_record::without_hold;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::holder::Holder;
 use crate::kinds::{Time, names};
@@ -18,6 +19,9 @@ pub struct Volume {
     pub claim: Option<String>,
     /// The UID of that PVC. Unset while the volume is only reserved for it.
     pub claim_uid: Option<String>,
+    /// The stamp in its record of that PVC.
+    pub claim_stamp: Option<String>,
+    pub is_bound: bool,
     /// When its PVC was deleted.
     pub released: Option<Time>,
     pub is_retained: bool,
@@ -72,6 +76,8 @@ impl Volume {
             released: time(&live["status"]["lastPhaseTransitionTime"]).filter(|_| is_released),
             is_retained: spec["persistentVolumeReclaimPolicy"] == RETAIN,
             is_deleting: !metadata["deletionTimestamp"].is_null(),
+            is_bound: live["status"]["phase"] == "Bound",
+            claim_stamp: last_claim.as_ref().map(|it| it.stamp.clone()),
             is_restored: last_claim.as_ref().is_some_and(|it| it.is_restored),
             site_id: record.site_id.or(last_claim.map(|it| it.site_id)),
             is_replaced: record.holders.iter().any(|it| matches!(it, Holder::Rollback(_)))
@@ -111,6 +117,24 @@ impl Volume {
         ))
     }
 
+    /// How long the recycle bin keeps it after its PVC.
+    pub fn bin_seconds(&self) -> Option<i64> {
+        self.holders.iter().find_map(Holder::bin_seconds)
+    }
+
+    /// The end of its window, if it is in the recycle bin.
+    pub fn bin_end(&self) -> Option<Time> {
+        Some(self.released?.plus_seconds(self.bin_seconds()?))
+    }
+
+    /// The annotation of a DeletionPolicy that releases it early. It ceases to apply when the volume is bound again.
+    pub fn empty_order(&self) -> (String, String) {
+        (
+            format!("{}{}", names::EMPTY_PREFIX, self.uid),
+            format!("{}/{}", self.name, self.claim_uid.as_deref().unwrap_or_default()),
+        )
+    }
+
     /// Whether it outlives a PVC that it has had, and is not known to be another Site's.
     pub fn may_be_kept_for(&self, site_id: &str) -> bool {
         self.claim_uid.is_some()
@@ -125,13 +149,12 @@ impl Volume {
     }
 }
 
-/// Returns the reclaim policy that a backup can rely on. Only a DeletionRequest retains a volume until its backups expire.
-pub fn lasting_policy(live: &Value) -> Value {
-    let record = OriginalState::of(live)
-        .filter(|it| it.holders.iter().all(|holder| holder.request_uid().is_none()));
-    record
-        .and_then(|it| it.reclaim_policy)
-        .map_or_else(|| live["spec"]["persistentVolumeReclaimPolicy"].clone(), Value::from)
+/// Returns a volume with the reclaim policy that a backup can rely on. Only a DeletionRequest retains it until its backups expire.
+pub fn with_lasting_policy(mut live: Value) -> Value {
+    if Volume::of(&live).holders.iter().all(|holder| holder.request_uid().is_none()) {
+        without_hold(&mut live);
+    }
+    live
 }
 
 fn storage_of(spec: &Value) -> Option<String> {

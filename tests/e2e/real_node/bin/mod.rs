@@ -1,5 +1,6 @@
 //! Volumes that outlive their PVCs.
 
+mod lifetime;
 mod retained;
 
 use serde_json::{Value, json};

@@ -79,6 +79,7 @@ impl Node {
             "volumeBindingMode": if self.setup.waits_for_pod { "WaitForFirstConsumer" } else { "Immediate" },
         });
         self.stage().admin.create(&class).expect_ok();
+        self.stage().set_bin(if self.setup.bin { 604_800 } else { 0 });
     }
 
     fn lose_cluster(&mut self, with_storage: bool) {

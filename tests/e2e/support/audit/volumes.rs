@@ -41,6 +41,19 @@ pub fn check(log: &Log<'_>) -> Vec<String> {
         }
         let site = text(&previous["metadata"]["labels"][RETAINED_LABEL]);
         for request in elements(&former["requests"]).map(text) {
+            if let Some(window) = request.strip_prefix("bin") {
+                let is_early = is_early(
+                    log,
+                    record,
+                    previous,
+                    &former,
+                    window.trim_start_matches('-').parse().unwrap_or(604_800),
+                );
+                violations.extend(
+                    is_early.then(|| format!("I6: volume {name} has left the recycle bin early")),
+                );
+                continue;
+            }
             let problem = release_violation(
                 log,
                 record,
@@ -55,6 +68,30 @@ pub fn check(log: &Log<'_>) -> Vec<String> {
         }
     }
     violations
+}
+
+/// Whether a volume without a PVC was released within its window or without an announcement, and nobody had asked for that.
+fn is_early(
+    log: &Log<'_>,
+    record: &AuditRecord,
+    volume: &Value,
+    former: &Value,
+    seconds: i64,
+) -> bool {
+    let order = format!("empty.reprieve.dev/{}", text(&volume["metadata"]["uid"]));
+    let earlier = || log.records.iter().filter(|it| it.time <= record.time).map(|it| &it.response);
+    let is_erased = earlier().any(|it| {
+        it["spec"]["action"] == "Erase"
+            && elements(&it["spec"]["target"]["ids"]).any(|id| *id == former["siteId"])
+    });
+    let (status, now) = (&record.response["status"], record.time + log.ahead);
+    let has_ended = time(&status["lastPhaseTransitionTime"])
+        .is_some_and(|it| (now - it).num_seconds() >= seconds);
+    let is_due =
+        time(&former["releaseTime"]).is_some_and(|it| it <= now) && (has_ended || is_erased);
+    status["phase"] != "Bound"
+        && !is_due
+        && !earlier().any(|it| it["metadata"]["annotations"][&order].is_string())
 }
 
 /// Returns why this request should have prevented the release, if it should have.

@@ -20,6 +20,7 @@ pub enum Action {
     RestoreAt,
     RestoreFromStore,
     RestoreObject,
+    RestoreFromBin,
     RollBack,
     RollBackTo,
     /// Runs the command that the last rollback has printed.
@@ -37,6 +38,8 @@ pub struct Sequence<'a> {
     oracle: Oracle,
     /// Unset while the PVCs do not exist.
     disks: Option<Disks>,
+    /// What the PVCs had when they were last deleted, if the recycle bin is on.
+    binned: Option<Content>,
     has_namespace: bool,
     last_file: u32,
     advice: Option<String>,
@@ -56,6 +59,7 @@ impl<'a> Sequence<'a> {
             random,
             oracle,
             disks,
+            binned: None,
             has_namespace: true,
             last_file,
             advice: None,
@@ -91,6 +95,7 @@ impl<'a> Sequence<'a> {
             (RestoreAt, 2, true),
             (RestoreFromStore, 2, !has_claims),
             (RestoreObject, 3, self.has_namespace && !runs),
+            (RestoreFromBin, 6, self.site.setup.bin && self.has_namespace && !has_claims),
             (RollBack, 1, runs),
             (RollBackTo, 1, runs),
             (Undo, 5, runs && self.undo.is_some()),
@@ -135,6 +140,12 @@ impl<'a> Sequence<'a> {
             Action::RestoreAt => self.restore(point, ""),
             Action::RestoreFromStore => self.restore(None, "--from=store"),
             Action::RestoreObject => self.restore(None, "--object deployment/files"),
+            Action::RestoreFromBin => {
+                let Answer { is_success, text } = self.site.plugin(&self.line("bin restore", None));
+                assert!(is_success, "{text}");
+                self.site.create_workload();
+                self.expect(&Vec::from_iter(self.binned.clone()), &text);
+            }
             Action::RollBack => {
                 self.roll_back(&self.line("rollback", None), self.oracle.allowed(None))
             }
@@ -224,6 +235,14 @@ impl<'a> Sequence<'a> {
     }
 
     fn lose_claims(&mut self, has_namespace: bool) {
+        if let Some(disks) = self.disks.clone().filter(|_| self.site.setup.bin) {
+            assert_eq!(
+                Disks::read(disks.paths).content,
+                disks.content,
+                "a disk has not outlived its PVC"
+            );
+            self.binned = Some(disks.content);
+        }
         let retained = self.disks.take().filter(|_| self.site.setup.retains);
         self.oracle.retained.extend(retained.map(|it| it.content));
         (self.has_namespace, self.advice, self.undo, self.oracle.is_wipe_known) =
@@ -238,7 +257,9 @@ impl<'a> Sequence<'a> {
         if self.disks.is_none() {
             assert!(is_success, "an intact backup was not restored: {text}");
             self.has_namespace = true;
-            return self.expect(&self.oracle.allowed(point), &text);
+            let latest =
+                self.binned.clone().filter(|_| point.is_none() && !flags.contains("--from"));
+            return self.expect(&latest.map_or(self.oracle.allowed(point), |it| vec![it]), &text);
         }
         let is_known_wrong = point.is_some() && self.oracle.is_wipe_known;
         assert!(

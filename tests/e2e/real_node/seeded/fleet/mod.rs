@@ -21,6 +21,9 @@ async fn run(sequences: Vec<(u64, Setup, &[Action])>) {
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
     let policy = json!({"spec": {"backup": {"storeData": true, "dataBeforePurge": true}}});
     stage.patch("deletionpolicy/default", &policy.to_string());
+    let mut with_bin = stage.admin.get("deletionpolicy default");
+    (with_bin["metadata"], with_bin["spec"]["recycleBin"]) = (json!({"name": "bin"}), json!({}));
+    stage.admin.create(&with_bin).expect_ok();
     let (stage, guard, runtime) = (&stage, &RwLock::new(()), &tokio::runtime::Handle::current());
     let perform = move |seed, setup, actions: &[Action]| {
         let _runtime = runtime.enter();
@@ -52,7 +55,8 @@ async fn run(sequences: Vec<(u64, Setup, &[Action])>) {
 #[ignore = "cargo test-all operations"]
 async fn fixed_sequences_return_the_right_bytes() {
     use Action::*;
-    let setup = |snapshots, retains, waits_for_pod| Setup { snapshots, retains, waits_for_pod };
+    let setup =
+        |snapshots, retains, waits_for_pod| Setup { snapshots, retains, waits_for_pod, bin: false };
     run(vec![
         (
             1,
@@ -64,6 +68,11 @@ async fn fixed_sequences_return_the_right_bytes() {
             3,
             setup(true, false, false),
             &[Write, BackUp, Write, TwoRollbacks, DeleteClaims, RestoreObject],
+        ),
+        (
+            4,
+            Setup { bin: true, ..setup(true, false, true) },
+            &[RollBack, Write, DeleteClaims, RestoreFromBin, Write, LoseNamespace, Restore],
         ),
     ])
     .await;
@@ -84,6 +93,7 @@ async fn random_sequences_return_the_right_bytes() {
         snapshots: seed & 1 != 0,
         retains: seed & 2 != 0,
         waits_for_pod: seed & 4 != 0,
+        bin: u64::count_ones(seed) & 1 != 0,
     };
     run(seeds.map(|seed| (seed, setup(seed), &[][..])).collect()).await;
 }

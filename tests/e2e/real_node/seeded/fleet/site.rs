@@ -20,6 +20,8 @@ pub struct Setup {
     /// Whether backups keep snapshots, in addition to the copies in the store.
     pub snapshots: bool,
     pub retains: bool,
+    /// Whether the recycle bin is on.
+    pub bin: bool,
     pub waits_for_pod: bool,
 }
 
@@ -63,7 +65,7 @@ impl<'a> Site<'a> {
             "volumeBindingMode": if setup.waits_for_pod { "WaitForFirstConsumer" } else { "Immediate" },
         });
         stage.create_class(&name, class);
-        stage.create_site(&name, &json!({"data": {"snapshots": setup.snapshots, "store": true}}));
+        stage.create_site(&name, &json!({"data": {"snapshots": setup.snapshots, "store": true}, "policyRef": {"name": if setup.bin { "bin" } else { "default" }}}));
         for pvc in CLAIMS {
             stage.admin.create(&claim(&name, pvc, &name)).expect_ok();
         }
@@ -86,6 +88,10 @@ impl<'a> Site<'a> {
         Disks::read(
             CLAIMS.map(|it| volumes.join(self.stage.volume_of(&self.name, it).1).join("data")),
         )
+    }
+
+    pub fn create_workload(&self) {
+        mount_all(self.stage, &self.name, &CLAIMS);
     }
 
     pub fn has_workload(&self) -> bool {

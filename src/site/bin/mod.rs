@@ -1,0 +1,138 @@
+//! Retains each volume of a Site while its PVC exists, so that it outlives the PVC even if the operator is down. The backup
+//! controller releases it later.
+//!
+//! This runs beside the Site controller, because that pauses during a deletion or a restore.
+
+mod decide;
+
+use std::time::{Duration, Instant};
+
+use futures::{StreamExt as _, stream};
+use k8s_openapi::api::core::v1::ObjectReference;
+use kube::Api;
+
+use self::decide::{Facts, Step, decide};
+use super::observe::read_namespace;
+use super::watch::Fleet;
+use super::watch::rows::ClaimRow;
+use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::objects::holder::Holder;
+use crate::cluster::objects::untyped;
+use crate::cluster::{Context, During, EventRecord, Result, Shutdown};
+use crate::hold::gate::Action;
+use crate::hold::volumes::{edit_for, held, with_claim};
+use crate::hold::write::apply_edit;
+use crate::kinds::{DeletionPolicy, Reason, Site};
+
+const MAX_IN_FLIGHT: usize = 8;
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+/// After a scan of the cache, pause for this multiple of its duration.
+const PAUSE_FACTOR: u32 = 20;
+const RETRY: Duration = Duration::from_secs(5);
+
+pub async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
+    let work = async {
+        fleet.wait_for_sync().await;
+        let mut changes = fleet.changes();
+        loop {
+            let started = Instant::now();
+            let due = outdated(&fleet);
+            let pause = MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR);
+            let results = stream::iter(due).map(|name| reconcile_and_report(&ctx, &fleet, name));
+            if results.buffer_unordered(MAX_IN_FLIGHT).collect::<Vec<_>>().await.contains(&false) {
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
+            tokio::time::sleep(pause).await;
+            // This cannot fail, because the fleet owns the sender.
+            let _ = changes.changed().await;
+        }
+    };
+    tokio::select! { () = work => {}, () = down.wait() => {} }
+}
+
+/// Returns the volumes that need a write, according to the caches.
+fn outdated(fleet: &Fleet) -> Vec<String> {
+    let rows = fleet.rows();
+    let step = |volume: &Volume| {
+        let claim = volume.claim.as_ref()?;
+        let (namespace, is_listed) =
+            (rows.namespaces.get(split_claim(claim).0), rows.is_listed(split_claim(claim).0));
+        let site = namespace.and_then(|it| fleet.shared_site(it.site.as_ref()?));
+        let site = site.as_ref().and_then(|it| it.0.as_ref().ok());
+        let policy = site.and_then(|it| rows.policies.get(&it.spec.policy_ref.name)?.as_ref());
+        decide(Facts { volume, claim: rows.pvcs.get(claim), namespace, is_listed, site, policy })
+    };
+    rows.volumes
+        .iter()
+        .filter(|(_, volume)| step(volume).is_some())
+        .map(|(name, _)| name.clone())
+        .collect()
+}
+
+/// Returns false if the volume needs a retry that no watch event will trigger.
+async fn reconcile_and_report(ctx: &Context, fleet: &Fleet, name: String) -> bool {
+    let Some(error) = reconcile(ctx, fleet, &name).await.err().filter(|it| !it.is_conflict())
+    else {
+        return true;
+    };
+    let note = format!(
+        "the recycle bin cannot update this volume, so it may be deleted with its PVC: {error}"
+    );
+    let volume = ObjectReference {
+        api_version: Some("v1".into()),
+        kind: Some("PersistentVolume".into()),
+        name: Some(name),
+        ..Default::default()
+    };
+    ctx.record_event_of(&volume, &EventRecord::warning(Reason::VolumeNotRetained, note)).await;
+    false
+}
+
+async fn reconcile(ctx: &Context, fleet: &Fleet, name: &str) -> Result<()> {
+    let Some(live) = &untyped::get(&ctx.client, "PersistentVolume", None, name).await? else {
+        return Ok(());
+    };
+    let volume = &Volume::of(live);
+    let Some((namespace, claim)) = volume.claim.as_deref().map(split_claim) else { return Ok(()) };
+    let claim = untyped::get(&ctx.client, "PersistentVolumeClaim", Some(namespace), claim).await?;
+    let claim = claim.filter(|it| it["metadata"]["uid"].as_str() == volume.claim_uid.as_deref());
+    let is_listed = fleet.rows().is_listed(namespace);
+    let namespace = read_namespace(ctx, namespace).await?;
+    let (mut site, mut policy) = (None, None);
+    if let Some(name) = namespace.as_ref().and_then(|it| it.site.as_ref()) {
+        site = Api::<Site>::all(ctx.client.clone()).get_opt(name).await.during("read the Site")?;
+    }
+    if let Some(name) = site.as_ref().map(|it| &it.spec.policy_ref.name) {
+        policy = Api::<DeletionPolicy>::all(ctx.client.clone())
+            .get_opt(name)
+            .await
+            .during("read the DeletionPolicy")?;
+    }
+    let (row, policy) = (
+        claim.as_ref().map(|it| ClaimRow::of(&it["metadata"])),
+        policy.as_ref().map(|it| &it.spec),
+    );
+    let edit = match decide(Facts {
+        volume,
+        claim: row.as_ref(),
+        namespace: namespace.as_ref(),
+        is_listed,
+        site: site.as_ref(),
+        policy,
+    }) {
+        None => None,
+        Some(Step::Unmark) => edit_for(Action::Release {
+            volume: live,
+            claim: claim.as_ref(),
+            own: volume.bin_seconds().map(Holder::Bin).as_slice(),
+        }),
+        Some(Step::Mark { site, site_id, seconds }) => {
+            let edit = held(live, &site_id).keep(&Holder::Bin(seconds), &site);
+            claim.as_ref().map_or(edit.clone(), |claim| with_claim(edit, live, claim, &site_id))
+        }
+    };
+    let Some(edit) = edit else { return Ok(()) };
+    apply_edit(ctx, &edit).await
+}
