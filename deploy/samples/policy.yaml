@@ -22,6 +22,9 @@ spec:
   quorum:
     approvals: 2
     overrideApprovals: 3
+  # The volume of a deleted PVC is kept for seven days.
+  recycleBin:
+    keepSeconds: 604800
   alerts:
     alertmanager:
       url: http://alertmanager-operated.monitoring.svc:9093

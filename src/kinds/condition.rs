@@ -107,6 +107,8 @@ condition_types! {
     /// The PVCs of each Pod were saved at one instant. This condition is informational, and is present
     /// only while it is `False`.
     VolumesConsistent,
+    /// The recycle bin has the volume of a deleted PVC of the Site (abnormal-true).
+    VolumesInBin,
 }
 
 /// One aspect of the observed state of an object.

@@ -53,14 +53,15 @@ conditions! {
         Reconciling: Progressing StoreUnavailable;
         Stalled: DiskMissing DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
             NamespaceLost [ClaimTerminating];
+        [VolumesInBin: VolumeInBin;]
     }
     "App" {
         Ready: Ready Progressing ObjectsNotReady InvalidManifest ApplyFailed Forbidden NotOwned
             FieldContested AccountMissing DuplicateId NoSite NamespaceTerminating NamespaceLost
-            AwaitingRestore PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped;
+            AwaitingRestore PendingDeletion UnexpectedDelete Recreating Restoring RestoreStopped [VolumeInBin];
         Reconciling: Progressing ObjectsNotReady;
         Stalled: InvalidManifest ApplyFailed Forbidden NotOwned FieldContested AccountMissing DuplicateId
-            NoSite NamespaceTerminating NamespaceLost;
+            NoSite NamespaceTerminating NamespaceLost [VolumeInBin];
     }
     "DeletionRequest" {
         ScopeValid: ScopeValid EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive

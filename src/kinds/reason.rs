@@ -925,6 +925,11 @@ reasons! {
     RunsAgain: Some("To skip it, list it in the Restore's `spec.exclude`."),
     /// The data of a PVC was restored into a new PVC.
     VolumeRestored: None,
+    /// A PVC was deleted, and its volume is in the recycle bin.
+    VolumeInBin: Some(
+        "To get the data back, run the command in the message. If the deletion was intended, let the \
+         volume expire, or run `kubectl reprieve bin empty`."
+    ),
     /// A volume was attached again, but nothing has mounted it, so its disk may not exist.
     VolumeUnconfirmed: Some("Mount the PVC in a Pod. If that fails, run `kubectl reprieve rollback` for the PVC."),
 }

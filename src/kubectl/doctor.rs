@@ -13,7 +13,9 @@ use super::view::health::{Facts, Health, Operator, findings};
 use crate::kinds::names;
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
-    let mut findings = findings(&observe(session).await?, &session.reader);
+    let facts = observe(session).await?;
+    let mut findings = findings(&facts, &session.reader);
+    findings.push(super::view::health::recycle_bin(&facts));
     let leases: Api<Lease> = Api::namespaced(session.client.clone(), names::OPERATOR_NAMESPACE);
     let lease = leases.get(names::STORE_LEASE).await.ok();
     findings.push(super::view::store_owner::finding(lease.as_ref()));

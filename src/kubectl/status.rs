@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::{StreamExt as _, future};
+use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::runtime::{WatchStreamExt as _, reflector};
@@ -19,6 +20,7 @@ use super::Exit;
 use super::output::{is_for_programs, print, print_value, say, show};
 use super::session::{Session, with_advice, with_operation};
 use super::view::advice::with_flags;
+use super::view::bin::Kept;
 use super::view::overview::{Facts, overview};
 use crate::cluster::{chain, events, list_where};
 use crate::kinds::format::duration;
@@ -53,6 +55,7 @@ fn as_value(facts: &Facts, is_down: bool) -> Value {
     json!({
         "operatorDown": is_down, "sites": facts.sites.iter().map(site).collect::<Vec<_>>(),
         "deletionRequests": facts.requests, "restores": facts.restores, "restoreDrills": facts.drills,
+        "recycleBin": facts.bin,
     })
 }
 
@@ -62,6 +65,10 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
     let restores = Cache::<Restore>::start(session).await?;
     let drills = Cache::<RestoreDrill>::start(session).await?;
     let sites = Cache::<Site>::start(session).await?;
+    let volumes = Cache::<PersistentVolume>::start(session).await.ok();
+    let is_kept = |it: &PersistentVolume| {
+        it.metadata.labels.iter().any(|all| all.contains_key(crate::kinds::names::LABEL_KEPT))
+    };
     let in_place = std::io::stdout().is_terminal();
     let mut last = String::new();
     loop {
@@ -70,6 +77,11 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
             restores: restores.filter(|restore| !restore.has_ended()),
             drills: drills.filter(|_| true),
             sites: sites.filter(|_| true),
+            bin: volumes
+                .iter()
+                .flat_map(|it| it.filter(is_kept))
+                .filter_map(|it| Kept::of(&json!(it)))
+                .collect(),
         };
         let mut text = overview(&facts, &session.reader.refreshed());
         // Keep running during an API server outage, because the user may be waiting for it to end.
@@ -146,7 +158,9 @@ async fn observe(session: &Session) -> Result<Facts> {
         list_where(&sites, "list the Sites", |_: &Site| true),
     )
     .or_else(|error| with_advice(Err(error)))?;
-    Ok(Facts { requests, restores, drills, sites })
+    // The roles of earlier releases cannot read volumes.
+    let bin = super::bin::list(session).await.unwrap_or_default();
+    Ok(Facts { requests, restores, drills, sites, bin })
 }
 
 /// Returns the request's status message, with flags in place of API fields.

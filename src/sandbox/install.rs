@@ -8,6 +8,7 @@ use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, DeleteParams, PostParams};
+use kube::api::{Patch, PatchParams};
 use kube::runtime::conditions::is_crd_established;
 use kube::runtime::wait::await_condition;
 use kube::{Client, ResourceExt as _};
@@ -20,7 +21,9 @@ use super::kubeconfig::Credential;
 use super::manifests::documents;
 use crate::cli::install;
 use crate::guard;
+use crate::kinds::DeletionPolicy;
 use crate::kinds::DeletionRequest;
+use crate::kinds::names::DEFAULT_POLICY;
 use crate::kinds::names::{
     ANNOTATION_REQUESTED_BY, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER,
 };
@@ -143,6 +146,16 @@ impl Sandbox {
     /// sandbox's default policy. Returns once the guard is enforced.
     pub async fn install(&self) -> Result<()> {
         install_all(self).await
+    }
+
+    /// Turns on what `deploy/samples/policy.yaml` recommends, as `cargo sandbox up` does. After an installation alone, a deleted
+    /// PVC loses its volume.
+    pub async fn turn_on_recycle_bin(&self) -> Result<()> {
+        let patch = Patch::Merge(json!({ "spec": { "recycleBin": {} } }));
+        let patched = Api::<DeletionPolicy>::all(self.admin())
+            .patch(DEFAULT_POLICY, &PatchParams::default(), &patch)
+            .await;
+        patched.map(drop).context("cannot turn on the recycle bin")
     }
 
     /// Writes a kubeconfig with a ten-year token for an existing ServiceAccount.

@@ -141,6 +141,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     let (overdue, deadline) =
         protection::backup_current(&facts.site, facts.max_backup_age, &mut status, now);
     events.extend(overdue);
+    events.extend(protection::volumes_in_bin(&facts.site, &facts.binned, &mut status, now));
     events.extend(check_contacts(&facts.site, &mut status.conditions, now));
     let changed = old_reason.as_deref() != Some(reason.as_str());
     // Emit no event when a new or restored Site becomes ready. One event for each Site in a fleet

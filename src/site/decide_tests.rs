@@ -52,6 +52,7 @@ pub(in crate::site) fn facts(site: Site, namespace: NamespaceFacts) -> Facts {
         namespaces: vec![namespace],
         holders: vec![own],
         terminating: vec![],
+        binned: vec![],
         policy_exists: true,
         max_backup_age: None,
         role_exists: true,

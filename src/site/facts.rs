@@ -2,6 +2,7 @@
 
 use super::watch::rows::{Account, NamespaceRow};
 use crate::cluster::EntityRef;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::hold::workload::Edit;
 use crate::hooks::RejectedHook;
 use crate::kinds::{Inventory, Site, Time};
@@ -24,6 +25,8 @@ pub struct Facts {
     pub count: Count,
     pub repaired: Vec<String>,
     pub terminating: Vec<TerminatingClaim>,
+    /// The volumes of its deleted PVCs that are in the recycle bin.
+    pub binned: Vec<Volume>,
 }
 
 /// A bound PVC that is being deleted.

@@ -8,7 +8,7 @@ mod act;
 pub mod app;
 mod awaiting_restore;
 mod backup_lookup;
-mod bin;
+pub(crate) mod bin;
 mod decide;
 mod decision;
 mod facts;

@@ -84,6 +84,14 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
         count,
         repaired: vec![],
         terminating: vec![],
+        // A lost namespace has its own advice.
+        binned: namespaces
+            .iter()
+            .filter(|it| it.live.as_ref().is_some_and(|live| !live.terminating))
+            .flat_map(|it| rows.bin_volumes(&it.name, &site.spec.id))
+            .filter(|it| it.released.is_some())
+            .cloned()
+            .collect(),
         namespaces,
         site,
     }

@@ -9,6 +9,7 @@ use crate::drill::metrics::DrillMetrics;
 use crate::hooks::HookMetrics;
 use crate::notify::metrics::MessageMetrics;
 use crate::restore::metrics::RestoreMetrics;
+use crate::site::bin::metrics::BinMetrics;
 use crate::site::protection::ProtectionMetrics;
 
 /// Returns a registry with every metric at its initial value.
@@ -18,6 +19,7 @@ pub fn all() -> Metrics {
     drop(metrics.of::<RequestMetrics>());
     drop(metrics.of::<RestoreMetrics>());
     drop(metrics.of::<ProtectionMetrics>());
+    drop(metrics.of::<BinMetrics>());
     drop(metrics.of::<DrillMetrics>());
     drop(metrics.of::<HookMetrics>());
     drop(metrics.of::<DataMetrics>());

@@ -8,7 +8,9 @@ use crate::cli::text::printable;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::OriginalState;
 use crate::cluster::objects::holder::Holder;
+use crate::kinds::format::{counted, size};
 use crate::kinds::{Time, names};
+use crate::snapshots::objects::quantity;
 
 #[derive(Clone, Debug, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -34,23 +36,17 @@ pub struct Kept {
 impl Kept {
     /// Returns `None` for a volume that has a PVC, or names none.
     pub fn of(live: &Value) -> Option<Self> {
-        let (volume, metadata) = (Volume::of(live), &live["metadata"]);
-        let annotation = |name: &str| metadata["annotations"][name].as_str();
-        let pinned = annotation(names::ANNOTATION_KEEP_DISK)
-            .map(|_| format!("it has the annotation {}", names::ANNOTATION_KEEP_DISK));
+        let (volume, metadata) =
+            (Some(Volume::of(live)).filter(Volume::has_lost_claim)?, &live["metadata"]);
         let record = OriginalState::of(live).unwrap_or_default();
         Some(Self {
             site: metadata["labels"][names::LABEL_KEPT].as_str().unwrap_or_default().to_owned(),
             reason: reason(&volume),
-            release_time: record
-                .release_time
-                .max(volume.bin_end().filter(|_| volume.holders.len() == 1)),
+            release_time: volume.expiry(),
             original_policy: record.reclaim_policy,
             order: volume.empty_order(),
-            blocker: pinned.or(annotation(names::ANNOTATION_KEPT_BECAUSE).map(str::to_owned)),
-            claim: volume
-                .claim
-                .filter(|_| live["status"]["phase"] != "Bound" && !volume.is_temporary)?,
+            blocker: volume.blocker,
+            claim: volume.claim?,
             site_id: volume.site_id,
             volume: volume.name,
             capacity: volume.capacity.unwrap_or_default(),
@@ -72,6 +68,21 @@ fn reason(volume: &Volume) -> &'static str {
         Some(Holder::Binding(_)) => "unfinished restore",
         _ => "PVC deleted",
     }
+}
+
+/// Returns the line for `status`, or nothing if the bin is empty.
+pub fn summary(all: &[Kept], reader: &Reader) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let bytes = all.iter().filter_map(|it| quantity(&it.capacity)).sum::<f64>() as i64;
+    let next = all.iter().filter(|it| it.blocker.is_none()).filter_map(|it| it.release_time).min();
+    let next = next.map(|it| format!(", next expiry {}", reader.time(it))).unwrap_or_default();
+    format!(
+        "Recycle bin: {}, {}{next}. To list: kubectl reprieve bin ls\n",
+        counted(all.len(), "volume"),
+        size(bytes)
+    )
 }
 
 pub fn table(all: &[Kept], reader: &Reader) -> String {

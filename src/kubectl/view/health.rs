@@ -25,7 +25,7 @@ const MAX_DRILL_AGE_SECONDS: i64 = 37 * 86_400;
 pub enum Health {
     Good,
     Bad,
-    /// The user lacks permission, or there is no evidence.
+    /// The user lacks permission, there is no evidence, or an optional protection is off.
     Unknown,
 }
 
@@ -78,6 +78,31 @@ pub fn findings(facts: &Facts, reader: &Reader) -> Vec<Finding> {
     all.extend(protection(facts));
     all.extend(policy_readiness(facts));
     all
+}
+
+/// A bin that is off is no failure, so that an upgrade does not change the exit code.
+pub fn recycle_bin(facts: &Facts) -> Finding {
+    let is_on = |name: &&String| {
+        facts.policies.iter().any(|it| it.name_any() == **name && it.spec.bin().is_some())
+    };
+    let off: BTreeSet<_> = facts
+        .sites
+        .iter()
+        .map(|it| &it.spec.policy_ref.name)
+        .filter(|it| !is_on(it))
+        .cloned()
+        .collect();
+    if off.is_empty() {
+        return good("the recycle bin is on for every Site");
+    }
+    Finding {
+        health: Health::Unknown,
+        summary: format!(
+            "the recycle bin is off in DeletionPolicy {}, so deleting a PVC may destroy its disk",
+            listed(&Vec::from_iter(off), MAX_LISTED)
+        ),
+        remedy: Some("Set spec.recycleBin in each policy. See docs/recycle-bin.md".to_owned()),
+    }
 }
 
 fn good(what: impl Into<String>) -> Finding {
@@ -345,7 +370,10 @@ fn volume_protection(facts: &Facts) -> Finding {
         };
     }
     bad(
-        format!("volumes would be deleted with their PVCs in {}", listed(&names, MAX_LISTED)),
+        format!(
+            "volumes are in no backup, and have the reclaim policy Delete, in {}",
+            listed(&names, MAX_LISTED)
+        ),
         "Set the reclaim policy of the volumes to Retain, or set spec.data.store or spec.data.snapshots \
          on the Site, and take a new backup. See docs/volume-data.md",
     )

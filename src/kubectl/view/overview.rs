@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use kube::ResourceExt as _;
 
 use super::advice::with_flags;
+use super::bin::{self, Kept};
 use super::reader::Reader;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
@@ -23,10 +24,11 @@ pub struct Facts {
     pub restores: Vec<Restore>,
     pub drills: Vec<RestoreDrill>,
     pub sites: Vec<Site>,
+    pub bin: Vec<Kept>,
 }
 
 pub fn overview(facts: &Facts, reader: &Reader) -> String {
-    let mut text = sites(&facts.sites);
+    let mut text = sites(&facts.sites) + &bin::summary(&facts.bin, reader);
     if facts.requests.is_empty() {
         text += "No open deletion requests.\n";
     }
@@ -176,6 +178,7 @@ mod tests {
             requests: vec![request],
             restores: vec![restore],
             drills: vec![],
+            bin: Default::default(),
         };
         let text = overview(&facts, &Reader::for_test("2026-12-21T12:00:00Z", None));
         let sections: Vec<&str> = text.split("\n\n").collect();

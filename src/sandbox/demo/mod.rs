@@ -164,6 +164,7 @@ async fn run(args: &Args) -> Result<Option<bool>> {
 /// Installs Reprieve and starts the operator.
 async fn set_up(sandbox: &Sandbox) -> Result<Operator> {
     sandbox.install().await?;
+    sandbox.turn_on_recycle_bin().await?;
     let step = Progress::Visible.step("starting the operator");
     let operator = sandbox.start_operator(&[]).await?;
     step.done("the operator is ready");

@@ -19,6 +19,7 @@ use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permissio
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, object_path};
 use crate::cluster::{During, Error, Result, is_conflict};
+use crate::kinds::Command;
 use crate::kinds::{AppliedObject, Reason, names};
 use crate::site::watch::rows::Account;
 
@@ -80,6 +81,20 @@ impl Target<'_> {
                 until: *until,
                 change: change.clone(),
             }),
+            ObjectAction::AwaitVolume(record) if self.read().await?.is_some() => {
+                self.apply(record.as_ref(), false).await
+            }
+            ObjectAction::AwaitVolume(_) => {
+                let (id, name) =
+                    (self.facts.site.as_ref().map_or("", |it| &it.spec.id), &self.wanted.name);
+                let message = format!(
+                    "PVC {name} is not created empty, because its volume is in the recycle bin; run `{} --claim {}/{name}`, or free the \
+         volume with `bin empty`",
+                    Command::FromBin { id, volumes: vec![] },
+                    self.facts.app.namespace().unwrap_or_default()
+                );
+                Ok(self.failed(Reason::VolumeInBin, message))
+            }
             ObjectAction::Create { existed } => self.create(*existed).await,
             ObjectAction::Apply { record, drifted } => self.apply(record.as_ref(), *drifted).await,
         }

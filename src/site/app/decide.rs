@@ -51,6 +51,8 @@ pub enum ObjectAction {
         /// The App had applied it, so another client deleted it.
         existed: bool,
     },
+    /// The object is a PVC that must not be created empty, because the recycle bin has its volume. It is applied if it exists.
+    AwaitVolume(Option<AppliedObject>),
     /// The object exists or may exist. It is applied if the App owns it.
     Apply {
         record: Option<AppliedObject>,
@@ -67,7 +69,12 @@ impl Plan {
             Self::Pause { .. } | Self::Refuse { .. } => false,
             Self::Apply(steps) => {
                 let writes = |(_, todo): &(ToApply, ObjectAction)| {
-                    matches!(todo, ObjectAction::Create { .. } | ObjectAction::Apply { .. })
+                    matches!(
+                        todo,
+                        ObjectAction::Create { .. }
+                            | ObjectAction::Apply { .. }
+                            | ObjectAction::AwaitVolume(_)
+                    )
                 };
                 steps.add_finalizer || steps.steps.iter().any(writes)
             }
@@ -96,7 +103,14 @@ pub fn plan(facts: &Facts) -> Plan {
     let steps = valid
         .into_iter()
         .map(|object| {
-            let todo = todo(facts, &object);
+            let is_in_bin = object.kind_key == "v1/PersistentVolumeClaim"
+                && facts.bin_claims.contains(&object.name);
+            let todo = match todo(facts, &object) {
+                ObjectAction::Create { .. } if is_in_bin => {
+                    ObjectAction::AwaitVolume(object.recorded(&facts.app))
+                }
+                todo => todo,
+            };
             (object, todo)
         })
         .collect();

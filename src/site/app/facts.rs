@@ -18,6 +18,8 @@ pub struct Facts {
     /// Every Site and App with the App's ID, including the App itself.
     pub holders: Vec<EntityRef>,
     pub account: Account,
+    /// The names of the namespace's PVCs for which the recycle bin holds a volume.
+    pub bin_claims: BTreeSet<String>,
     /// Whether the App's custom ServiceAccount exists. `None` if it was not checked.
     pub custom_account_exists: Option<bool>,
     /// The kinds in the manifests and the status, by `apiVersion/kind`. Omits kinds that the

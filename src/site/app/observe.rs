@@ -11,6 +11,7 @@ use kube::api::Api;
 use super::context::AppContext;
 use super::facts::Facts;
 use crate::cluster::objects::discovery::{Kind, Kinds};
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::{Context, During, Result, set_finalizer};
 use crate::kinds::{App, Site, names};
 
@@ -44,8 +45,14 @@ pub async fn observe(context: &AppContext, app: App) -> Result<Facts> {
         (row, rows.holders(&app.spec.id), rows.account(&namespace), awaiting)
     };
     let site = row.as_ref().and_then(|row| context.fleet.site(row.site.as_ref()?));
+    let (rows, id) = (context.fleet.rows(), site.as_ref().map_or("", |it| &it.spec.id));
+    let bin_claims = rows
+        .bin_volumes(&namespace, id)
+        .filter_map(|it| Some(split_claim(it.claim.as_ref()?).1.to_owned()))
+        .collect();
     Ok(Facts {
         app,
+        bin_claims,
         namespace: row,
         site,
         awaiting,

@@ -37,7 +37,8 @@ pub fn decide(facts: Facts<'_>) -> Option<Step> {
         return unmark;
     }
     let site = facts.site?;
-    let is_left_out = claim.is_some_and(|it| it.is_ephemeral)
+    // A StatefulSet with `whenScaled: Delete` also makes a Pod the owner, just before the PVC is deleted.
+    let is_left_out = claim.is_some_and(|it| it.is_ephemeral) && marked.is_none()
         || site.spec.is_scratch(name)
         || site.spec.excludes(name);
     let has_moved = marked.is_some() && volume.site_id.as_ref() != Some(&site.spec.id);
@@ -116,10 +117,18 @@ mod tests {
         ] {
             assert_eq!(decide(unknown), None);
         }
+        let of_pod =
+            Facts { claim: Some(&ClaimRow { is_ephemeral: true, ..claim.clone() }), ..marked };
+        assert_eq!(
+            [
+                decide(of_pod),
+                decide(Facts { volume: &Volume { holders: vec![], ..volume.clone() }, ..of_pod })
+            ],
+            [None, None]
+        );
         for left in [
             Facts { policy: Some(&policy(0)), ..marked },
             Facts { site: None, namespace: Some(&outside), is_listed: false, ..marked },
-            Facts { claim: Some(&ClaimRow { is_ephemeral: true, ..claim.clone() }), ..marked },
             Facts { volume: &Volume { class: "local".into(), ..volume.clone() }, ..marked },
             Facts {
                 volume: &Volume { claim: Some("acme/cache".into()), ..volume.clone() },

@@ -4,6 +4,7 @@
 //! This runs beside the Site controller, because that pauses during a deletion or a restore.
 
 mod decide;
+pub mod metrics;
 
 use std::time::{Duration, Instant};
 
@@ -31,13 +32,16 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_FACTOR: u32 = 20;
 const RETRY: Duration = Duration::from_secs(5);
 
-pub async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
+pub(super) async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
     let work = async {
         fleet.wait_for_sync().await;
         let mut changes = fleet.changes();
         loop {
             let started = Instant::now();
             let due = outdated(&fleet);
+            ctx.metrics
+                .of::<metrics::BinMetrics>()
+                .count(fleet.rows().volumes.iter().map(|(_, volume)| volume));
             let pause = MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR);
             let results = stream::iter(due).map(|name| reconcile_and_report(&ctx, &fleet, name));
             if results.buffer_unordered(MAX_IN_FLIGHT).collect::<Vec<_>>().await.contains(&false) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use kube::ResourceExt;
 
 use crate::cluster::EventRecord;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::runtime::schedule::Schedule;
 use crate::kinds::format::listed;
 use crate::kinds::{
@@ -16,6 +17,9 @@ use crate::kinds::{
 const GRACE_SECONDS: i64 = 600;
 /// The longest wait before the age is checked again.
 const MAX_WAIT: Duration = Duration::from_secs(6 * 3600);
+
+/// One rollback takes at most this many PVCs.
+const MAX_BINNED: usize = 32;
 
 /// Sets `BackupCurrent`. Returns a warning if the Site has just become overdue, and when to check again.
 pub fn backup_current(
@@ -80,6 +84,52 @@ pub fn missing_data(site: &Site, status: &SiteStatus) -> Option<String> {
             Command::Restore { id: &site.spec.id, at: None }
         )
     })
+}
+
+/// Sets `VolumesInBin`. Returns a warning if a volume has entered the recycle bin.
+pub fn volumes_in_bin(
+    site: &Site,
+    volumes: &[Volume],
+    status: &mut SiteStatus,
+    now: Time,
+) -> Option<EventRecord> {
+    let mut newest: Vec<&Volume> = volumes.iter().collect();
+    newest.sort_by_key(|it| std::cmp::Reverse(it.released));
+    newest.truncate(MAX_BINNED);
+    let old = status.conditions.get(ConditionType::VolumesInBin).map_or("", |it| &it.message);
+    let new: Vec<_> = newest
+        .iter()
+        .copied()
+        .filter(|it| !old.split([' ', '`']).any(|word| word == it.name))
+        .collect();
+    let message = describe_binned(&site.spec.id, &newest);
+    let why = message.as_deref().map(|it| (Reason::VolumeInBin, it));
+    status.conditions.set_abnormal(ConditionType::VolumesInBin, why, site.metadata.generation, now);
+    describe_binned(&site.spec.id, &new).map(|it| EventRecord::warning(Reason::VolumeInBin, it))
+}
+
+/// `volumes` has the newest first. Of several for one PVC, the first command takes the oldest, because a later one may be empty.
+fn describe_binned(id: &str, volumes: &[&Volume]) -> Option<String> {
+    let until = volumes.iter().filter_map(|it| it.bin_end()).min()?;
+    let (mut claims, mut first, mut later) = (vec![], vec![], String::new());
+    for (volume, claim) in
+        volumes.iter().rev().filter_map(|it| Some((it.name.clone(), it.claim.clone()?)))
+    {
+        if claims.contains(&claim) {
+            later += &format!(
+                "; PVC {claim} was deleted again, and for that volume run `{}`",
+                Command::FromBin { id, volumes: vec![volume] }
+            );
+        } else {
+            claims.push(claim);
+            first.push(volume);
+        }
+    }
+    Some(format!(
+        "PVC {} was deleted, and the recycle bin keeps the data at least until {until}; to get it back, run `{}`{later}",
+        listed(&claims, 5),
+        Command::FromBin { id, volumes: first }
+    ))
 }
 
 /// Sets `DataRestored` and `LossDetected` from the status fields that other controllers write.

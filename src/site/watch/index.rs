@@ -8,6 +8,7 @@ use super::rows::{Account, AppRow, BindingRow, NamespaceRow, SiteRow};
 use super::table::{Change, Table};
 use crate::cluster::EntityRef;
 use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::kinds::DeletionPolicySpec;
 
 #[derive(Debug, Default)]
@@ -31,6 +32,8 @@ pub struct Rows {
     ids: HashMap<String, BTreeSet<EntityRef>>,
     claims: HashMap<String, BTreeSet<String>>,
     apps_in: HashMap<String, BTreeSet<String>>,
+    /// The volumes that the recycle bin holds, by the namespace of their PVC.
+    bin_volumes: HashMap<String, BTreeSet<String>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -50,6 +53,7 @@ impl Rows {
             && self.bindings.is_complete()
             && self.roles.is_complete()
             && self.policies.is_complete()
+            && self.volumes.is_complete()
     }
 
     pub fn holders(&self, id: &str) -> Vec<EntityRef> {
@@ -144,6 +148,48 @@ impl Rows {
         let namespace = self.namespaces.get(claim.split('/').next().unwrap_or_default());
         let site = namespace.filter(|it| !it.terminating).and_then(|it| it.site.clone());
         Requeue { sites: site.into_iter().collect(), ..Requeue::default() }
+    }
+
+    pub fn volume_changed(&mut self, change: &Change<Volume>) -> Requeue {
+        let mut requeue = Requeue::default();
+        for (volume, is_new) in [(&change.old, false), (&change.new, true)] {
+            let Some(volume) = volume.as_ref().filter(|it| it.bin_seconds().is_some()) else {
+                continue;
+            };
+            let namespace = split_claim(volume.claim.as_deref().unwrap_or_default()).0;
+            match is_new {
+                true => drop(
+                    self.bin_volumes
+                        .entry(namespace.to_owned())
+                        .or_default()
+                        .insert(change.key.clone()),
+                ),
+                false => remove(&mut self.bin_volumes, namespace, &change.key),
+            }
+            if !volume.is_bound {
+                requeue
+                    .sites_later
+                    .extend(self.namespaces.get(namespace).and_then(|it| it.site.clone()));
+                self.apps_of(namespace, &mut requeue);
+            }
+        }
+        requeue
+    }
+
+    /// Returns the volumes that the recycle bin holds for a Site in this namespace, and that no Restore has replaced. They may
+    /// still be bound.
+    pub fn bin_volumes<'a>(
+        &'a self,
+        namespace: &str,
+        site_id: &'a str,
+    ) -> impl Iterator<Item = &'a Volume> {
+        let all = self
+            .bin_volumes
+            .get(namespace)
+            .into_iter()
+            .flatten()
+            .filter_map(|name| self.volumes.get(name));
+        all.filter(|it| it.may_be_kept_for(site_id) && !it.is_replaced)
     }
 
     pub fn policy_changed(&self, policy: &str) -> Requeue {

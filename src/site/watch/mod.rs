@@ -146,7 +146,7 @@ impl Fleet {
             down,
             |volume| Some((volume.name_any(), Volume::of(&serde_json::json!(volume)))),
             |rows| &mut rows.volumes,
-            |_, _| Requeue::default(),
+            Rows::volume_changed,
         );
         self.spawn(
             events::<RoleBinding>(Api::all(all()), own.clone()),

@@ -29,6 +29,10 @@ pub struct Volume {
     /// The ID of the Site that it is retained for, or that its PVC belonged to.
     pub site_id: Option<String>,
     pub holders: Vec<Holder>,
+    /// The announced time of its release.
+    pub release_time: Option<Time>,
+    /// What keeps it from being released, as far as the volume says.
+    pub blocker: Option<String>,
     /// Whether a rollback or restore has given its PVC another volume.
     pub is_replaced: bool,
     /// Whether a rollback or restore has given it to its last PVC.
@@ -84,6 +88,11 @@ impl Volume {
                 || reference["uid"].is_string()
                     && metadata["annotations"][names::ANNOTATION_REPLACED_FOR] == reference["uid"],
             holders: record.holders,
+            release_time: record.release_time,
+            blocker: match metadata["annotations"].get(names::ANNOTATION_KEEP_DISK) {
+                Some(_) => Some(format!("it has the annotation {}", names::ANNOTATION_KEEP_DISK)),
+                None => text(&metadata["annotations"][names::ANNOTATION_KEPT_BECAUSE]),
+            },
             class: text(&spec["storageClassName"]).unwrap_or_default(),
             capacity: text(&spec["capacity"]["storage"]),
             is_block: spec["volumeMode"] == "Block",
@@ -125,6 +134,16 @@ impl Volume {
     /// The end of its window, if it is in the recycle bin.
     pub fn bin_end(&self) -> Option<Time> {
         Some(self.released?.plus_seconds(self.bin_seconds()?))
+    }
+
+    /// The earliest time of its release. It is unknown while that depends on backups.
+    pub fn expiry(&self) -> Option<Time> {
+        self.release_time.max(self.bin_end().filter(|_| self.holders.len() == 1))
+    }
+
+    /// Whether it names a tenant's PVC and is not bound to it.
+    pub fn has_lost_claim(&self) -> bool {
+        self.claim.is_some() && !self.is_bound && !self.is_temporary
     }
 
     /// The annotation of a DeletionPolicy that releases it early. It ceases to apply when the volume is bound again.

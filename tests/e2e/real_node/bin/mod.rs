@@ -1,6 +1,7 @@
 //! Volumes that outlive their PVCs.
 
 mod lifetime;
+mod reports;
 mod retained;
 
 use serde_json::{Value, json};
