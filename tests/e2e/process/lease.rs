@@ -101,6 +101,14 @@ fn writes_by(fixture: &Fixture, identity: &str, after: Option<&str>) -> Vec<Stri
         .collect()
 }
 
+/// Returns once this operator has written nothing for two seconds.
+fn wait_until_idle(fixture: &Fixture, identity: &str) {
+    let mut count = 0;
+    while std::mem::replace(&mut count, writes_by(fixture, identity, None).len()) != count {
+        std::thread::sleep(Duration::from_secs(2));
+    }
+}
+
 pub async fn standby_takes_over_promptly_after_a_graceful_shutdown(
     first: &mut Operator,
     second: &Operator,
@@ -140,7 +148,7 @@ pub async fn paused_leader_does_not_write_after_resuming(
     let before = Snapshot::take(&fixture.sandbox, "bolt").await;
     let mut deletion = request("paused", "Site", &["site-2".to_owned()]);
     // The retention window must outlast the takeover.
-    deletion["spec"]["retentionSeconds"] = json!(20);
+    deletion["spec"]["retentionSeconds"] = json!(30);
     fixture.alice.create(&deletion).expect_ok();
     fixture.alice.wait_for_state("paused", "AwaitingApproval");
     fixture.approve("paused");
@@ -149,6 +157,8 @@ pub async fn paused_leader_does_not_write_after_resuming(
     });
     let end = live["status"]["retention"]["endTime"].as_str().expect("an end time").to_owned();
     let identity = identity(&old);
+    // A request that has passed the fence cannot be recalled, and an Event follows each status write.
+    wait_until_idle(fixture, &identity);
     old.process_mut().pause().expect("the operator is paused");
     let took = until_ready(next.listen(), 200, &["ok"], TAKEOVER_TIMEOUT);
     eprintln!("takeover after a pause: {took:?}");
