@@ -40,7 +40,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 56] = [
+const PURE: [&str; 58] = [
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
@@ -53,6 +53,7 @@ const PURE: [&str; 56] = [
     "cluster/objects/disks/class",
     "cluster/objects/disks/data",
     "cluster/objects/disks/volume",
+    "cluster/objects/gaps",
     "cluster/objects/holder",
     "data/gateway/request",
     "data/queue",
@@ -87,6 +88,7 @@ const PURE: [&str; 56] = [
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",
+    "restore/source/undo/notices",
     "restore/verdict",
     "restore/volume/claim",
     "restore/volume/wording",

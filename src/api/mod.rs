@@ -17,7 +17,7 @@ pub use self::frozen::deletion::{
     DeletionPolicy, DeletionPolicySpec, DeletionRequest, DeletionRequestStatus, Plan, PlanHead,
 };
 pub use self::frozen::restore::{
-    Restore, RestoreData, RestoreSpec, RestoreStatus, RollbackStatus, RollbackVolume,
+    Restore, RestoreData, RestoreSource, RestoreSpec, RestoreStatus, RollbackStatus, RollbackVolume,
 };
 // `words` is the released name of this module.
 pub use crate::kinds::format as words;
@@ -41,10 +41,9 @@ pub use crate::kinds::{
     Provider, Quarantine, QuietTime, Quorum, RESTORE_STOPPED, ReadVersions, Refusal, RefusalCount,
     Rejection, ReportOptions, ReportType, ReportedBackup, ReportedObject, RequestAction,
     RequestState, RestoreDrill, RestoreDrillSpec, RestoreDrillStatus, RestoreFailure, RestoreHooks,
-    RestoreIds, RestoreSource, RestoreStore, RestoredVolume, Retention, RetentionWindow, Rollback,
-    RollbackClaim, RollbackStage, Rolling, Site, SiteCounts, SiteData, SiteDrill, SiteRef,
-    SiteRestore, SiteSpec, SiteState, SiteStatus, Slack, SnapshotState, SnapshotStatus,
-    StageEstimate, StatusRule, StoredVolume, Target, TargetKind, Tenant, Time, UnexpectedDelete,
-    Unreachable, VerifiedSite, VolumeProtection, VolumeSource, Wave, Waves, WithoutSnapshot, crds,
-    format, names,
+    RestoreIds, RestoreStore, RestoredVolume, Retention, RetentionWindow, Rollback, RollbackClaim,
+    RollbackStage, Rolling, Site, SiteCounts, SiteData, SiteDrill, SiteRef, SiteRestore, SiteSpec,
+    SiteState, SiteStatus, Slack, SnapshotState, SnapshotStatus, StageEstimate, StatusRule,
+    StoredVolume, Target, TargetKind, Tenant, Time, UnexpectedDelete, Unreachable, VerifiedSite,
+    VolumeProtection, VolumeSource, Wave, Waves, WithoutSnapshot, crds, format, names,
 };

@@ -269,15 +269,7 @@ async fn write(
             inventory.add(&object, &view.kinds);
             tally.add(&object.key, object.state, Some(&live), || object.form.clone());
         }
-        let entry = Entry {
-            key: object.key,
-            digest: object.digest,
-            state: object.state,
-            object: object.form,
-            owners: object.owners,
-            live: Some(live),
-            derived,
-        };
+        let entry = Entry::from(FullObject { object, live, derived });
         writer.add(&entry).await.map_err(unavailable)?;
     }
     let (versions, changed) =

@@ -641,7 +641,7 @@ reasons! {
         "Create a new Restore with a later `atTime` value. The message gives the oldest backup."
     ),
     /// The requested time is in the future.
-    TimeNotCome: Some("Create a new Restore with an `atTime` value in the past. Check the time zone: a time \
+    TimeNotCome: Some("Create a new Restore with an `atTime` or `sinceTime` in the past. Check the time zone: a time \
          that ends in `Z` is UTC."),
     /// A catalogue entry cannot be used, because it is corrupt, unsigned or signed with an
     /// untrusted key.
@@ -930,6 +930,8 @@ reasons! {
         "To get the data back, run the command in the message. If the deletion was intended, let the \
          volume expire, or run `kubectl reprieve bin empty`."
     ),
+    /// Some deletions were not recorded, so an undo relies on backups for them.
+    JournalGap: Some("Check the objects that came from a backup. They may be out of date, or may have been deleted on purpose."),
     /// A volume was attached again, but nothing has mounted it, so its disk may not exist.
     VolumeUnconfirmed: Some("Mount the PVC in a Pod. If that fails, run `kubectl reprieve rollback` for the PVC."),
 }

@@ -1,6 +1,6 @@
 //! The `history` command: lists the deletions, restores and legal holds that the cluster records.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::Result;
 use kube::ResourceExt as _;
@@ -26,7 +26,10 @@ pub async fn records(session: &Session) -> Result<Records> {
     for erased in requests.iter().flat_map(|it| &it.status).flat_map(|status| &status.erased) {
         records.rows.push(Row::new("Erasure", &erased.id, "Recorded", Some(erased.time)));
     }
-    for site in session.list(|it: &Site| it.spec.legal_hold.is_some()).await? {
+    let all = session.list(|_: &Site| true).await?;
+    let site_ids: HashMap<_, _> =
+        all.iter().map(|it| (it.name_any(), it.spec.id.clone())).collect();
+    for site in all.into_iter().filter(|it| it.spec.legal_hold.is_some()) {
         let time = site.status.as_ref().and_then(|it| Some(it.legal_hold.as_ref()?.time));
         records.rows.push(Row {
             name: Some(site.name_any()),
@@ -58,6 +61,21 @@ pub async fn records(session: &Session) -> Result<Records> {
             .flat_map(|it| &it.targets);
         ids.extend(targets.filter(|it| it.is_done).map(|it| it.id.clone()));
         ids.extend(request.filter(|_| ids.is_empty()).map(|name| format!("dreq/{name}")));
+        if let Some(status) =
+            restore.status.as_ref().filter(|_| restore.spec.source.recycle_bin.is_some())
+        {
+            let names = status
+                .verified_sites
+                .iter()
+                .map(|it| &it.name)
+                .chain(status.failures.iter().map(|it| &it.site));
+            let names: BTreeSet<_> = names.filter(|it| !it.is_empty()).collect();
+            ids.extend(
+                names
+                    .into_iter()
+                    .map(|it| site_ids.get(it).cloned().unwrap_or_else(|| format!("site/{it}"))),
+            );
+        }
         records.restores.extend(RestoreRecord::of(restore, ids));
     }
     Ok(records)

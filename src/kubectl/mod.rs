@@ -27,6 +27,7 @@ mod restore_volume;
 mod rollback;
 mod session;
 mod status;
+mod undo;
 mod view;
 
 use std::ffi::OsString;
@@ -102,6 +103,8 @@ enum Command {
     ///
     /// Names the fields that differ, and never prints their values.
     Diff(dry_run::DiffArgs),
+    /// Bring back the PVCs and other objects that were deleted inside Sites, after a preview and confirmation.
+    Undo(undo::Args),
     /// Restore Sites, Apps or individual objects, and show the progress.
     Restore(restore::Args),
     /// Roll the volumes of an existing Site back to a backup, after a preview and confirmation.
@@ -236,6 +239,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
         Command::RestoreVolume(args) => {
             restore_volume::restore_volume(&session().await?, args).await
         }
+        Command::Undo(args) => undo::undo(&session().await?, args).await,
         Command::Rollback(args) => rollback::rollback(&session().await?, args).await,
         Command::Bin(command) => bin::run(&session().await?, command).await,
         Command::Backup(args) => backup::backup(&session().await?, args).await,

@@ -193,13 +193,18 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
             return Ok(exit);
         }
     }
+    start(session, restore, args.no_wait).await
+}
+
+/// Creates a Restore, and shows its progress unless `no_wait` is set.
+pub async fn start(session: &Session, restore: serde_json::Value, no_wait: bool) -> Result<Exit> {
     let created = create(session, restore).await?;
     if print(std::slice::from_ref(&created))? {
         return Ok(Exit::Success);
     }
     let name = created.name_any();
     say!("restore/{name} created");
-    if args.no_wait { Ok(Exit::Success) } else { follow(session, &name).await }
+    if no_wait { Ok(Exit::Success) } else { follow(session, &name).await }
 }
 
 impl Args {
@@ -283,7 +288,8 @@ pub fn describe_result(status: &RestoreStatus) -> String {
                 && subject.iter().all(|part| summary.message.contains(part))
         });
         if !(is_in_summary && status.failures.len() == 1) {
-            text += &format!("{}: {}\n", subject.join(" "), with_flags(&entry.message));
+            text += format!("{}: {}\n", subject.join(" "), with_flags(&entry.message))
+                .trim_start_matches(": ");
         }
     }
     if let Some(summary) = summary {

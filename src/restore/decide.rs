@@ -32,6 +32,8 @@ pub struct Decision {
 }
 
 const MAX_VOLUMES: usize = 1000;
+/// The limit of `status.verifiedSites`. After a restart, the other Sites are verified again.
+const MAX_VERIFIED: usize = 1000;
 const MAX_DESCRIBED_VOLUMES: usize = 100;
 
 /// The requeue interval while the source is not available, such as a request that is still
@@ -134,6 +136,7 @@ pub fn report(
             status.notices.push(earlier.clone());
         }
     }
+    status.verified_sites.truncate(MAX_VERIFIED);
     let notices = status.notices.len();
     let volume_note = match status.notices.iter().filter(is_missing_volume).count() {
         0 => String::new(),

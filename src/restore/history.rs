@@ -3,6 +3,7 @@
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
+use super::source::selection::Choice;
 use crate::cluster::runtime::history::RETRY;
 use crate::cluster::{Context, During, Error, Result, by_name};
 use crate::kinds::{Backup, DeletionRequest, Restore};
@@ -35,6 +36,11 @@ async fn write(ctx: &Context, store: &Store, restore: &Restore) -> Result<()> {
         let request = api.get_opt(&request.name).await.during("read the DeletionRequest")?;
         let targets = request.iter().flat_map(|request| RequestRecord::of(request).targets);
         ids.extend(targets.filter(|it| it.is_done).map(|it| it.id));
+    }
+    if source.recycle_bin.is_some() {
+        let choice = store.restore_selection::<Choice>(&restore.uid().unwrap_or_default()).await;
+        let choice = choice.map_err(|error| Error::other("read the Sites of the undo", error))?;
+        ids.extend(choice.into_iter().flat_map(|it| it.chosen).map(|it| it.site.id));
     }
     let Some(record) = RestoreRecord::of(restore, ids) else { return Ok(()) };
     store.record_restore(&record).await.map_err(|error| Error::other("write the record", error))

@@ -198,7 +198,9 @@ impl Reconciler {
             whole_store: restore.spec.source.store.is_some(),
             revert: restore.spec.revert,
             accept_data_loss: restore.spec.accept_data_loss,
-            run_hooks: restore.spec.run_hooks.unwrap_or(restore.spec.include.is_none()),
+            run_hooks: restore.spec.run_hooks.unwrap_or(
+                restore.spec.include.is_none() && restore.spec.source.recycle_bin.is_none(),
+            ),
             volumes: VolumeIndex::default(),
             options: Options::of(restore),
             references: Arc::default(),

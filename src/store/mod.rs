@@ -7,6 +7,7 @@
 //! sites/<id>/<backup>.<uid>.<attempt>.jsonl.zst   an archive, see [`archive`]
 //! sites/<id>/<backup>.<uid>.<attempt>.json        its catalogue entry, written after verification
 //! sites/<id>/….jsonl.zst.expired                  marks an archive that is being deleted
+//! sites/<id>/bin/….jsonl.zst            deleted objects, see [`bin`]
 //! data/<id>/<generation>/…              a restic repository with volume data, see [`data`]
 //! keys/<id>/<generation>.json           its password
 //! keys/<id>/<generation>.damaged        marks that a check has found damage in it
@@ -43,6 +44,7 @@
 pub mod archive;
 mod args;
 mod backend;
+pub mod bin;
 pub mod catalogue;
 mod crypto;
 pub mod data;

@@ -85,6 +85,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/recycle-bin.md", "", "needs volumes; see tests/e2e/real_node/bin"),
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
+    ("docs/undo.md", "", BY_ROLE),
     ("docs/legal-hold.md", "", BY_ROLE),
     ("docs/audit.md", "", BY_ROLE),
     ("docs/erasure.md", "kubectl reprieve erase ", BY_ROLE),

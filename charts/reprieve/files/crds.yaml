@@ -4745,8 +4745,8 @@ spec:
                 type: object
               runHooks:
                 description: |-
-                  Whether to run the `afterRestore` hooks of the Sites. If unset, they run unless `include` is
-                  set.
+                  Whether to run the `afterRestore` hooks of the Sites. If unset, they run unless `include` or
+                  `source.recycleBin` is set.
                 nullable: true
                 type: boolean
               source:
@@ -4894,6 +4894,35 @@ spec:
                     - drillRef
                     - drillUid
                     type: object
+                  recycleBin:
+                    description: |-
+                      Undoes deletions inside existing Sites. PVCs get their volumes from the recycle bin. Example:
+                      `{"sinceTime": "2026-11-20T07:00:00Z"}`.
+                    nullable: true
+                    properties:
+                      ids:
+                        description: |-
+                          The IDs of the Sites, 1 to 1000. If unset, every Site that has lost something is restored.
+                          Example: `["site-4711"]`.
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[!-~]+$
+                          type: string
+                        maxItems: 1000
+                        minItems: 1
+                        nullable: true
+                        type: array
+                        x-kubernetes-list-type: set
+                      sinceTime:
+                        description: |-
+                          Undoes the deletions from this time on. If a name was deleted several times, its first
+                          deletion counts. Example: `2026-11-20T07:00:00Z`.
+                        format: date-time
+                        type: string
+                    required:
+                    - sinceTime
+                    type: object
                   sites:
                     description: |-
                       Restores the Sites with these IDs, each from its newest verified backup. The backups are
@@ -4933,8 +4962,8 @@ spec:
                 x-kubernetes-validations:
                 - message: >-
                     source must set exactly one of deletionRequestRef, backupRefs, sites, apps,
-                    store and drill
-                  rule: "[has(self.deletionRequestRef), has(self.backupRefs), has(self.sites), has(self.apps), has(self.store), has(self.drill)].filter(named, named).size() == 1"
+                    store, recycleBin and drill
+                  rule: "[has(self.deletionRequestRef), has(self.backupRefs), has(self.sites), has(self.apps), has(self.store), has(self.recycleBin), has(self.drill)].filter(named, named).size() == 1"
                 - message: source is immutable; create a new Restore
                   rule: >-
                     has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) &&
@@ -4948,7 +4977,10 @@ spec:
                     has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime))
                     && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store ==
                     oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) ||
-                    self.drill == oldSelf.drill)
+                    self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) &&
+                    (!has(self.recycleBin) || self.recycleBin.sinceTime ==
+                    oldSelf.recycleBin.sinceTime && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) &&
+                    (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))
               volume:
                 description: |-
                   Restores the data of one PVC, or some of its paths, into a new PVC beside it. Nothing else is
@@ -4985,8 +5017,10 @@ spec:
             - source
             type: object
             x-kubernetes-validations:
-            - message: include and exclude require the source deletionRequestRef, backupRefs or sites
-              rule: "!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef)"
+            - message: >-
+                include and exclude require the source deletionRequestRef, backupRefs, sites or
+                recycleBin
+              rule: "!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef) || has(self.source.recycleBin)"
             - message: onConflict is immutable; create a new Restore
               rule: "(has(self.onConflict) ? self.onConflict : 'Fail') == (has(oldSelf.onConflict) ? oldSelf.onConflict : 'Fail')"
             - message: data is immutable; create a new Restore

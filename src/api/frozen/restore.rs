@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::kinds::restore::{default_parallelism, parallelism};
 use crate::kinds::{
-    Condition, Consistency, DataSource, DryRunReport, EstimateBasis, ObjectCounts, ObjectSelector,
-    OnConflict, ReportOptions, RestoreFailure, RestoreHooks, RestoreSource, Rollback,
-    RollbackStage, SiteCounts, StageEstimate, Time, VerifiedSite, nullable,
+    Condition, Consistency, DataSource, DrillSource, DryRunReport, EstimateBasis, ObjectCounts,
+    ObjectRef, ObjectSelector, OnConflict, ReportOptions, RestoreFailure, RestoreHooks, RestoreIds,
+    RestoreStore, Rollback, RollbackStage, SiteCounts, StageEstimate, Time, VerifiedSite, nullable,
 };
 
 frozen_kind! {
@@ -18,7 +18,14 @@ frozen_kind! {
     Restore, RestoreSpec, RestoreStatus
 }
 
-current_schema!(RestoreSpec, RestoreStatus, RestoreData, RollbackStatus, RollbackVolume);
+current_schema!(
+    RestoreSpec,
+    RestoreSource,
+    RestoreStatus,
+    RestoreData,
+    RollbackStatus,
+    RollbackVolume
+);
 
 impl Restore {
     /// Returns whether the Restore has finished, successfully or not.
@@ -190,4 +197,22 @@ pub struct RollbackVolume {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
     pub manifest: String,
+}
+
+/// See `kubectl explain restore.spec.source`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreSource {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_request_ref: Option<ObjectRef>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_refs: Option<Vec<ObjectRef>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<RestoreIds>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apps: Option<RestoreIds>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<RestoreStore>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<DrillSource>,
 }

@@ -8,6 +8,7 @@ use crate::backup::lists::running_restore;
 use crate::backup::snapshots::lifetime;
 use crate::cluster::{Context, Error, EventRecord, ObjectVersion, Result, delete_if_unchanged};
 use crate::kinds::{Backup, Reason};
+use crate::store::bin::BinFile;
 use crate::store::{CatalogueEntry, Store, StoreError};
 
 pub async fn expire(
@@ -68,6 +69,28 @@ pub async fn delete_newer_apps(
     }
     for location in newer.into_iter().filter(|it| is_own(it)) {
         store.delete_archive(&location).await.map_err(delete_error(&location))?;
+    }
+    Ok(())
+}
+
+/// Deletes the archives of a Site's deleted objects that are due, unless a legal hold or a Restore may need them.
+pub async fn delete_bin_files(
+    ctx: &Context,
+    store: &Store,
+    directory: &str,
+    is_due: impl Fn(&BinFile) -> bool,
+) -> Result<()> {
+    let failed = |error| Error::other("expire the recycle bin", error);
+    let mut files = store.bin_files(directory).await.map_err(failed)?;
+    files.retain(is_due);
+    if files.is_empty()
+        || store.is_under_legal_hold(directory).await.map_err(failed)?
+        || running_restore(ctx).await?.is_some()
+    {
+        return Ok(());
+    }
+    for file in files {
+        store.delete_bin_file(&file).await.map_err(delete_error(&file.location))?;
     }
     Ok(())
 }

@@ -53,5 +53,6 @@ async fn erase(ctx: &Context, store: &Store, order: &EraseOrder) -> Result<()> {
     for generation in generations.iter().filter(|it| is_own(&it.repository.key_location())) {
         store.mark_generation(&generation.repository, Mark::Retired).await.map_err(failed)?;
     }
+    act::delete_bin_files(ctx, store, &directory, |it| is_own(&it.location)).await?;
     act::delete_newer_apps(ctx, store, &directory, is_own).await
 }

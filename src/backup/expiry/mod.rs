@@ -74,6 +74,10 @@ impl Sweep<'_> {
     /// Checks a Site using only the store. Most Sites have nothing to delete and cause no API
     /// request.
     async fn due<'f>(&self, directory: &'f str) -> Option<Due<'f>> {
+        let bin = act::delete_bin_files(self.ctx, self.store, directory, |it| it.expiry < self.now);
+        if let Err(error) = bin.await {
+            self.report_failure(directory, &error);
+        }
         let read = async {
             let archives = self.store.site_archives(directory).await.map_err(expiry_error)?;
             if archives.is_empty() {

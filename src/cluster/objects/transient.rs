@@ -76,6 +76,22 @@ pub fn follows_pods(owners: &[Value]) -> bool {
         && owners.iter().all(|it| is(it, "v1", "Pod") || is(it, "apps/v1", "ReplicaSet"))
 }
 
+/// Whether an undo brings back objects of this kind. Others are deleted all the time, or only by a DeletionRequest.
+pub fn is_undoable_kind(group: &str, kind: &str) -> bool {
+    !matches!(
+        (group, kind),
+        ("", "Pod" | "Namespace") | ("batch", "Job") | (crate::kinds::names::GROUP, _)
+    )
+}
+
+pub fn is_undoable(key: &ObjectKey, live: &Value) -> bool {
+    let is_movers = live["metadata"]["labels"][crate::kinds::names::LABEL_MOVER].is_string();
+    is_undoable_kind(&key.group, &key.kind)
+        && !is_movers
+        && !super::exclusions::is_derived(live)
+        && !is_transient(key, live)
+}
+
 pub fn is_transient(key: &ObjectKey, live: &Value) -> bool {
     is_restore_kind(key)
         || is_finished_run(key, &live["status"])

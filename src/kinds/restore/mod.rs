@@ -6,6 +6,7 @@ pub mod data;
 pub mod drill;
 pub mod dry_run;
 pub mod report;
+pub mod undo;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -101,7 +102,7 @@ use crate::kinds::time::Time;
     )
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef)").message("include and exclude require the source deletionRequestRef, backupRefs or sites"))]
+#[x_kube(validation = Rule::new("!(has(self.include) || has(self.exclude)) || has(self.source.backupRefs) || has(self.source.sites) || has(self.source.deletionRequestRef) || has(self.source.recycleBin)").message("include and exclude require the source deletionRequestRef, backupRefs, sites or recycleBin"))]
 #[x_kube(validation = Rule::new("(has(self.onConflict) ? self.onConflict : 'Fail') == (has(oldSelf.onConflict) ? oldSelf.onConflict : 'Fail')").message("onConflict is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("(has(self.data) && has(self.data.from)) == (has(oldSelf.data) && has(oldSelf.data.from)) && (!(has(self.data) && has(self.data.from)) || self.data.from == oldSelf.data.from) && (has(self.data) && has(self.data.storageClasses)) == (has(oldSelf.data) && has(oldSelf.data.storageClasses)) && (!(has(self.data) && has(self.data.storageClasses)) || self.data.storageClasses == oldSelf.data.storageClasses) && (has(self.data) && has(self.data.loadDumps) && self.data.loadDumps) == (has(oldSelf.data) && has(oldSelf.data.loadDumps) && oldSelf.data.loadDumps) && (has(self.data) && has(self.data.skipSafetyBackup) && self.data.skipSafetyBackup) == (has(oldSelf.data) && has(oldSelf.data.skipSafetyBackup) && oldSelf.data.skipSafetyBackup)").message("data is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("has(self.rollback) == has(oldSelf.rollback) && (has(self.rollback) && has(self.rollback.claims)) == (has(oldSelf.rollback) && has(oldSelf.rollback.claims)) && (!(has(self.rollback) && has(self.rollback.claims)) || self.rollback.claims == oldSelf.rollback.claims)").message("only rollback.confirm can be changed; create a new Restore"))]
@@ -114,7 +115,7 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))").message("volume is immutable; create a new Restore"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.
-    #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill)").message("source is immutable; create a new Restore"))]
+    #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) && (!has(self.recycleBin) || self.recycleBin.sinceTime == oldSelf.recycleBin.sinceTime && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))").message("source is immutable; create a new Restore"))]
     pub source: RestoreSource,
     /// The number of Sites to restore in parallel, 1 to 64. The number of concurrent API requests
     /// adapts to the latency of the API server and is shared by all Restores. Defaults to 16.
@@ -189,8 +190,8 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub accept_data_loss: bool,
-    /// Whether to run the `afterRestore` hooks of the Sites. If unset, they run unless `include` is
-    /// set.
+    /// Whether to run the `afterRestore` hooks of the Sites. If unset, they run unless `include` or
+    /// `source.recycleBin` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run_hooks: Option<bool>,
     /// Where the data of PVCs comes from, and which StorageClasses they use. Immutable.
@@ -296,7 +297,7 @@ pub(crate) fn parallelism<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
 /// Identifies the backups to restore from.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("[has(self.deletionRequestRef), has(self.backupRefs), has(self.sites), has(self.apps), has(self.store), has(self.drill)].filter(named, named).size() == 1").message("source must set exactly one of deletionRequestRef, backupRefs, sites, apps, store and drill"))]
+#[x_kube(validation = Rule::new("[has(self.deletionRequestRef), has(self.backupRefs), has(self.sites), has(self.apps), has(self.store), has(self.recycleBin), has(self.drill)].filter(named, named).size() == 1").message("source must set exactly one of deletionRequestRef, backupRefs, sites, apps, store, recycleBin and drill"))]
 pub struct RestoreSource {
     /// Restores the Sites or Apps that this DeletionRequest purged, from the backups that it
     /// recorded. Example: `{"name": "contract-ended"}`.
@@ -327,6 +328,10 @@ pub struct RestoreSource {
     /// DeletionRequest purged are skipped and listed in `status.notices`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<RestoreStore>,
+    /// Undoes deletions inside existing Sites. PVCs get their volumes from the recycle bin. Example:
+    /// `{"sinceTime": "2026-11-20T07:00:00Z"}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recycle_bin: Option<undo::UndoSource>,
     /// Restores archives into scratch namespaces for a RestoreDrill, without Pods, PVCs or
     /// Ingresses. The guard allows only the operator to set this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]

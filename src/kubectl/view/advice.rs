@@ -15,7 +15,9 @@ use crate::kinds::{Command, DeletionRequest, RestoreDrill, RestoreSource};
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
 
 /// Patterns of API fields, and their equivalents in the plugin. `NAME` stands for [`NAME`].
-const FIELDS: [(&str, &str); 17] = [
+const FIELDS: [(&str, &str); 19] = [
+    ("sinceTime", "--since"),
+    (r"source\.recycleBin\.ids", "--site"),
     (r"spec\.notBeforeTime", "--not-before"),
     (r"spec\.revert", "--revert"),
     (r"spec\.maxEntities", "--max-entities"),

@@ -308,7 +308,7 @@ impl IndexBuilder {
                     item.state = ObjectState::NotReady;
                     let namespace = key.namespace.as_deref().unwrap_or_default();
                     let why = format!(
-                        "the Deployment is paused, and this older archive does not contain its \
+                        "the Deployment is paused, and this archive does not contain its \
                          ReplicaSets; to start its Pods, run kubectl rollout resume deployment/{} \
                          -n {namespace}",
                         key.name

@@ -36,6 +36,7 @@ type Verdict = (ObjectOutcome, String);
 struct Preview<'a> {
     context: &'a RestoreContext,
     writer: &'a ObjectWriter<'a>,
+    job: &'a Job,
     plan: &'a Plan,
     /// The namespaces and objects that would exist by now, but only in a real restore.
     created: HashSet<ObjectKey>,
@@ -84,8 +85,14 @@ pub async fn site(
         (Some(_), true) => context.purged_apps(&plan, &seen).await?,
         _ => HashSet::new(),
     };
-    let mut preview =
-        Preview { context, writer: &writer, plan: &plan, created: HashSet::new(), volumes: vec![] };
+    let mut preview = Preview {
+        context,
+        job,
+        writer: &writer,
+        plan: &plan,
+        created: HashSet::new(),
+        volumes: vec![],
+    };
     let missing_claims = context.missing_claims(&plan).await?;
     let problems = match verdict(&context.results(job, &plan).await?.1) {
         verdict::Verdict::Failed(all) if prepared.is_ok() => all,
@@ -259,9 +266,10 @@ impl Preview<'_> {
         let Some(live) = self.writer.read(kind, key).await? else { return Ok(None) };
         match volumes::check(self.writer, self.plan, key, &live).await {
             Ok(_) => self.volumes.push(results::existing(
+                self.context,
+                self.job,
                 key.claim_name(),
                 &live,
-                self.context.cluster.now(),
             )),
             Err(Stop::Failed(_, why)) => return Ok(Some((Refuse, why))),
             Err(wait) => return Err(wait.into()),

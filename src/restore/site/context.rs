@@ -84,7 +84,7 @@ impl RestoreContext {
     /// Whether the Restore selects single objects. The Site then stays in service and is not
     /// annotated.
     pub fn is_partial(&self) -> bool {
-        !self.selection.include.is_empty()
+        !self.selection.include.is_empty() || self.options.is_undo
     }
 
     /// Whether the job annotates its Site and reports progress there.
@@ -114,6 +114,9 @@ impl RestoreContext {
         let mut plan = Plan::new(&job.site.name, index);
         let selected = plan.select(&self.selection);
         selected.map_err(|why| Interrupted::failed(job, Reason::NothingToRestore, why))?;
+        if self.options.is_undo {
+            plan.leave_out(&plan.index.site_key.clone());
+        }
         Ok(plan)
     }
 
@@ -125,7 +128,8 @@ impl RestoreContext {
         wanted: Option<&ObjectKey>,
     ) -> Result<(Plan, Option<RawEntry>), Interrupted> {
         let (mut earlier, mut unreadable) = (vec![], vec![]);
-        for it in &job.earlier {
+        // The archive of an undo has what it needs from the backups, apart from volume data.
+        for it in job.earlier.iter().filter(|_| !self.options.is_undo) {
             match reader::verify(&self.store, it).await {
                 Ok(()) => earlier.push(it.clone()),
                 Err(error) if error.is_transient() => {
@@ -173,6 +177,13 @@ impl RestoreContext {
         index.drill_hooks = reader.drill_hooks();
         index.drill_pods = reader.drill_pods();
         index.time = Some(time);
+        if self.options.is_undo {
+            // Only a resource from a backup can be older than its volumes.
+            for used in index.claims.values_mut() {
+                used.controller
+                    .take_if(|it| job.earlier.is_empty() || !index.items.contains_key(it));
+            }
+        }
         (index.earlier, index.unreadable) = (earlier, unreadable);
         Ok((Plan::new(&job.site.name, Arc::new(index)), found))
     }
@@ -277,7 +288,10 @@ impl RestoreContext {
     }
 
     pub fn provider<'a>(&'a self, job: &'a Job) -> Provider<'a> {
-        let backups = [&job.backup].into_iter().chain(job.earlier.iter().map(|it| &it.backup));
+        let backups = [&job.backup]
+            .into_iter()
+            .filter(|_| !self.options.is_undo)
+            .chain(job.earlier.iter().map(|it| &it.backup));
         let provider =
             self.provider_of(&job.site.id, backups.map(|it| it.location.as_str()).collect());
         Provider { drill: DrillTransform::of(job, &self.uid), ..provider }

@@ -147,10 +147,7 @@ impl RestoreContext {
         let existed = namespaces::recorded(&live).is_some();
         if !prepared.fresh && (existed || progress.created.is_none()) {
             // A plan for single objects does not contain their namespaces.
-            let all = match self.selection.include.is_empty() {
-                true => plan.namespaces(),
-                false => live.namespace_names(),
-            };
+            let all = if self.is_partial() { live.namespace_names() } else { plan.namespaces() };
             states = self.namespace_states(&live, &all).await?;
         }
         if let Some(before) = namespaces::recorded(&live) {

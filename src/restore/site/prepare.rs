@@ -133,6 +133,13 @@ impl RestoreContext {
             }
         }
         let mut plan = self.plan(job).await?;
+        if self.options.is_undo && !intact {
+            let restore = crate::kinds::Command::Restore { id: &job.site.id, at: None };
+            let why = format!(
+                "the Site lacks a namespace, which an undo cannot bring back; run `{restore}` first"
+            );
+            return Err(Interrupted::failed(job, Reason::NamespaceLost, why));
+        }
         if !self.selection.include.is_empty()
             && !live.as_ref().is_some_and(namespaces::existed_before)
         {
@@ -153,14 +160,16 @@ impl RestoreContext {
             let loads_dumps =
                 !self.whole_store && self.hooks_of(&live).iter().any(|it| it.dump.is_some());
             if intact
-                && !(loads_dumps || self.revert)
+                && !(loads_dumps || self.revert || self.options.is_undo)
                 && let Some(changed) = self.only_changed(job, &live, &mut plan).await?
                 && let Some(verified) = self.evaluate_volumes(job, &live, &plan, &changed).await?
             {
                 return Ok(Preparation::Verified(verified));
             }
             // An existing, empty Site keeps its spec, which a GitOps tool manages.
-            if namespaces::existed_before(&live) || !namespaces::is_marked(&live) {
+            if !self.options.is_undo
+                && (namespaces::existed_before(&live) || !namespaces::is_marked(&live))
+            {
                 self.check_backup_fits(job, &live, &plan).await?;
             }
             if self.marks(job) {

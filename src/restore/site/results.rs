@@ -7,7 +7,7 @@ use crate::cluster::objects::disks::users::is_mounted;
 use crate::cluster::objects::key::ObjectKey;
 use crate::hold::volumes::release_bound;
 use crate::kinds::format::{counted, size};
-use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Command, Reason, RestoreFailure, Time};
+use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Command, Reason, RestoreFailure};
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::verdict::{Asked, Claim, Got, Outcome, Problem, Verdict, verdict};
@@ -15,13 +15,19 @@ use crate::store::layout::site_directory;
 use crate::store::{CatalogueEntry, Hold};
 
 /// Describes a PVC that a Restore leaves as it is.
-pub fn existing(claim: String, live: &serde_json::Value, now: Time) -> ClaimResult {
+pub fn existing(
+    context: &RestoreContext,
+    job: &Job,
+    claim: String,
+    live: &serde_json::Value,
+) -> ClaimResult {
+    let has_backup = !context.options.is_undo || !job.earlier.is_empty();
     let volume = live["spec"]["volumeName"].as_str().map(str::to_owned);
     ClaimResult {
         claim,
         source: ClaimSource::Existing,
-        time: Some(now),
-        newer: volume.is_some(),
+        time: Some(context.cluster.now()),
+        newer: volume.is_some() && has_backup,
         volume,
         message: "the PVC exists, and keeps the data that it has".to_owned(),
         ..ClaimResult::default()
@@ -114,7 +120,7 @@ impl RestoreContext {
                 } else {
                     let is_compared = !self.options.wants_latest
                         && plan.claims.content(&name) == ClaimContent::Data;
-                    let result = existing(name, live, self.cluster.now());
+                    let result = existing(self, job, name, live);
                     if is_compared && entries.is_none() {
                         let all = self.store.backups_of(&job.site.id).await;
                         entries = Some(all.map_err(|error| Interrupted::unreadable(job, &error))?);

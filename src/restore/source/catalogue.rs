@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 
-use super::fuller;
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
+use super::{fuller, undo};
 use crate::cluster::{Context, lookup};
 use crate::kinds::{
     DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, TargetKind, Time,
@@ -36,7 +36,11 @@ pub async fn load_choice(
         return Some(choose_once(store, restore, choose_for_request(store, &apps)).await);
     }
     let source = &restore.spec.source;
-    if source.sites.is_none() && source.apps.is_none() && source.store.is_none() {
+    if source.sites.is_none()
+        && source.apps.is_none()
+        && source.store.is_none()
+        && source.recycle_bin.is_none()
+    {
         return None;
     }
     Some(choose_once(store, restore, choose(ctx, store, restore)).await)
@@ -55,7 +59,11 @@ async fn choose_once(
         Err(error) => return Err(store_error(&error)),
     }
     let choice = choice.await?;
-    if choice.chosen.is_empty() && choice.failures.is_empty() {
+    // An undo may be repeated.
+    if choice.chosen.is_empty()
+        && choice.failures.is_empty()
+        && restore.spec.source.recycle_bin.is_none()
+    {
         let mut why = "the backup store has no backup of a site that can be restored".to_owned();
         for notice in &choice.notices {
             why.push_str(&format!("; {}", notice.message));
@@ -72,8 +80,13 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     let stopped = |error| store_error(&error);
     let source = &restore.spec.source;
     let named = source.sites.as_ref().or(source.apps.as_ref());
-    if let Some(why) = named.and_then(|named| future_time_error(named, restore)) {
+    let since = source.recycle_bin.as_ref().map(|it| ("sinceTime", it.since_time));
+    let time = since.or(named.and_then(|it| Some(("atTime", it.at_time?))));
+    if let Some(why) = time.and_then(|(field, at)| future_time_error(field, at, restore)) {
         return Err(SourceError::Refused(Reason::TimeNotCome, why));
+    }
+    if let Some(source) = &source.recycle_bin {
+        return Box::pin(undo::choose(ctx, store, &restore.spec, source)).await;
     }
     let mut listing;
     let mut choice = if let Some(RestoreIds { ids, at_time }) = &source.sites {
@@ -125,12 +138,11 @@ fn has_app(entry: &CatalogueEntry, ids: &[String]) -> bool {
     entry.contents.iter().flat_map(|contents| &contents.apps).any(|app| ids.contains(&app.id))
 }
 
-fn future_time_error(named: &RestoreIds, restore: &Restore) -> Option<String> {
-    let at = named.at_time?;
+fn future_time_error(field: &str, at: Time, restore: &Restore) -> Option<String> {
     let now = Time::from(restore.metadata.creation_timestamp.as_ref()?);
     (at.seconds_since(now) > MAX_CLOCK_SKEW).then(|| {
         format!(
-            "atTime {at} is later than the creation of the Restore at {now}; both times are in UTC"
+            "{field} {at} is later than the creation of the Restore at {now}; both times are in UTC"
         )
     })
 }

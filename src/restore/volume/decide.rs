@@ -243,6 +243,7 @@ fn is_same_storage(facts: &Facts, volume: &Volume) -> bool {
         backup.cluster.as_ref().zip(cluster.id.as_ref()).is_none_or(|(a, b)| a == b);
     let is_older = volume.created.zip(backup.time).is_none_or(|(created, time)| created <= time);
     volume.is_recreated
+        || is_undone(facts)
         || backup.volume_uid.as_ref().map_or(is_same_cluster && is_older, |uid| *uid == volume.uid)
 }
 
@@ -267,6 +268,10 @@ fn data_on(
 ) -> Result<Data, Unusable> {
     if let Some(why) = volume.half_filled() {
         return absent(why);
+    }
+    // Without a backup, nothing that an undo restores is older than the volume.
+    if is_undone(facts) && facts.backup.name.is_empty() {
+        return Ok(Data { time: time.or(Some(facts.now)), ..Data::default() });
     }
     let data =
         Data { time: if is_newer { time } else { facts.backup.time }, is_newer, safety: None };
@@ -297,6 +302,12 @@ fn existing(facts: &Facts) -> Candidate {
         (None, _) => Ok(Data::default()),
     };
     candidate(Source::Existing, data)
+}
+
+/// Whether an undo has found the very volume that the PVC had when it was deleted.
+pub fn is_undone(facts: &Facts) -> bool {
+    facts.options.is_undo
+        && facts.volume.as_ref().is_some_and(|it| !it.is_replaced && it.claim_uid.is_some())
 }
 
 /// Returns why a volume with the backup's name cannot be given to the PVC at all. The name of its former PVC
@@ -331,11 +342,13 @@ fn later(facts: &Facts) -> Option<Candidate> {
         }
         None => data_on(facts, volume, volume.released, true),
     };
-    facts.options.wants_latest.then(|| candidate(Source::Later(volume.name.clone()), data))
+    (facts.options.wants_latest && !is_undone(facts))
+        .then(|| candidate(Source::Later(volume.name.clone()), data))
 }
 
 fn original(facts: &Facts) -> Option<Candidate> {
-    let (wanted, forced) = (&facts.wanted, facts.options.from == DataSource::Volume);
+    let (wanted, forced) =
+        (&facts.wanted, facts.options.from == DataSource::Volume || is_undone(facts));
     let name = wanted.volume.as_ref()?;
     let unusable = |why: String| Some(candidate(Source::Original, absent(why)));
     let Some(volume) = &facts.volume else {

@@ -4,7 +4,7 @@
 //! - `show` prints the narration, waits, and counts the checks.
 //! - `fleet` creates the tenants and takes snapshots of their objects.
 //! - `stage` holds the users and their actions.
-//! - `acts` and `ending` are the default scenario.
+//! - `acts`, `ending` and `script` are the default scenario.
 //! - `worst_day` is the fleet restore scenario, and `board` shows its progress.
 //! - `with_data` recovers PostgreSQL tenants on a real node.
 //!
@@ -16,6 +16,7 @@ mod board;
 mod ending;
 mod fleet;
 mod rollout;
+mod script;
 mod show;
 mod stage;
 mod with_data;
@@ -201,6 +202,7 @@ async fn run_scenario(
     acts::cancel(&mut stage, "contracts-ended").await?;
     let purge = ending::purge(&mut stage, "contracts-ended-2").await?;
     let restore = ending::restore(&mut stage, "contracts-ended-2").await?;
+    script::undo(&mut stage).await?;
     Ok(format!(
         "{DELETED_SITES} of {total} sites were purged in {}, then restored and verified in {}.",
         seconds(purge),

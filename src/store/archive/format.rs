@@ -36,6 +36,7 @@ use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::site_objects::FullObject;
 use crate::kinds::Time;
 
 /// The format of an archive that contains its objects.
@@ -52,6 +53,14 @@ pub struct Identity {
     pub name: String,
     pub uid: String,
     pub id: String,
+}
+
+impl Identity {
+    pub fn of(site: &crate::kinds::Site) -> Self {
+        let [name, uid] =
+            [&site.metadata.name, &site.metadata.uid].map(|it| it.clone().unwrap_or_default());
+        Self { name, uid, id: site.spec.id.clone() }
+    }
 }
 
 impl fmt::Display for Identity {
@@ -93,6 +102,20 @@ pub struct Entry {
     /// Whether a controller derives it from other objects.
     #[serde(default, skip_serializing_if = "is_false")]
     pub derived: bool,
+}
+
+impl From<FullObject> for Entry {
+    fn from(FullObject { object, live, derived }: FullObject) -> Self {
+        Self {
+            key: object.key,
+            digest: object.digest,
+            state: object.state,
+            object: object.form,
+            owners: object.owners,
+            live: Some(live),
+            derived,
+        }
+    }
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde requires a reference")]

@@ -122,6 +122,7 @@ impl RestoreRecord {
         }
         let named = source.sites.as_ref().or(source.apps.as_ref()).map(|it| it.ids.clone());
         let rollback = status.and_then(|status| status.rollback.as_ref());
+        let named = named.or(source.recycle_bin.as_ref().and_then(|it| it.ids.clone()));
         let all = source.store.map(|_| ALL_IDS.to_owned());
         let one = all.or(rollback.map(|it| it.site_id.clone()));
         let result = status.and_then(|status| status.conditions.get(ConditionType::Succeeded));

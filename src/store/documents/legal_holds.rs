@@ -61,7 +61,18 @@ impl Store {
 
     /// Reads the record that applies to an ID. Fails if a record is unreadable, because it may be a hold.
     pub async fn last_hold_record(&self, id: &str) -> Result<Option<HoldRecord>, StoreError> {
-        let mut found = self.documents(&layout::legal_holds_of(id)).await?;
+        self.last_hold_in(&layout::legal_holds_of(id)).await
+    }
+
+    /// Whether the ID of a Site's directory has a legal hold.
+    pub async fn is_under_legal_hold(&self, directory: &str) -> Result<bool, StoreError> {
+        let last =
+            self.last_hold_in(&directory.replacen(layout::SITES, layout::LEGAL_HOLDS, 1)).await?;
+        Ok(last.is_some_and(|it| it.reason.is_some()))
+    }
+
+    async fn last_hold_in(&self, directory: &str) -> Result<Option<HoldRecord>, StoreError> {
+        let mut found = self.documents(directory).await?;
         found.refused.pop().map_or_else(|| Ok(found.good.pop()), Err)
     }
 

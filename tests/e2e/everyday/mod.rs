@@ -6,6 +6,7 @@ mod large;
 mod legal_hold;
 mod release;
 mod repair;
+mod undo;
 
 use std::path::Path;
 

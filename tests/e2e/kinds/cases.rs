@@ -151,6 +151,7 @@ pub fn full(kind: &str) -> Value {
             "sites": {"ids": ["site-1"], "atTime": time},
             "apps": {"ids": ["app-1"], "atTime": time},
             "store": "All",
+            "recycleBin": {"sinceTime": time, "ids": ["site-1"]},
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);

@@ -45,7 +45,7 @@ impl Collected {
 }
 
 impl FullObject {
-    pub(super) fn of(mut live: Value, derived: bool) -> Result<Self, CollectError> {
+    pub(crate) fn of(mut live: Value, derived: bool) -> Result<Self, CollectError> {
         without_token(&mut live);
         let text = JsonText::of(&live);
         Ok(Self { object: Collected::of(live)?, live: text, derived })

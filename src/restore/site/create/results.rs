@@ -115,7 +115,8 @@ impl<'a> Results<'a> {
         match self.policy.decide(&key, app_id, written) {
             Verdict::Restored(live) => {
                 // For a running site, the user wants to know which objects were missing.
-                let was_missing = seen.is_some_and(|seen| !seen.contains_key(&key));
+                let was_missing = seen.is_some_and(|seen| !seen.contains_key(&key))
+                    && !self.inputs.context.options.is_undo;
                 let is_new = seen.is_none_or(|seen| seen.get(&key).is_none_or(|it| it.is_ours));
                 if is_new && !self.in_owner_pass && plan.item(&key).is_some_and(|item| item.runs) {
                     self.add_notice(&key, Reason::RunsAgain, RUNS_AGAIN.to_owned());

@@ -1,0 +1,126 @@
+//! Reads the versions of one Site's objects from archives, and writes the chosen ones to a new archive, with bounded memory.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde_json::{Value, json};
+
+use super::decide::{Body, Origin, Version};
+use crate::cluster::objects::apply_order::rank;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::transient::is_undoable;
+use crate::kinds::{PlanBackup, Site, Time};
+use crate::store::bin::{self, BinFile};
+use crate::store::{ArchiveWriter, Entry, Expected, Identity, Store, StoreError};
+
+/// Objects beyond this total are read a second time.
+const MAX_LOADED_BYTES: usize = 256 * 1024;
+/// No archive expires while a Restore is running.
+const KEEP_SECONDS: i64 = 3600;
+
+#[derive(Default)]
+pub struct Archives {
+    pub versions: Vec<Version>,
+    sources: Vec<(String, Expected)>,
+    bytes: usize,
+}
+
+impl Archives {
+    /// Adds the `wanted` objects of an archive, unless any part of it is invalid.
+    pub async fn read(
+        &mut self,
+        store: &Store,
+        location: &str,
+        mut expected: Expected,
+        origin: Origin,
+        wanted: impl Fn(&ObjectKey) -> bool,
+    ) -> Result<(), StoreError> {
+        let (mut reader, mut versions) = (store.read(location, expected.clone()).await?, vec![]);
+        let seen = reader.header().time;
+        while let Some(entry) = reader.next().await? {
+            let live: Value = entry
+                .live
+                .as_ref()
+                .and_then(|it| it.read())
+                .unwrap_or_else(|| entry.object.clone());
+            let key = entry.key.clone();
+            if wanted(&key) && is_undoable(&key, &live) {
+                self.bytes += entry.live.as_ref().map_or(MAX_LOADED_BYTES, |it| it.get().len());
+                let body = if self.bytes < MAX_LOADED_BYTES {
+                    Body::Loaded(Box::new(entry))
+                } else {
+                    Body::Stored(self.sources.len())
+                };
+                versions.push(Version::of(key, &live, origin, seen, body));
+            }
+        }
+        expected.digest = Some(reader.into_manifest()?.root_digest);
+        self.sources.push((location.to_owned(), expected));
+        self.versions.append(&mut versions);
+        Ok(())
+    }
+
+    /// Writes the Site and these versions as if a backup had been taken at `since`.
+    pub async fn write(
+        &self,
+        store: &Store,
+        site: &Site,
+        chosen: &[&Version],
+        since: Time,
+        now: Time,
+    ) -> Result<PlanBackup, StoreError> {
+        let (identity, name) = (Identity::of(site), "recycle-bin".to_owned());
+        let location = BinFile::new_location(&identity, bin::UNDO, now, KEEP_SECONDS);
+        let mut writer = store.write(&location, &bin::header(&identity, &name, since))?;
+        if let Err(error) = self.copy(store, site, chosen, &mut writer).await {
+            writer.abort().await;
+            return Err(error);
+        }
+        let manifest = writer.finish().await?.manifest;
+        Ok(PlanBackup {
+            name,
+            location,
+            digest: manifest.root_digest,
+            objects: manifest.count as i64,
+            keep_until_time: None,
+        })
+    }
+
+    async fn copy(
+        &self,
+        store: &Store,
+        site: &Site,
+        chosen: &[&Version],
+        writer: &mut ArchiveWriter,
+    ) -> Result<(), StoreError> {
+        let mut loaded = Vec::from_iter(bin::entry_of(json!(site)));
+        let mut stored: BTreeMap<usize, HashSet<&ObjectKey>> = BTreeMap::new();
+        for version in chosen {
+            match &version.body {
+                Body::Loaded(entry) => loaded.push(Entry::clone(entry)),
+                Body::Stored(source) => _ = stored.entry(*source).or_default().insert(&version.key),
+            }
+        }
+        loaded.sort_by_key(|it| rank(&it.key));
+        for entry in loaded {
+            writer.add(&without_rollout(entry)).await?;
+        }
+        for (source, keys) in stored {
+            let (location, expected) = &self.sources[source];
+            let mut reader = store.read(location, expected.clone()).await?;
+            while let Some(entry) = reader.next().await? {
+                if keys.contains(&entry.key) {
+                    writer.add(&without_rollout(entry)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A paused Deployment starts no Pods without its ReplicaSets. The restore reports that for an entry that has no status.
+fn without_rollout(mut entry: Entry) -> Entry {
+    entry
+        .live
+        .take_if(|_| entry.key.is("apps", "Deployment") && entry.object["spec"]["paused"] == true);
+    entry
+}

@@ -1,0 +1,280 @@
+//! Chooses which version of each deleted object an undo brings back. Pure.
+
+use std::collections::{HashMap, HashSet};
+
+use serde_json::Value;
+
+use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{Time, names};
+use crate::store::{CatalogueEntry, Entry, Safety};
+
+/// Of the backups that were taken during a gap, only this many are read.
+const MAX_LATER_BACKUPS: usize = 3;
+
+/// Where a version comes from. An earlier one knows more about the same object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// The object as it was deleted.
+    Deletion,
+    Backup,
+    /// What a volume records about its PVC.
+    Volume,
+}
+
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub key: ObjectKey,
+    pub origin: Origin,
+    /// The time of its deletion, or of its backup.
+    pub seen: Time,
+    pub instance: Instance,
+    pub owner_uids: Vec<String>,
+    /// The App that has applied it, as `namespace/name`.
+    pub app: Option<String>,
+    pub volume: Option<String>,
+    pub body: Body,
+}
+
+#[derive(Clone, Debug)]
+pub enum Body {
+    Loaded(Box<Entry>),
+    /// The index of the archive that has it.
+    Stored(usize),
+}
+
+/// Tells apart the objects that have had one name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Instance {
+    pub uid: String,
+    pub created: Option<Time>,
+}
+
+impl Version {
+    pub fn of(key: ObjectKey, live: &Value, origin: Origin, seen: Time, body: Body) -> Self {
+        let (metadata, text) = (&live["metadata"], |it: &Value| it.as_str().map(str::to_owned));
+        let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+        let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
+        Self {
+            instance: Instance {
+                uid: text(&metadata["uid"]).unwrap_or_default(),
+                created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
+            },
+            owner_uids: owners.filter_map(|it| text(&it["uid"])).collect(),
+            app: app.map(|(namespace, name)| format!("{namespace}/{name}")),
+            volume: text(&live["spec"]["volumeName"]).filter(|_| key.is_pvc()),
+            key,
+            origin,
+            seen,
+            body,
+        }
+    }
+}
+
+pub struct Facts<'a> {
+    pub since: Time,
+    /// Those of each origin are in the order of time.
+    pub versions: &'a [Version],
+    /// The objects of the backups that exist and are not being deleted.
+    pub live: &'a HashMap<ObjectKey, Instance>,
+    /// The creation time of each App that no DeletionRequest holds.
+    pub apps: &'a HashMap<String, Option<Time>>,
+    pub volumes: &'a HashMap<String, Volume>,
+}
+
+#[derive(Default)]
+pub struct Selected<'a> {
+    pub restored: Vec<&'a Version>,
+    /// What a DeletionRequest has deleted.
+    pub purged: Vec<&'a ObjectKey>,
+    /// The volumes that have lost their PVCs in the period, and stay in the bin.
+    pub passed_over: Vec<&'a Version>,
+}
+
+pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
+    let (purged, mut selected) = (facts.purged_uids(), Selected::default());
+    let mut by_key: HashMap<&ObjectKey, Vec<&Version>> = HashMap::new();
+    for version in facts.versions.iter().filter(|it| facts.was_deleted(it)) {
+        by_key.entry(&version.key).or_default().push(version);
+    }
+    for (key, mut all) in by_key {
+        all.retain(|it| !facts.is_purged(it) && !purged.contains(&*it.instance.uid));
+        selected.purged.extend(all.is_empty().then_some(key));
+        let chosen = if key.is_pvc() { facts.first_claim(&all) } else { facts.first_object(&all) };
+        selected.passed_over.extend(all.iter().filter(|it| {
+            it.origin == Origin::Volume && chosen.is_none_or(|chosen| chosen.volume != it.volume)
+        }));
+        selected.restored.extend(chosen);
+    }
+    selected
+}
+
+impl<'a> Facts<'a> {
+    fn volume(&self, version: &Version) -> Option<&Volume> {
+        self.volumes.get(version.volume.as_ref()?)
+    }
+
+    /// A backup does not say whether its object was deleted in the period, so only evidence against that counts.
+    fn was_deleted(&self, version: &Version) -> bool {
+        let is_new =
+            |live: &Instance| live.uid != version.instance.uid && live.created >= Some(self.since);
+        version.origin != Origin::Backup
+            || self.live.get(&version.key).is_none_or(is_new)
+                && self.volume(version).and_then(|it| it.released).is_none_or(|it| it >= self.since)
+    }
+
+    /// Only a DeletionRequest removes an App. One that is newer than the version merely has the same name.
+    fn is_purged(&self, version: &Version) -> bool {
+        let is_gone =
+            |app: &String| self.apps.get(app).is_none_or(|created| *created > Some(version.seen));
+        let is_held = |it: &Volume| it.holders.iter().any(|it| it.request_uid().is_some());
+        version.app.as_ref().is_some_and(is_gone) || self.volume(version).is_some_and(is_held)
+    }
+
+    /// Returns the purged objects, and those that the garbage collector has deleted with them.
+    fn purged_uids(&self) -> HashSet<&'a str> {
+        let mut uids = HashSet::new();
+        loop {
+            let count = uids.len();
+            for it in self.versions.iter().filter(|it| !it.instance.uid.is_empty()) {
+                if self.is_purged(it) || it.owner_uids.iter().any(|uid| uids.contains(uid.as_str()))
+                {
+                    uids.insert(it.instance.uid.as_str());
+                }
+            }
+            if uids.len() == count {
+                return uids;
+            }
+        }
+    }
+
+    /// Returns the last state of the object that was deleted first. A later one is often a controller's replacement.
+    fn first_object(&self, all: &[&'a Version]) -> Option<&'a Version> {
+        let of = |origin| all.iter().copied().filter(move |it| it.origin == origin);
+        let (deleted, saved) = (of(Origin::Deletion).next(), of(Origin::Backup).next());
+        let is_first = |it: &&Version| {
+            it.instance.created < Some(self.since)
+                || saved.is_none_or(|saved| saved.instance == it.instance || saved.seen > it.seen)
+        };
+        deleted.filter(is_first).or_else(|| {
+            of(Origin::Backup).rfind(|it| saved.is_some_and(|saved| saved.instance == it.instance))
+        })
+    }
+
+    /// Returns the PVC that lost its volume first. A volume that was replaced on purpose does not count.
+    fn first_claim(&self, all: &[&'a Version]) -> Option<&'a Version> {
+        let is_lost = |it: &&&Version| {
+            it.origin != Origin::Backup && self.volume(it).is_none_or(|it| !it.is_replaced)
+        };
+        let first = all.iter().filter(is_lost).min_by_key(|it| {
+            (it.volume.is_none(), it.seen, self.volume(it).and_then(|it| it.created))
+        });
+        match first.filter(|it| it.volume.is_some()) {
+            Some(first) => all
+                .iter()
+                .copied()
+                .filter(|it| it.volume == first.volume)
+                .min_by_key(|it| it.origin),
+            None => all.iter().find(|it| it.origin == Origin::Backup).or(first).copied(),
+        }
+    }
+}
+
+/// Returns the backups that may have an object which was deleted between these times, oldest first.
+pub fn backups_for(all: &[CatalogueEntry], from: Time, to: Time) -> Vec<&CatalogueEntry> {
+    let whole = || all.iter().filter(|it| it.safety != Some(Safety::Volumes));
+    let later: Vec<_> = whole().filter(|it| it.time > from && it.time <= to).collect();
+    let later = &later[later.len().saturating_sub(MAX_LATER_BACKUPS)..];
+    whole().rfind(|it| it.time <= from).into_iter().chain(later.iter().copied()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Origin::{Backup, Deletion};
+    use super::*;
+    use crate::cluster::objects::holder::Holder;
+
+    fn at(seconds: i64) -> Time {
+        Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)
+    }
+
+    /// The creation time is also the UID, and the name of a PVC's volume.
+    fn version(key: &str, origin: Origin, created: i64, seen: i64) -> Version {
+        let live = serde_json::json!({"metadata": {"uid": created.to_string(), "creationTimestamp": at(created)}, "spec": {"volumeName": created.to_string()}});
+        Version::of(key.parse().unwrap(), &live, origin, at(seen), Body::Stored(0))
+    }
+
+    /// Returns the times of the versions that an undo since the time 100 restores.
+    fn restored(versions: &[Version], live: &[Version], first_volume: Volume) -> Vec<i64> {
+        let live = &live.iter().map(|it| (it.key.clone(), it.instance.clone())).collect();
+        let facts = Facts {
+            since: at(100),
+            versions,
+            live,
+            apps: &[("a/new".to_owned(), Some(at(150)))].into(),
+            volumes: &[("1".to_owned(), first_volume)].into(),
+        };
+        select(&facts).restored.iter().map(|it| it.seen.seconds_since(at(0))).collect()
+    }
+
+    #[test]
+    fn takes_the_last_state_of_the_first_deleted_object() {
+        for (first, second, expected) in [
+            ((Deletion, 1, 110), (Deletion, 120, 130), 110),
+            ((Backup, 1, 50), (Deletion, 1, 110), 110),
+            ((Backup, 1, 50), (Deletion, 60, 110), 110),
+            ((Backup, 1, 50), (Deletion, 120, 130), 50),
+            ((Backup, 120, 130), (Deletion, 105, 110), 110),
+            ((Backup, 1, 50), (Backup, 1, 105), 105),
+            ((Backup, 1, 50), (Backup, 120, 130), 50),
+        ] {
+            let all = [first, second]
+                .map(|(origin, created, seen)| version("Secret/a/b", origin, created, seen));
+            assert_eq!(restored(&all, &[], Volume::default()), [expected], "{first:?}, {second:?}");
+        }
+    }
+
+    #[test]
+    fn ignores_a_backup_of_an_object_that_has_lived_through_the_period() {
+        let secret = |created| [version("Secret/a/b", Backup, created, 50)];
+        assert_eq!(
+            [1, 60, 120].map(|it| restored(&secret(1), &secret(it), Volume::default()).len()),
+            [0, 0, 1]
+        );
+    }
+
+    #[test]
+    fn takes_the_first_volume_unless_it_was_replaced_or_purged() {
+        let all =
+            [(Deletion, 120, 130), (Origin::Volume, 1, 110)].map(|(origin, created, seen)| {
+                version("PersistentVolumeClaim/a/b", origin, created, seen)
+            });
+        assert_eq!(restored(&all, &[], Volume::default()), [110]);
+        assert_eq!(restored(&all, &[], Volume { is_replaced: true, ..Volume::default() }), [130]);
+        assert_eq!(
+            restored(
+                &all,
+                &[],
+                Volume { holders: vec![Holder::request("r")], ..Volume::default() }
+            ),
+            [130]
+        );
+    }
+
+    #[test]
+    fn leaves_out_what_was_purged_with_an_app() {
+        for (app, seen, count) in [("a/gone", 160, 0), ("a/new", 110, 0), ("a/new", 160, 2)] {
+            let dependent = Version {
+                owner_uids: vec!["2".into()],
+                ..version("Secret/a/b", Deletion, 3, seen)
+            };
+            let owner =
+                Version { app: Some(app.into()), ..version("Service/a/b", Deletion, 2, seen) };
+            assert_eq!(
+                restored(&[dependent, owner], &[], Volume::default()).len(),
+                count,
+                "{app} at {seen}"
+            );
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Turns the deletions inside Sites into one archive for each Site, which is then restored like a backup.
+
+mod archives;
+mod decide;
+mod notices;
+mod observe;
+
+use std::collections::HashMap;
+
+use futures::{StreamExt, stream};
+use kube::{Api, ResourceExt};
+
+use self::archives::Archives;
+use self::decide::{Facts, Origin, Version, backups_for, select};
+use self::notices::SiteGaps;
+use self::observe::Disks;
+use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
+use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::{Context, Error, list_where};
+use crate::kinds::{DeletionPolicy, Reason, RestoreSpec, Site, Time, UndoSource};
+use crate::restore::archive::plan::matches;
+use crate::restore::job::{Earlier, failure};
+use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError};
+
+const MAX_IN_FLIGHT: usize = 8;
+
+struct Undo<'a> {
+    ctx: &'a Context,
+    store: &'a Store,
+    spec: &'a RestoreSpec,
+    source: &'a UndoSource,
+    disks: Disks,
+    /// The window of each DeletionPolicy that has a recycle bin.
+    windows: HashMap<String, i64>,
+}
+
+fn unavailable(error: Error) -> SourceError {
+    SourceError::Waiting(Reason::Progressing, error.to_string())
+}
+
+pub async fn choose(
+    ctx: &Context,
+    store: &Store,
+    spec: &RestoreSpec,
+    source: &UndoSource,
+) -> Result<Choice, SourceError> {
+    if let Err(error) = store.check_available().await.and(store.check_writable()) {
+        return Err(SourceError::Waiting(
+            Reason::StoreUnavailable,
+            format!("{error}; `kubectl reprieve bin restore` needs no store"),
+        ));
+    }
+    let is_wanted = |site: &Site| source.ids.as_ref().is_none_or(|ids| ids.contains(&site.spec.id));
+    let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
+        .await
+        .map_err(unavailable)?;
+    let policies = list_where(
+        &Api::<DeletionPolicy>::all(ctx.client.clone()),
+        "list DeletionPolicies",
+        |_| true,
+    )
+    .await
+    .map_err(unavailable)?;
+    let windows = policies
+        .iter()
+        .filter_map(|it| Some((it.name_any(), it.spec.bin()?.keep_seconds)))
+        .collect();
+    let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
+    let undo = &Undo { ctx, store, spec, source, disks, windows };
+
+    let (mut choice, mut gaps) = (Choice::default(), vec![]);
+    for id in source.ids.iter().flatten().filter(|id| sites.iter().all(|it| it.spec.id != **id)) {
+        let why = "no existing Site has this ID. For a Site that is gone, use source.sites.ids";
+        choice.failures.push(id_failure("", id, Reason::UnknownId, why.to_owned()));
+    }
+    let (sites, others): (Vec<_>, Vec<_>) = sites.into_iter().partition(|it| undo.covers(it));
+    let mut all = stream::iter(sites).map(|site| undo.site(site)).buffered(MAX_IN_FLIGHT);
+    while let Some((mut part, of_site)) = all.next().await.transpose()? {
+        choice.chosen.append(&mut part.chosen);
+        choice.failures.append(&mut part.failures);
+        choice.notices.append(&mut part.notices);
+        gaps.push(of_site);
+    }
+    choice.notices.splice(..0, notices::of_gaps(&gaps));
+    if !others.is_empty() {
+        let names =
+            crate::kinds::format::listed(&Vec::from_iter(others.iter().map(Site::name_any)), 5);
+        let why = format!(
+            "not checked, because they have no recycle bin or are being deleted: {names}. To check one, name it in source.recycleBin.ids"
+        );
+        choice.notices.insert(0, failure("", None, Reason::Excluded, why));
+    }
+    if choice.chosen.is_empty() && choice.failures.is_empty() {
+        let (list, what) = match spec.include {
+            Some(_) => {
+                (&mut choice.failures, "none of the selected objects is known to have been deleted")
+            }
+            None => (&mut choice.notices, "found nothing to undo"),
+        };
+        list.push(failure(
+            "",
+            None,
+            Reason::NothingToRestore,
+            format!("{what} since {}", source.since_time),
+        ));
+    }
+    Ok(choice)
+}
+
+impl Undo<'_> {
+    fn covers(&self, site: &Site) -> bool {
+        let has_bin = self.windows.contains_key(&site.spec.policy_ref.name)
+            || !self.claims_of(site).is_empty();
+        self.source.ids.is_some()
+            || has_bin && site.status.as_ref().is_none_or(|it| it.deletion.is_none())
+    }
+
+    /// What was deleted before the Site existed may have been another tenant's.
+    fn since(&self, site: &Site) -> Time {
+        site.metadata
+            .creation_timestamp
+            .iter()
+            .map(Time::from)
+            .fold(self.source.since_time, Time::max)
+    }
+
+    fn claims_of(&self, site: &Site) -> Vec<Version> {
+        let is_own = |it: &&Version| {
+            let volume = it.volume.as_ref().and_then(|name| self.disks.volumes.get(name));
+            it.seen >= self.since(site)
+                && volume.and_then(|it| it.site_id.as_ref()).is_none_or(|id| *id == site.spec.id)
+        };
+        let namespaces = site.status.iter().flat_map(|it| &it.namespaces);
+        namespaces
+            .filter_map(|it| self.disks.claims.get(&it.name))
+            .flatten()
+            .filter(is_own)
+            .cloned()
+            .collect()
+    }
+
+    async fn backups_of(&self, site: &Site) -> Result<Vec<CatalogueEntry>, SourceError> {
+        let restored =
+            site.status.as_ref().and_then(|it| it.last_restore.as_ref()?.backup.as_ref());
+        let mut all = self.store.backups_of(&site.spec.id).await.map_err(|it| store_error(&it))?;
+        all.retain(|it| {
+            site.metadata.uid.as_ref() == Some(&it.site.uid)
+                || restored.is_some_and(|of| of.location == it.location)
+        });
+        Ok(all)
+    }
+
+    fn is_selected(&self, key: &ObjectKey) -> bool {
+        self.spec.include.as_ref().is_none_or(|all| all.iter().any(|it| matches(it, key)))
+            && !self.spec.exclude.iter().flatten().any(|it| matches(it, key))
+    }
+
+    /// Whether a PVC needs a backup for its data.
+    fn has_lost_volume(&self, version: &Version) -> bool {
+        version
+            .volume
+            .as_ref()
+            .is_some_and(|name| self.disks.volumes.get(name).is_none_or(|it| !it.is_retained))
+    }
+
+    async fn site(&self, site: Site) -> Result<(Choice, SiteGaps), SourceError> {
+        let (identity, since, now) = (Identity::of(&site), self.since(&site), self.ctx.now());
+        let (mut archives, mut choice, namespaces) =
+            (Archives::default(), Choice::default(), site.namespace_names());
+        let is_own =
+            |key: &ObjectKey| key.namespace.as_ref().is_none_or(|it| namespaces.contains(it));
+        let mut check = |read: Result<(), StoreError>| match read {
+            Err(error) if error.is_transient() => Err(store_error(&error)),
+            read => {
+                choice.failures.extend(read.as_ref().err().map(|it| {
+                    failure(&identity.name, None, Reason::ArchiveInvalid, it.to_string())
+                }));
+                Ok(read.is_ok())
+            }
+        };
+        let gaps =
+            vec![Gap { from: since, to: now, cause: "only deleted PVCs are recorded".to_owned() }];
+        archives.versions.extend(self.claims_of(&site));
+
+        let period = gaps.iter().map(|it| it.from).min().zip(gaps.iter().map(|it| it.to).max());
+        let needs_backups =
+            period.is_some() || archives.versions.iter().any(|it| self.has_lost_volume(it));
+        let backups = if needs_backups { self.backups_of(&site).await? } else { vec![] };
+        let mut has_backup = false;
+        for entry in period.map(|(from, to)| backups_for(&backups, from, to)).unwrap_or_default() {
+            let expected =
+                Expected { site: entry.site.clone(), digest: Some(entry.digest.clone()) };
+            has_backup |= check(
+                archives.read(self.store, &entry.location, expected, Origin::Backup, is_own).await,
+            )?;
+        }
+
+        let versions = &archives.versions;
+        let live = &observe::live(self.ctx, versions).await.map_err(unavailable)?;
+        let apps = &observe::apps(self.ctx, versions).await.map_err(unavailable)?;
+        let mut selected =
+            select(&Facts { since, versions, live, apps, volumes: &self.disks.volumes });
+        // The archive has unselected objects too, because a selected workload brings its PVCs.
+        if selected.restored.iter().any(|it| self.is_selected(&it.key)) {
+            let backup = archives
+                .write(self.store, &site, &selected.restored, since, now)
+                .await
+                .map_err(|it| store_error(&it))?;
+            let uses_backups = selected
+                .restored
+                .iter()
+                .any(|it| it.origin == Origin::Backup || self.has_lost_volume(it));
+            let earlier =
+                backups_for(&backups, since, now).into_iter().rev().filter(|_| uses_backups);
+            let earlier = earlier
+                .map(|it| Earlier { site: it.site.clone(), backup: it.as_backup() })
+                .collect();
+            choice.chosen.push(Chosen {
+                site: identity.clone(),
+                backup,
+                time: since,
+                app: None,
+                earlier,
+            });
+        }
+        selected.restored.retain(|it| self.is_selected(&it.key));
+        choice.notices = notices::of_site(&identity, &selected);
+        Ok((choice, SiteGaps { site: identity.name, gaps, has_backup }))
+    }
+}

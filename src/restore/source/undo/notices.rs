@@ -1,0 +1,69 @@
+//! Says what an undo leaves out, and what it takes from a backup. Pure.
+
+use std::collections::BTreeMap;
+
+use super::decide::{Origin, Selected};
+use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::format::{counted, listed};
+use crate::kinds::{Command, Reason, RestoreFailure};
+use crate::restore::job::failure;
+use crate::store::Identity;
+
+const MAX_NAMED: usize = 10;
+
+fn named<'a>(keys: impl Iterator<Item = &'a ObjectKey>) -> Option<String> {
+    let mut all: Vec<String> = keys.map(ToString::to_string).collect();
+    all.sort();
+    (!all.is_empty()).then(|| listed(&all, MAX_NAMED))
+}
+
+pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> {
+    let saved =
+        || selected.restored.iter().filter(|it| it.origin == Origin::Backup && !it.key.is_pvc());
+    let from_backup = named(saved().map(|it| &it.key)).zip(saved().map(|it| it.seen).min()).map(|(all, time)| {
+        (Reason::FromEarlierBackup, format!("these come from a backup, so they may lack changes since {time}, or may have been deleted on purpose since then: {all}"))
+    });
+    let purged = named(selected.purged.iter().copied()).map(|all| {
+        (
+            Reason::PurgedOnPurpose,
+            format!("not restored, because a DeletionRequest holds or has purged their App: {all}"),
+        )
+    });
+    let passed = selected.passed_over.iter().map(|it| {
+        let command = Command::FromBin { id: &site.id, volumes: Vec::from_iter(it.volume.clone()) };
+        (Reason::VolumeInBin, format!("PVC {} had another volume until {}, which stays in the bin; to use that one, run `{command}`", it.key.claim_name(), it.seen))
+    });
+    from_backup
+        .into_iter()
+        .chain(purged)
+        .chain(passed)
+        .map(|(reason, why)| failure(&site.name, None, reason, why))
+        .collect()
+}
+
+/// The gaps of one Site.
+pub struct SiteGaps {
+    pub site: String,
+    pub gaps: Vec<Gap>,
+    pub has_backup: bool,
+}
+
+/// Reports each cause once, because most gaps concern the whole fleet.
+pub fn of_gaps(all: &[SiteGaps]) -> Vec<RestoreFailure> {
+    let mut by_cause = BTreeMap::new();
+    for it in all {
+        for gap in &it.gaps {
+            let (from, to, sites) =
+                by_cause.entry((it.has_backup, &gap.cause)).or_insert((gap.from, gap.to, vec![]));
+            (*from, *to) = (gap.from.min(*from), gap.to.max(*to));
+            sites.extend((sites.last() != Some(&it.site)).then(|| it.site.clone()));
+        }
+    }
+    let notices = by_cause.into_iter().map(|((has_backup, cause), (from, to, sites))| {
+        let effect = if has_backup { "Backups are used instead" } else { "Without a backup, only the PVCs among them can be restored" };
+        let why = format!("deletions between {from} and {to} may be unrecorded, because {cause}. {effect}, in {}: {}", counted(sites.len(), "Site"), listed(&sites, MAX_NAMED));
+        failure("", None, Reason::JournalGap, why)
+    });
+    notices.collect()
+}

@@ -1,0 +1,141 @@
+//! Reads what the cluster itself knows about deletions.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use kube::api::DynamicObject;
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+
+use super::decide::{Body, Instance, Origin, Version};
+use crate::cluster::objects::disks::claim_record::former_claim;
+use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::pages::{Freshness, for_each};
+use crate::cluster::objects::transient::is_undoable;
+use crate::cluster::objects::untyped::api_kind;
+use crate::cluster::{Context, During, Error, Pages, Result, list_where};
+use crate::kinds::{App, Time};
+use crate::store::bin;
+
+const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
+const PAGE: u32 = 500;
+
+#[derive(Default)]
+pub struct Disks {
+    pub volumes: HashMap<String, Volume>,
+    /// The PVCs that are terminating or have left a volume behind, by namespace.
+    pub claims: HashMap<String, Vec<Version>>,
+}
+
+impl Disks {
+    pub async fn read(ctx: &Context, since: Time) -> Result<Self> {
+        let (mut disks, mut uids) = (Self::default(), BTreeSet::new());
+        let failed = |error| Error::other("list PVCs and their volumes", error);
+        // The PVCs come first, so that one which goes between the lists is not missed.
+        let mut take = |claim: Value| {
+            uids.extend(claim["metadata"]["uid"].as_str().map(str::to_owned));
+            let deleted =
+                serde_json::from_value::<Time>(claim["metadata"]["deletionTimestamp"].clone());
+            if let Some(time) = deleted.ok().filter(|it| *it >= since) {
+                disks.add(claim, Origin::Deletion, time);
+            }
+        };
+        let kind = api_kind("v1", "PersistentVolumeClaim", "persistentvolumeclaims", true);
+        for_each(&ctx.client, &kind, None, Freshness::Live, &mut take).await.map_err(failed)?;
+        let mut take = |live: Value| {
+            let volume = Volume::of(&live);
+            // After a large deletion, Kubernetes takes a while to mark every volume as released.
+            let is_orphan = volume.claim_uid.as_ref().is_some_and(|uid| !uids.contains(uid));
+            let time = volume.released.unwrap_or(ctx.now());
+            if is_orphan
+                && time >= since
+                && volume.is_retained
+                && !volume.is_temporary
+                && !volume.is_deleting
+            {
+                disks.add(claim_of(&live), Origin::Volume, time);
+            }
+            disks.volumes.insert(volume.name.clone(), volume);
+        };
+        let kind = api_kind("v1", "PersistentVolume", "persistentvolumes", false);
+        for_each(&ctx.client, &kind, None, Freshness::Live, &mut take).await.map_err(failed)?;
+        Ok(disks)
+    }
+
+    fn add(&mut self, claim: Value, origin: Origin, seen: Time) {
+        let Some(entry) = bin::entry_of(claim.clone()).filter(|it| is_undoable(&it.key, &claim))
+        else {
+            return;
+        };
+        let all = self.claims.entry(entry.key.namespace.clone().unwrap_or_default()).or_default();
+        all.push(Version::of(
+            entry.key.clone(),
+            &claim,
+            origin,
+            seen,
+            Body::Loaded(Box::new(entry)),
+        ));
+    }
+}
+
+/// Returns the PVC of a volume as the API server would have returned it.
+fn claim_of(volume: &Value) -> Value {
+    let mut claim = former_claim(volume);
+    claim["metadata"]["uid"] = volume["spec"]["claimRef"]["uid"].clone();
+    claim["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
+    claim["spec"]["volumeName"] = volume["metadata"]["name"].clone();
+    claim["status"] = json!({ "phase": "Bound" });
+    claim["spec"].as_object_mut().into_iter().for_each(|spec| spec.retain(|_, it| !it.is_null()));
+    claim
+}
+
+/// Lists the live objects of the kinds and namespaces that the backups have.
+pub async fn live(ctx: &Context, versions: &[Version]) -> Result<HashMap<ObjectKey, Instance>> {
+    let saved = versions.iter().filter(|it| it.origin == Origin::Backup);
+    let lists: BTreeSet<_> =
+        saved.map(|it| (&it.key.group, &it.key.kind, it.key.namespace.as_deref())).collect();
+    let mut all = HashMap::new();
+    for (group, name, namespace) in lists {
+        let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
+        let Some(kind) = kinds.find_in_any_version(&format!("{group}/"), name) else { continue };
+        let api: Api<DynamicObject> = match namespace {
+            Some(namespace) => Api::namespaced_with(ctx.bulk.clone(), namespace, &kind.resource),
+            None => Api::all_with(ctx.bulk.clone(), &kind.resource),
+        };
+        let mut pages = Pages::of(PAGE);
+        while let Some(params) = pages.next() {
+            let page =
+                api.list_metadata(params).await.during(format!("list {}", kind.resource.plural))?;
+            pages.advance(&page.metadata);
+            for it in page.iter().filter(|it| it.metadata.deletion_timestamp.is_none()) {
+                let instance = Instance {
+                    uid: it.uid().unwrap_or_default(),
+                    created: it.metadata.creation_timestamp.as_ref().map(Time::from),
+                };
+                all.insert(ObjectKey::new(group, name, namespace, &it.name_any()), instance);
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the creation time of each App in service, for the namespaces that have lost an App's object.
+pub async fn apps(ctx: &Context, versions: &[Version]) -> Result<HashMap<String, Option<Time>>> {
+    let namespaces: BTreeSet<_> =
+        versions.iter().filter(|it| it.app.is_some()).flat_map(|it| &it.key.namespace).collect();
+    let mut all = HashMap::new();
+    for namespace in namespaces {
+        let is_in_service = |app: &App| app.status.as_ref().is_none_or(|it| it.deletion.is_none());
+        for app in
+            list_where(&Api::namespaced(ctx.bulk.clone(), namespace), "list Apps", is_in_service)
+                .await?
+        {
+            all.insert(
+                format!("{namespace}/{}", app.name_any()),
+                app.metadata.creation_timestamp.as_ref().map(Time::from),
+            );
+        }
+    }
+    Ok(all)
+}

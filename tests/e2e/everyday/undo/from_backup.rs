@@ -1,0 +1,46 @@
+//! Deletions that only the volumes and the backups know about.
+
+use super::{Office, undo_from_now};
+use crate::support::audit::expect_invariants;
+use crate::support::user::{APP, sample};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
+    let Some(office) = Office::with_databases(&["acme", "bolt", "cork"]).await else { return };
+    office.admin.set_up(&sample(APP, "acme", 1));
+    office.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=90s");
+    let before = ["acme", "bolt"].map(|site| {
+        office.run("oncall", &format!("backup {site}"), 0, &[]);
+        office.database(site)
+    });
+    let undo = undo_from_now();
+    office.hold("no-shop", "App", &["app-1"], 10);
+    office.admin.wait_for_state("no-shop", "Completed");
+    expect_invariants(&office.sandbox);
+    ["acme", "bolt", "cork"].into_iter().for_each(|site| office.script(site));
+    let run = |flags: &str, code, expected: &[&str]| {
+        office.run("oncall", format!("{undo} {flags}").trim(), code, expected)
+    };
+
+    office.run("oncall", "undo --since=2999-01-01 --yes", 3, &["TimeNotCome", "--since"]);
+    run("--site=app-1 --yes", 3, &["no existing Site"]);
+    run("--object=secret/typo --yes", 3, &["none of the selected"]);
+    run("", 1, &["Secret/bolt/db", "bolt-disk", "add --yes"]);
+    assert!(!office.has("secret db -n bolt"));
+
+    run("--object=secret/bolt/db --yes", 0, &["1 of 1 sites", "from a backup"]);
+    assert!(office.has("secret db -n bolt") && !office.has("sts db -n bolt"));
+    run("--site=bolt --yes", 0, &["1 of 1 sites"]);
+    assert!(!office.has("sts db -n acme"));
+    run(
+        "--yes",
+        0,
+        &["purged their App", "only the PVCs among them can be restored, in 1 Site: cork"],
+    );
+    assert_eq!(["acme", "bolt"].map(|site| office.database(site)), before);
+    assert_eq!(office.admin.get("pvc data-db-0 -n cork")["spec"]["volumeName"], "cork-disk");
+
+    office.follow("oncall", "docs/undo.md", "");
+    assert!(!office.has("deployment web -n acme") && !office.has("secret shop -n acme"));
+    office.run("auditor", "history site-3", 0, &["undo-"]);
+}

@@ -1,0 +1,71 @@
+//! On-call reverses a script that has deleted objects inside Sites.
+
+mod from_backup;
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::Office;
+
+const DATABASE: &str = include_str!("../../../../src/sandbox/demo/database.yaml");
+
+/// Returns the start of a command that undoes only what happens from now on.
+fn undo_from_now() -> String {
+    std::thread::sleep(Duration::from_millis(1100));
+    format!("undo --since={}", chrono::Utc::now().format("%FT%TZ"))
+}
+
+impl Office {
+    /// Turns the recycle bin on, and creates Sites that have a database and no backup of it. Their IDs start at `site-1`.
+    async fn with_databases(sites: &[&str]) -> Option<Self> {
+        let office = Self::start().await?;
+        office.sandbox.turn_on_recycle_bin().await.expect("turn the bin on");
+        for (site, number) in sites.iter().zip(1..) {
+            let spec = format!("{{id: site-{number}, tenant: {{name: {site}}}}}");
+            office.admin.set_up(&format!("{{apiVersion: reprieve.dev/v1alpha1, kind: Site, metadata: {{name: {site}}}, spec: {spec}}}"));
+            office.admin.wait_until(&format!("site {site}"), "active", |it| {
+                it["status"]["state"] == "Active"
+            });
+            office.admin.apply(&DATABASE.replace("TENANT", site)).expect_ok();
+        }
+        for site in sites {
+            office.admin.wait_until(&format!("sts db -n {site}"), "ready", |it| {
+                it["status"]["readyReplicas"] == 1
+            });
+            office.admin.wait_until(&format!("pv {site}-disk"), "the bin", |it| {
+                it["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+            });
+        }
+        Some(office)
+    }
+
+    #[track_caller]
+    fn kubectl(&self, line: &str) {
+        self.admin.kubectl(line).expect_ok();
+    }
+
+    fn script(&self, site: &str) {
+        self.kubectl(&format!("delete sts,secret,pvc --all -n {site}"));
+    }
+
+    fn has(&self, object: &str) -> bool {
+        self.admin.try_get(object).is_ok()
+    }
+
+    /// Returns what a Site's database needs in order to run on its data.
+    #[track_caller]
+    fn database(&self, site: &str) -> [Value; 6] {
+        let [set, secret, claim] = ["sts db", "secret db", "pvc data-db-0"]
+            .map(|it| self.admin.get(&format!("{it} -n {site}")));
+        [
+            &set["spec"],
+            &set["status"]["readyReplicas"],
+            &secret["data"],
+            &claim["spec"],
+            &claim["status"]["phase"],
+            &claim["metadata"]["deletionTimestamp"],
+        ]
+        .map(Value::clone)
+    }
+}
