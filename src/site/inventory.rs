@@ -3,7 +3,7 @@
 //! Counting a Site lists every API in its namespaces, so Sites are counted in batches. Each API is
 //! listed once for all waiting Sites. An idle fleet costs one such round every ten minutes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +61,9 @@ struct State {
     recent: HashMap<String, Vec<Counted>>,
     /// When each Site was found to have shrunk.
     shrunk: HashMap<String, Time>,
+    /// The kinds that the counts have found, as `Kind.group`.
+    kinds: BTreeSet<String>,
+    wants_full_round: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,6 +113,15 @@ impl Inventories {
             state.last_queued = Some(now);
         }
         Count::Unchanged
+    }
+
+    pub fn kinds(&self) -> BTreeSet<String> {
+        self.state().kinds.clone()
+    }
+
+    /// Starts the next full round early.
+    pub fn count_all(&self) {
+        self.state().wants_full_round = true;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -247,7 +259,8 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
             continue;
         }
         let started = Instant::now();
-        let everything = started >= next_round;
+        let everything =
+            std::mem::take(&mut inventories.state().wants_full_round) || started >= next_round;
         let sites = if everything {
             fleet.sites().iter().map(|site| site.name_any()).collect()
         } else {
@@ -263,7 +276,8 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
         // Count the Apps before the objects. A change during the count then triggers another one.
         let mut sizes = apps(fleet, &sites);
         match count(ctx, fleet, &mut sizes).await {
-            Ok(()) => {
+            Ok(kinds) => {
+                inventories.state().kinds.extend(kinds);
                 let counted: Vec<String> = sizes.keys().cloned().collect();
                 inventories.compare(&sizes, fleet, at);
                 inventories.record(sizes, at, everything);
@@ -295,7 +309,13 @@ fn apps(fleet: &Fleet, sites: &[String]) -> BTreeMap<String, Size> {
     sizes
 }
 
-async fn count(ctx: &Context, fleet: &Fleet, sizes: &mut BTreeMap<String, Size>) -> Result<()> {
+/// Fills in the object counts, and returns the kinds of those objects.
+async fn count(
+    ctx: &Context,
+    fleet: &Fleet,
+    sizes: &mut BTreeMap<String, Size>,
+) -> Result<BTreeSet<String>> {
+    let mut used = BTreeSet::new();
     let kinds = ctx.kinds(KINDS_MAX_AGE).await?;
     let mut sites: BTreeMap<String, Vec<String>> =
         sizes.keys().map(|site| (site.clone(), vec![])).collect();
@@ -304,7 +324,7 @@ async fn count(ctx: &Context, fleet: &Fleet, sizes: &mut BTreeMap<String, Size>)
             namespaces.push(namespace.clone());
         }
     }
-    let counts = site_objects::count(&ctx.client, &kinds, &sites).await;
+    let counts = site_objects::count(&ctx.client, &kinds, &sites, &mut used).await;
     let counts = counts.map_err(|error| Error::other("count the objects of Sites", error))?;
     // Drop Sites that have no count. Their conditions report a namespace that is being deleted.
     sizes.retain(|site, _| counts.contains_key(site));
@@ -312,7 +332,7 @@ async fn count(ctx: &Context, fleet: &Fleet, sizes: &mut BTreeMap<String, Size>)
         let count = counts[site];
         (size.objects, size.bytes) = (count.objects, count.bytes);
     }
-    Ok(())
+    Ok(used)
 }
 
 #[cfg(test)]

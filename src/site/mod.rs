@@ -15,6 +15,7 @@ mod facts;
 mod failed_restores;
 mod hook_validation;
 mod inventory;
+pub(crate) mod journal;
 mod legal_hold;
 mod lost_namespace;
 mod observe;
@@ -57,6 +58,8 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
     let holds =
         legal_hold::run(ctx.clone(), store.clone(), controllers.sites.store(), down.clone());
+    let journal =
+        journal::run(ctx.clone(), store.clone(), fleet.clone(), inventories.clone(), down.clone());
     let reconciler = Reconciler {
         ctx: ctx.clone(),
         fleet: fleet.clone(),
@@ -72,7 +75,15 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let apps = app::run(ctx.clone(), fleet.clone(), controllers.apps, down.clone());
     let bin = bin::run(ctx.clone(), fleet.clone(), down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
-    spawn_all([sites.boxed(), apps.boxed(), counted.boxed(), holds.boxed(), bin.boxed()]).await;
+    spawn_all([
+        sites.boxed(),
+        apps.boxed(),
+        counted.boxed(),
+        holds.boxed(),
+        bin.boxed(),
+        journal.boxed(),
+    ])
+    .await;
 }
 
 #[derive(Clone)]

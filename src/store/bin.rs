@@ -12,6 +12,8 @@ use crate::kinds::Time;
 
 /// The objects that one Restore brings back.
 pub const UNDO: &str = "undo";
+/// Objects that were deleted within one second, in their last state.
+pub const JOURNAL: &str = "journal";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BinFile {

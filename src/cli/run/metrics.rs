@@ -10,6 +10,7 @@ use crate::hooks::HookMetrics;
 use crate::notify::metrics::MessageMetrics;
 use crate::restore::metrics::RestoreMetrics;
 use crate::site::bin::metrics::BinMetrics;
+use crate::site::journal::metrics::JournalMetrics;
 use crate::site::protection::ProtectionMetrics;
 
 /// Returns a registry with every metric at its initial value.
@@ -20,6 +21,7 @@ pub fn all() -> Metrics {
     drop(metrics.of::<RestoreMetrics>());
     drop(metrics.of::<ProtectionMetrics>());
     drop(metrics.of::<BinMetrics>());
+    drop(metrics.of::<JournalMetrics>());
     drop(metrics.of::<DrillMetrics>());
     drop(metrics.of::<HookMetrics>());
     drop(metrics.of::<DataMetrics>());

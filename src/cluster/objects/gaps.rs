@@ -1,12 +1,174 @@
-//! The periods in which deletions were not recorded. Pure.
+//! What the journal of deletions covers, and the periods in which it may have missed some. Pure.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::key::ObjectKey;
 use crate::kinds::Time;
+use crate::kinds::format::duration;
+
+/// Beyond this number, the oldest gaps are merged.
+const MAX_GAPS: usize = 1000;
+/// A gap that begins this soon after an equal one extends it.
+const MERGE_SECONDS: i64 = 60;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     pub from: Time,
     pub to: Time,
     pub cause: String,
+    /// The only kind that it concerns, as `Kind.group`.
+    pub kind: Option<String>,
+    /// The name of the only Site that it concerns.
+    pub site: Option<String>,
+}
+
+impl Gap {
+    pub fn new(from: Time, to: Time, cause: impl Into<String>) -> Self {
+        Self { from, to, cause: cause.into(), kind: None, site: None }
+    }
+
+    pub fn of_kind(self, kind: &str) -> Self {
+        Self { kind: Some(kind.to_owned()), ..self }
+    }
+
+    pub fn concerns(&self, key: &ObjectKey) -> bool {
+        self.kind.as_ref().is_none_or(|it| *it == key.qualified_kind())
+    }
+}
+
+/// How far the watch of one kind has come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    /// When the kind was first watched.
+    pub since: Time,
+    pub version: String,
+    /// When the watch was last known to be current.
+    pub time: Time,
+    #[serde(skip)]
+    pub is_current: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Window {
+    pub since: Time,
+    pub seconds: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// The DeletionPolicies that have a recycle bin.
+    pub policies: BTreeMap<String, Window>,
+    pub kinds: BTreeMap<String, Position>,
+    pub gaps: Vec<Gap>,
+}
+
+impl Coverage {
+    pub fn set_policies(&mut self, windows: BTreeMap<String, i64>, now: Time) {
+        let window = |(name, seconds)| {
+            let since = match self.policies.get(&name) {
+                // A longer window does not bring back what has expired.
+                Some(old) if old.seconds < seconds => old.since.max(now.plus_seconds(-old.seconds)),
+                old => old.map_or(now, |it| it.since),
+            };
+            (name, Window { since, seconds })
+        };
+        self.policies = windows.into_iter().map(window).collect();
+        let longest = self.policies.values().map(|it| it.seconds).max();
+        self.gaps.retain(|gap| Some(now.seconds_since(gap.to)) <= longest);
+    }
+
+    /// Returns false if the gap only extends an earlier one.
+    pub fn add(&mut self, gap: Gap) -> bool {
+        let continues = |it: &&mut Gap| {
+            (&it.kind, &it.site, &it.cause) == (&gap.kind, &gap.site, &gap.cause)
+                && gap.from.seconds_since(it.to) <= MERGE_SECONDS
+        };
+        if let Some(last) = self.gaps.iter_mut().rfind(continues) {
+            (last.from, last.to) = (last.from.min(gap.from), last.to.max(gap.to));
+            return false;
+        }
+        self.gaps.push(gap);
+        if self.gaps.len() > MAX_GAPS {
+            let (first, second) = (self.gaps.remove(0), &mut self.gaps[0]);
+            *second = Gap::new(
+                first.from.min(second.from),
+                first.to.max(second.to),
+                "the journal had many gaps",
+            );
+        }
+        true
+    }
+
+    /// Returns every part of the period for which the journal of a Site may be incomplete.
+    pub fn gaps_of(&self, site: &str, policy: &str, since: Time, now: Time) -> Vec<Gap> {
+        let before = |time: Time, cause: &str| (time > since).then(|| Gap::new(since, time, cause));
+        let Some(window) = self.policies.get(policy) else {
+            return vec![Gap::new(since, now, "the recycle bin is off")];
+        };
+        let mut all =
+            Vec::from_iter(before(window.since, "the recycle bin did not cover that time"));
+        all.extend(before(
+            now.plus_seconds(-window.seconds),
+            &format!(
+                "the recycle bin keeps objects and volumes for only {}",
+                duration(window.seconds)
+            ),
+        ));
+        for (kind, it) in &self.kinds {
+            let late = before(it.since, "some kinds were not watched yet");
+            let broken = (!it.is_current).then(|| {
+                Gap::new(it.time.max(since), now, format!("the watch of {kind} is interrupted"))
+            });
+            all.extend(late.into_iter().chain(broken).map(|gap| gap.of_kind(kind)));
+        }
+        let recorded = self
+            .gaps
+            .iter()
+            .filter(|it| it.to >= since && it.site.as_ref().is_none_or(|it| it == site));
+        all.extend(recorded.map(|it| Gap { from: it.from.max(since), ..it.clone() }));
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: i64) -> Time {
+        Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)
+    }
+
+    #[test]
+    fn covers_only_what_cannot_have_expired() {
+        let mut coverage = Coverage::default();
+        let ends = |it: &Coverage, since, now| {
+            Vec::from_iter(it.gaps_of("s", "p", at(since), at(now)).iter().map(|it| it.to))
+        };
+        assert_eq!(ends(&coverage, 0, 5), [at(5)]);
+        coverage.set_policies([("p".to_owned(), 100)].into(), at(10));
+        assert_eq!(
+            [ends(&coverage, 0, 50), ends(&coverage, 20, 50), ends(&coverage, 20, 500)],
+            [vec![at(10)], vec![], vec![at(400)]]
+        );
+        coverage.set_policies([("p".to_owned(), 1000)].into(), at(500));
+        assert_eq!(ends(&coverage, 20, 500), [at(400)]);
+    }
+
+    #[test]
+    fn forgets_no_gap_when_it_has_too_many() {
+        let (mut coverage, mut random) = (Coverage::default(), fastrand::Rng::with_seed(65));
+        coverage.set_policies([("p".to_owned(), 100_000)].into(), at(0));
+        let all = Vec::from_iter((0..2000).map(|it| (random.u8(..50).to_string(), at(it * 5))));
+        for (site, time) in &all {
+            coverage.add(Gap { site: Some(site.clone()), ..Gap::new(*time, *time, "full") });
+        }
+        assert_eq!(coverage.gaps.len(), MAX_GAPS);
+        for (site, time) in &all {
+            assert!(
+                coverage.gaps_of(site, "p", *time, at(10_000)).iter().any(|it| it.from == *time)
+            );
+        }
+    }
 }

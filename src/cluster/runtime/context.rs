@@ -9,6 +9,7 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
 use tokio::sync::{Mutex, Notify, OnceCell};
 
+use super::journal::JournalProgress;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
 use crate::cluster::objects::bindings::Bindings;
@@ -52,6 +53,7 @@ pub struct Context {
     /// Wakes the housekeeping when the backups of a purged Site are to be erased.
     pub erase_ordered: Arc<Notify>,
     pub history: Arc<History>,
+    pub journal: Arc<JournalProgress>,
     pub concurrency: u16,
     recorders: Arc<[Recorder]>,
     kinds: Arc<Mutex<Option<Discovered>>>,
@@ -88,6 +90,7 @@ impl Context {
             guard: Arc::default(),
             erase_ordered: Arc::default(),
             history: Arc::default(),
+            journal: Arc::default(),
             recorders,
             kinds: Arc::default(),
             api_time: Arc::default(),

@@ -8,6 +8,7 @@ pub mod guard;
 pub mod guard_state;
 pub mod guard_watch;
 pub mod history;
+pub mod journal;
 pub mod leader_election;
 pub mod metric_set;
 pub mod metrics;

@@ -264,7 +264,8 @@ pub(super) async fn count(
             return Ok(BTreeMap::new());
         }
         let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
-        let counts = site_objects::count(&ctx.client, &kinds, &missing).await;
+        let counts =
+            site_objects::count(&ctx.client, &kinds, &missing, &mut Default::default()).await;
         counts.map_err(|error| Error::other("count the objects of the Sites", error))
     };
     let counts = counting.await.unwrap_or_else(|error| {

@@ -81,7 +81,11 @@ pub fn progress(restore: &Restore, reader: &Reader) -> String {
         return format!("rollback of Site {} ({:?}){detail}", plan.site, plan.stage);
     }
     let Some(sites) = status.sites.filter(|sites| sites.total > 0) else {
-        return "looking up backups".to_owned();
+        let waiting =
+            status.conditions.get(ConditionType::Reconciling).map(|it| format!(": {}", it.message));
+        let source =
+            if restore.spec.source.recycle_bin.is_some() { "deletions" } else { "backups" };
+        return format!("looking up {source}{}", waiting.unwrap_or_default());
     };
     let objects = status.objects.unwrap_or_default();
     let mut text = format!(

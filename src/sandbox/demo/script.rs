@@ -16,7 +16,7 @@ use crate::sandbox::manifests::documents;
 const SCRIPT: &str = "delete sts,secret,pvc --all";
 
 pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
-    stage.show.step(7, "Undo a script that deletes the databases of five Sites");
+    stage.show.step(7, "Undo a script that deletes five databases, which have no backup");
     let mut objects = vec![];
     for site in &stage.five {
         objects.extend(documents(&include_str!("database.yaml").replace("TENANT", site))?);
@@ -25,9 +25,6 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
         untyped::create(&stage.admin, object).await?;
     }
     let before = when_ready(stage, &objects).await?;
-    for site in &stage.five {
-        stage.run_plugin("carol", &["backup", site]).await?;
-    }
 
     let since = format!("--since={}", Time::from(chrono::Utc::now()));
     stage.show.command("admin", &format!("kubectl {SCRIPT} -n $site   # for each of them"));

@@ -32,7 +32,15 @@ impl Office {
 async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     let Some(office) = Office::start().await else { return };
     let (admin, dave) = (&office.admin, office.user("dave"));
+    office.sandbox.turn_on_recycle_bin().await.expect("turn the bin on");
+    admin.wait_until(
+        "configmap reprieve-journal -n reprieve-system",
+        "a journal",
+        Value::is_object,
+    );
     office.site("acme", 4711, false);
+    admin.kubectl("create secret generic old -n acme").expect_ok();
+    admin.kubectl("delete secret old -n acme").expect_ok();
     office.site("globex", 2, false);
     admin
         .kubectl(r#"patch site acme --type=merge -p {"spec":{"tenant":{"name":"=1+1"}}}"#)
@@ -95,6 +103,11 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     assert_eq!(expect_invariants(&office.sandbox), 2);
 
     let (archives, others) = (office.stored("sites/site-4711"), office.stored("sites/site-2"));
+    assert_eq!(
+        office.stored("sites/site-4711/bin").len(),
+        1,
+        "the journal has the Secret, and nothing of the purge"
+    );
     office.follow("alice", "docs/erasure.md", "kubectl reprieve erase");
     office.approve("erase-acme");
     admin.wait_until("dreq erase-acme", "two approvals", |live| {

@@ -1,7 +1,7 @@
 //! Counts the objects of sites. One site needs a list of every kind in each of its namespaces, so
 //! many sites are counted together with one cluster-wide list per kind.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use kube::Client;
 use serde_json::Value;
@@ -10,6 +10,7 @@ use super::walk::Walk;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::exclusions::is_derived;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{CollectError, Freshness, for_each};
 use crate::kinds::names;
 
@@ -24,25 +25,27 @@ pub struct Count {
 }
 
 impl Count {
-    fn add(&mut self, form: &Value) {
+    fn add(&mut self, form: &Value, used: &mut BTreeSet<String>) {
+        used.extend(ObjectKey::of(form).map(|it| it.qualified_kind()));
         self.objects += 1;
         self.bytes += i64::try_from(form.to_string().len()).unwrap_or(i64::MAX);
     }
 }
 
 /// Counts the objects of these sites, given their namespaces. A site that is being deleted can be
-/// missing from the result.
+/// missing from the result. The kinds of the objects are added to `used`.
 pub async fn count(
     client: &Client,
     kinds: &Kinds,
     sites: &BTreeMap<String, Vec<String>>,
+    used: &mut BTreeSet<String>,
 ) -> Result<BTreeMap<String, Count>, CollectError> {
     if sites.len() > FEW {
-        return count_together(client, kinds, sites).await;
+        return count_together(client, kinds, sites, used).await;
     }
     let mut counts = BTreeMap::new();
     for (site, namespaces) in sites {
-        match count_one(client, kinds, site, namespaces).await {
+        match count_one(client, kinds, site, namespaces, used).await {
             Ok(count) => drop(counts.insert(site.clone(), count)),
             Err(CollectError::NamespaceTerminating(_) | CollectError::Get { .. }) => {}
             Err(error) => return Err(error),
@@ -56,11 +59,12 @@ async fn count_one(
     kinds: &Kinds,
     site: &str,
     namespaces: &[String],
+    used: &mut BTreeSet<String>,
 ) -> Result<Count, CollectError> {
     let mut walk = Walk::begin(client, kinds, site, namespaces, Freshness::Cached).await?;
     let mut count = Count::default();
     while let Some(object) = walk.next().await? {
-        count.add(&object.form);
+        count.add(&object.form, used);
     }
     Ok(count)
 }
@@ -69,6 +73,7 @@ async fn count_together(
     client: &Client,
     kinds: &Kinds,
     sites: &BTreeMap<String, Vec<String>>,
+    used: &mut BTreeSet<String>,
 ) -> Result<BTreeMap<String, Count>, CollectError> {
     let mut counts: BTreeMap<String, Count> =
         sites.keys().map(|site| (site.clone(), Count::default())).collect();
@@ -92,7 +97,7 @@ async fn count_together(
             if let Some(count) = site.and_then(|site| counts.get_mut(site))
                 && !is_derived(&live)
             {
-                count.add(&canonical_form(live));
+                count.add(&canonical_form(live), used);
             }
         };
         for_each(client, kind, label, Freshness::Live, &mut add).await?;

@@ -33,6 +33,8 @@ pub struct Version {
     /// The App that has applied it, as `namespace/name`.
     pub app: Option<String>,
     pub volume: Option<String>,
+    /// The Helm release that this Secret records as being uninstalled, with its revision.
+    pub uninstalled: Option<String>,
     pub body: Body,
 }
 
@@ -54,12 +56,18 @@ impl Version {
     pub fn of(key: ObjectKey, live: &Value, origin: Origin, seen: Time, body: Body) -> Self {
         let (metadata, text) = (&live["metadata"], |it: &Value| it.as_str().map(str::to_owned));
         let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+        let labels = &metadata["labels"];
+        let is_uninstalled = labels["owner"] == "helm"
+            && matches!(labels["status"].as_str(), Some("uninstalling" | "uninstalled"));
+        let release =
+            text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
         let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
         Self {
             instance: Instance {
                 uid: text(&metadata["uid"]).unwrap_or_default(),
                 created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
             },
+            uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
             owner_uids: owners.filter_map(|it| text(&it["uid"])).collect(),
             app: app.map(|(namespace, name)| format!("{namespace}/{name}")),
             volume: text(&live["spec"]["volumeName"]).filter(|_| key.is_pvc()),

@@ -5,8 +5,6 @@ mod decide;
 mod notices;
 mod observe;
 
-use std::collections::HashMap;
-
 use futures::{StreamExt, stream};
 use kube::{Api, ResourceExt};
 
@@ -15,15 +13,18 @@ use self::decide::{Facts, Origin, Version, backups_for, select};
 use self::notices::SiteGaps;
 use self::observe::Disks;
 use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
-use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Error, list_where};
-use crate::kinds::{DeletionPolicy, Reason, RestoreSpec, Site, Time, UndoSource};
+use crate::kinds::format::listed;
+use crate::kinds::{Reason, RestoreSpec, Site, Time, UndoSource};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::{Earlier, failure};
-use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError};
+use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError, bin, layout};
 
 const MAX_IN_FLIGHT: usize = 8;
+/// Later deletions in one Site count as a gap, which bounds the memory.
+const MAX_DELETIONS: usize = 20_000;
 
 struct Undo<'a> {
     ctx: &'a Context,
@@ -31,8 +32,7 @@ struct Undo<'a> {
     spec: &'a RestoreSpec,
     source: &'a UndoSource,
     disks: Disks,
-    /// The window of each DeletionPolicy that has a recycle bin.
-    windows: HashMap<String, i64>,
+    coverage: Coverage,
 }
 
 fn unavailable(error: Error) -> SourceError {
@@ -51,23 +51,16 @@ pub async fn choose(
             format!("{error}; `kubectl reprieve bin restore` needs no store"),
         ));
     }
+    let Some(coverage) = ctx.journal.settled().await else {
+        let why = "the latest deletions are not in the backup store yet; see the operator's log";
+        return Err(SourceError::Waiting(Reason::StoreUnavailable, why.to_owned()));
+    };
     let is_wanted = |site: &Site| source.ids.as_ref().is_none_or(|ids| ids.contains(&site.spec.id));
     let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
         .await
         .map_err(unavailable)?;
-    let policies = list_where(
-        &Api::<DeletionPolicy>::all(ctx.client.clone()),
-        "list DeletionPolicies",
-        |_| true,
-    )
-    .await
-    .map_err(unavailable)?;
-    let windows = policies
-        .iter()
-        .filter_map(|it| Some((it.name_any(), it.spec.bin()?.keep_seconds)))
-        .collect();
     let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
-    let undo = &Undo { ctx, store, spec, source, disks, windows };
+    let undo = &Undo { ctx, store, spec, source, disks, coverage };
 
     let (mut choice, mut gaps) = (Choice::default(), vec![]);
     for id in source.ids.iter().flatten().filter(|id| sites.iter().all(|it| it.spec.id != **id)) {
@@ -84,8 +77,7 @@ pub async fn choose(
     }
     choice.notices.splice(..0, notices::of_gaps(&gaps));
     if !others.is_empty() {
-        let names =
-            crate::kinds::format::listed(&Vec::from_iter(others.iter().map(Site::name_any)), 5);
+        let names = listed(&Vec::from_iter(others.iter().map(Site::name_any)), 5);
         let why = format!(
             "not checked, because they have no recycle bin or are being deleted: {names}. To check one, name it in source.recycleBin.ids"
         );
@@ -98,11 +90,13 @@ pub async fn choose(
             }
             None => (&mut choice.notices, "found nothing to undo"),
         };
+        let kinds = Vec::from_iter(undo.coverage.kinds.keys().cloned());
+        let watched = if kinds.is_empty() { "nothing".to_owned() } else { listed(&kinds, 100) };
         list.push(failure(
             "",
             None,
             Reason::NothingToRestore,
-            format!("{what} since {}", source.since_time),
+            format!("{what} since {}. The journal watches {watched}", source.since_time),
         ));
     }
     Ok(choice)
@@ -110,7 +104,7 @@ pub async fn choose(
 
 impl Undo<'_> {
     fn covers(&self, site: &Site) -> bool {
-        let has_bin = self.windows.contains_key(&site.spec.policy_ref.name)
+        let has_bin = self.coverage.policies.contains_key(&site.spec.policy_ref.name)
             || !self.claims_of(site).is_empty();
         self.source.ids.is_some()
             || has_bin && site.status.as_ref().is_none_or(|it| it.deletion.is_none())
@@ -179,8 +173,29 @@ impl Undo<'_> {
                 Ok(read.is_ok())
             }
         };
-        let gaps =
-            vec![Gap { from: since, to: now, cause: "only deleted PVCs are recorded".to_owned() }];
+        let mut gaps =
+            self.coverage.gaps_of(&identity.name, &site.spec.policy_ref.name, since, now);
+        let files = self
+            .store
+            .bin_files(&layout::site_directory(&identity.id))
+            .await
+            .map_err(|it| store_error(&it))?;
+        for file in files.iter().filter(|it| {
+            it.content == bin::JOURNAL && it.site_uid == identity.uid && it.time >= since
+        }) {
+            if archives.versions.len() > MAX_DELETIONS {
+                gaps.push(Gap::new(file.time, now, format!("one undo reads only {MAX_DELETIONS} deletions of a Site; undo again from that time")));
+                break;
+            }
+            let expected = Expected { site: identity.clone(), digest: None };
+            if !check(
+                archives.read(self.store, &file.location, expected, Origin::Deletion, is_own).await,
+            )? {
+                gaps.push(Gap::new(file.time, file.time, "a file of the journal is invalid"));
+            }
+        }
+        // The time in a file's name is not signed.
+        archives.versions.retain(|it| it.seen >= since);
         archives.versions.extend(self.claims_of(&site));
 
         let period = gaps.iter().map(|it| it.from).min().zip(gaps.iter().map(|it| it.to).max());
@@ -188,11 +203,14 @@ impl Undo<'_> {
             period.is_some() || archives.versions.iter().any(|it| self.has_lost_volume(it));
         let backups = if needs_backups { self.backups_of(&site).await? } else { vec![] };
         let mut has_backup = false;
+        let is_in_gap = |key: &ObjectKey| is_own(key) && gaps.iter().any(|it| it.concerns(key));
         for entry in period.map(|(from, to)| backups_for(&backups, from, to)).unwrap_or_default() {
             let expected =
                 Expected { site: entry.site.clone(), digest: Some(entry.digest.clone()) };
             has_backup |= check(
-                archives.read(self.store, &entry.location, expected, Origin::Backup, is_own).await,
+                archives
+                    .read(self.store, &entry.location, expected, Origin::Backup, is_in_gap)
+                    .await,
             )?;
         }
 

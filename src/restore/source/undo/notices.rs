@@ -34,8 +34,13 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
         let command = Command::FromBin { id: &site.id, volumes: Vec::from_iter(it.volume.clone()) };
         (Reason::VolumeInBin, format!("PVC {} had another volume until {}, which stays in the bin; to use that one, run `{command}`", it.key.claim_name(), it.seen))
     });
+    let releases = selected.restored.iter().filter_map(|it| {
+    let (release, namespace) = (it.uninstalled.as_ref()?, it.key.namespace.as_ref()?);
+    Some((Reason::WasBeingDeleted, format!("Helm counts a restored release as uninstalled; before its next upgrade, run `helm rollback {release} -n {namespace}`")))
+});
     from_backup
         .into_iter()
+        .chain(releases)
         .chain(purged)
         .chain(passed)
         .map(|(reason, why)| failure(&site.name, None, reason, why))

@@ -1,12 +1,14 @@
 //! Deletions that only the volumes and the backups know about.
 
+use reprieve::sandbox::Program;
+
 use super::{Office, undo_from_now};
 use crate::support::audit::expect_invariants;
 use crate::support::user::{APP, sample};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
-    let Some(office) = Office::with_databases(&["acme", "bolt", "cork"]).await else { return };
+    let Some(mut office) = Office::with_databases(&["acme", "bolt", "cork"]).await else { return };
     office.admin.set_up(&sample(APP, "acme", 1));
     office.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=90s");
     let before = ["acme", "bolt"].map(|site| {
@@ -17,7 +19,18 @@ async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
     office.hold("no-shop", "App", &["app-1"], 10);
     office.admin.wait_for_state("no-shop", "Completed");
     expect_invariants(&office.sandbox);
+    office.0.operator.process_mut().kill().expect("the operator stops");
     ["acme", "bolt", "cork"].into_iter().for_each(|site| office.script(site));
+    // No watch can resume after this.
+    office
+        .0
+        .sandbox
+        .process(Program::ApiServer)
+        .expect("an API server")
+        .restart()
+        .expect("it restarts");
+    office.0.sandbox.wait_until_ready().await.expect("the cluster is ready");
+    office.restart_operator().await;
     let run = |flags: &str, code, expected: &[&str]| {
         office.run("oncall", format!("{undo} {flags}").trim(), code, expected)
     };
@@ -28,7 +41,7 @@ async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
     run("", 1, &["Secret/bolt/db", "bolt-disk", "add --yes"]);
     assert!(!office.has("secret db -n bolt"));
 
-    run("--object=secret/bolt/db --yes", 0, &["1 of 1 sites", "from a backup"]);
+    run("--object=secret/bolt/db --yes", 0, &["1 of 1 sites", "could not resume", "from a backup"]);
     assert!(office.has("secret db -n bolt") && !office.has("sts db -n bolt"));
     run("--site=bolt --yes", 0, &["1 of 1 sites"]);
     assert!(!office.has("sts db -n acme"));

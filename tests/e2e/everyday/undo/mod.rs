@@ -1,6 +1,7 @@
 //! On-call reverses a script that has deleted objects inside Sites.
 
 mod from_backup;
+mod journal;
 
 use std::time::Duration;
 
@@ -47,6 +48,13 @@ impl Office {
 
     fn script(&self, site: &str) {
         self.kubectl(&format!("delete sts,secret,pvc --all -n {site}"));
+    }
+
+    async fn restart_operator(&mut self) {
+        self.0.operator.process_mut().restart().expect("the operator starts");
+        self.0.operator.wait_until_ready().await.expect("the operator is ready");
+        self.kubectl("delete lease reprieve -n reprieve-system");
+        self.admin.wait_until("lease reprieve -n reprieve-system", "a leader", Value::is_object);
     }
 
     fn has(&self, object: &str) -> bool {

@@ -1,0 +1,99 @@
+//! Runs one watch for each kind that Sites use, while a DeletionPolicy has a recycle bin.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use super::recorder::Recorder;
+use super::watch;
+use crate::cluster::Result;
+use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::gaps::{Gap, Position};
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::transient::is_undoable_kind;
+use crate::site::inventory::Inventories;
+
+/// These are watched without waiting for the inventory to find them.
+const COMMON: [&str; 10] = [
+    "ConfigMap",
+    "Deployment.apps",
+    "Ingress.networking.k8s.io",
+    "PersistentVolumeClaim",
+    "Role.rbac.authorization.k8s.io",
+    "RoleBinding.rbac.authorization.k8s.io",
+    "Secret",
+    "Service",
+    "ServiceAccount",
+    "StatefulSet.apps",
+];
+const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
+
+/// Dropping an entry stops its watch.
+#[derive(Default)]
+pub struct Watches(HashMap<String, (Kind, JoinSet<()>)>);
+
+impl Watches {
+    pub async fn update(
+        &mut self,
+        recorder: &Arc<Recorder>,
+        inventories: &Inventories,
+    ) -> Result<()> {
+        let windows: std::collections::BTreeMap<_, _> = recorder
+            .fleet
+            .rows()
+            .policies
+            .iter()
+            .filter_map(|(name, spec)| Some((name.clone(), spec.as_ref()?.bin()?.keep_seconds)))
+            .collect();
+        if windows.is_empty() {
+            self.0.clear();
+            *recorder.coverage.lock() = Default::default();
+            return Ok(());
+        }
+        let (served, used) =
+            (recorder.ctx.available_kinds(KINDS_MAX_AGE).await?, inventories.kinds());
+        let (mut coverage, now) = (recorder.coverage.lock(), recorder.ctx.now());
+        coverage.set_policies(windows, now);
+        if coverage.kinds.is_empty() {
+            inventories.count_all();
+        }
+        let mut old = std::mem::take(&mut self.0);
+        for kind in served
+            .namespaced_data()
+            .chain(served.cluster_scoped_data())
+            .filter(|it| is_undoable_kind(&it.resource.group, &it.resource.kind))
+        {
+            let name = ObjectKey::new(&kind.resource.group, &kind.resource.kind, None, "")
+                .qualified_kind();
+            if !(COMMON.contains(&&*name)
+                || used.contains(&name)
+                || coverage.kinds.contains_key(&name))
+            {
+                continue;
+            }
+            coverage.kinds.entry(name.clone()).or_insert(Position {
+                since: now,
+                version: String::new(),
+                time: now,
+                is_current: false,
+            });
+            let start = || {
+                (
+                    kind.clone(),
+                    JoinSet::from_iter([watch::run(recorder.clone(), name.clone(), kind.clone())]),
+                )
+            };
+            let watch =
+                old.remove(&name).filter(|(watched, _)| watched == kind).unwrap_or_else(start);
+            self.0.insert(name, watch);
+        }
+        let gone =
+            Vec::from_iter(coverage.kinds.extract_if(.., |name, _| !self.0.contains_key(name)));
+        for (name, last) in gone {
+            coverage.add(Gap::new(last.time, now, "an API was removed").of_kind(&name));
+        }
+        Ok(())
+    }
+}

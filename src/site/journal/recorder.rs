@@ -1,0 +1,81 @@
+//! Assigns each deleted object to its Site, and queues it or records a gap.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use super::metrics::JournalMetrics;
+use super::queue::Queue;
+use crate::cluster::Context;
+use crate::cluster::objects::gaps::{Coverage, Gap};
+use crate::cluster::objects::json_text::JsonText;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::transient::is_undoable;
+use crate::kinds::{DeletionPhase, names};
+use crate::site::watch::Fleet;
+use crate::store::Identity;
+
+/// A full queue delays a watch for at most this long.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
+const ROOM_POLL: Duration = Duration::from_millis(10);
+
+pub struct Recorder {
+    pub ctx: Context,
+    pub fleet: Fleet,
+    pub coverage: Mutex<Coverage>,
+    pub queue: Mutex<Queue>,
+}
+
+impl Recorder {
+    pub async fn record(&self, live: &Value) {
+        let Some(key) = ObjectKey::of(live).filter(|key| is_undoable(key, live)) else { return };
+        let Some((site, keep_seconds)) = self.site_of(&key, live) else { return };
+        let (object, time, started) = (JsonText::of(live), self.ctx.now(), Instant::now());
+        loop {
+            {
+                let mut queue = self.queue.lock();
+                if queue.has_room(&site, &object) {
+                    return queue.push(site, keep_seconds, time, key, object);
+                }
+                queue.is_stalled |= started.elapsed() > ROOM_TIMEOUT;
+                if queue.is_stalled {
+                    break;
+                }
+            }
+            self.ctx.journal.flush.notify_one();
+            tokio::time::sleep(ROOM_POLL).await;
+        }
+        let gap =
+            Gap::new(time, time, "the backup store did not keep up").of_kind(&key.qualified_kind());
+        self.add_gap(Gap { site: Some(site.name), ..gap });
+    }
+
+    pub fn add_gap(&self, gap: Gap) {
+        if self.coverage.lock().add(gap.clone()) {
+            self.ctx.metrics.of::<JournalMetrics>().gaps.inc();
+            tracing::warn!(
+                kind = gap.kind,
+                site = gap.site,
+                "the journal may have missed deletions since {}, because {}",
+                gap.from,
+                gap.cause
+            );
+        }
+    }
+
+    /// Returns the Site of an object and the window of its recycle bin, unless the Site is being purged or released.
+    fn site_of(&self, key: &ObjectKey, live: &Value) -> Option<(Identity, i64)> {
+        let rows = self.fleet.rows();
+        let site = self.fleet.shared_site(match &key.namespace {
+            Some(namespace) => rows.namespaces.get(namespace)?.site.as_deref()?,
+            None => live["metadata"]["labels"][names::LABEL_SITE].as_str()?,
+        })?;
+        let site = site.0.as_ref().ok()?;
+        let seconds = rows.policies.get(&site.spec.policy_ref.name)?.as_ref()?.bin()?.keep_seconds;
+        let deletion = site.status.as_ref().and_then(|it| it.deletion.as_ref());
+        deletion
+            .is_none_or(|it| it.phase == DeletionPhase::Held)
+            .then(|| (Identity::of(site), seconds))
+    }
+}

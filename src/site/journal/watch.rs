@@ -1,0 +1,134 @@
+//! Follows the deletions of one kind. It keeps no objects, and records a gap where a cache would list them again.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use kube::Api;
+use kube::api::{DynamicObject, ListParams, WatchEvent, WatchParams};
+use serde_json::Value;
+
+use super::recorder::Recorder;
+use crate::cluster::describe;
+use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::gaps::{Gap, Position};
+use crate::kinds::names;
+
+const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
+/// A new watch has caught up once it is silent for the first duration, or has run for the second.
+const CATCH_UP: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+/// The API server sends a bookmark every minute, so a longer silence means a dead connection.
+const MAX_SILENCE: Duration = Duration::from_secs(90);
+
+pub const INTERRUPTED: &str = "a watch could not resume after an outage or restart";
+
+struct Watch {
+    recorder: Arc<Recorder>,
+    name: String,
+    kind: Kind,
+    /// The UIDs of the terminating objects that are recorded. Their finalizers may still change them.
+    recorded: HashSet<String>,
+}
+
+pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
+    let (mut watch, mut pause) =
+        (Watch { recorder, name, kind, recorded: HashSet::new() }, RETRY.0);
+    loop {
+        let result = match watch.follow().await {
+            Err(kube::Error::Api(status)) if status.code == 410 => watch.skip_to_now().await,
+            result => result,
+        };
+        watch.position(|it| it.is_current = false);
+        pause = if result.is_ok() { RETRY.0 } else { RETRY.1.min(pause * 2) };
+        if let Err(error) = result {
+            tracing::warn!(
+                kind = watch.name,
+                "the journal's watch failed; restarting it: {}",
+                describe(&error)
+            );
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+impl Watch {
+    fn position<T>(&self, change: impl FnOnce(&mut Position) -> T) -> Option<T> {
+        self.recorder.coverage.lock().kinds.get_mut(&self.name).map(change)
+    }
+
+    async fn skip_to_now(&mut self) -> kube::Result<()> {
+        let api =
+            Api::<DynamicObject>::all_with(self.recorder.ctx.client.clone(), &self.kind.resource);
+        let list = api.list_metadata(&ListParams::default().limit(1)).await?;
+        let now = self.recorder.ctx.now();
+        match self.position(|it| it.clone()).filter(|it| !it.version.is_empty()) {
+            Some(last) => {
+                self.recorder.add_gap(Gap::new(last.time, now, INTERRUPTED).of_kind(&self.name))
+            }
+            None => _ = self.position(|it| it.since = now),
+        }
+        self.position(|it| {
+            (it.version, it.time) = (list.metadata.resource_version.unwrap_or_default(), now)
+        });
+        self.recorded.clear();
+        Ok(())
+    }
+
+    /// Runs one watch request to its end.
+    async fn follow(&mut self) -> kube::Result<()> {
+        let Some(version) = self.position(|it| it.version.clone()).filter(|it| !it.is_empty())
+        else {
+            return self.skip_to_now().await;
+        };
+        let params = WatchParams {
+            label_selector: (!self.kind.namespaced).then(|| names::LABEL_SITE.to_owned()),
+            ..WatchParams::default()
+        };
+        let request = kube::core::Request::new(self.kind.path(None))
+            .watch(&params, &version)
+            .map_err(kube::Error::BuildRequest)?;
+        let mut events = self.recorder.ctx.client.request_events::<Value>(request).await?.boxed();
+        let (started, mut is_current) = (Instant::now(), false);
+        loop {
+            let silence = if is_current { MAX_SILENCE } else { CATCH_UP.0 };
+            let version = match tokio::time::timeout(silence, events.next()).await {
+                Ok(Some(event)) => self.handle(event?).await?,
+                Err(_) if !is_current => None,
+                Ok(None) | Err(_) => return Ok(()),
+            };
+            is_current |= version.is_none() || started.elapsed() > CATCH_UP.1;
+            let now = self.recorder.ctx.now();
+            self.position(|it| {
+                if let Some(version) = version {
+                    it.version = version;
+                }
+                if is_current {
+                    (it.is_current, it.time) = (true, now);
+                }
+            });
+        }
+    }
+
+    /// Returns the version of the event.
+    async fn handle(&mut self, event: WatchEvent<Value>) -> kube::Result<Option<String>> {
+        let (live, is_gone) = match event {
+            WatchEvent::Added(live) | WatchEvent::Modified(live) => (live, false),
+            WatchEvent::Deleted(live) => (live, true),
+            WatchEvent::Bookmark(it) => return Ok(Some(it.metadata.resource_version)),
+            WatchEvent::Error(status) => return Err(kube::Error::Api(status)),
+        };
+        let metadata = &live["metadata"];
+        let uid = metadata["uid"].as_str().unwrap_or_default();
+        let is_first = match is_gone {
+            true => !self.recorded.remove(uid),
+            false => {
+                metadata["deletionTimestamp"].is_string() && self.recorded.insert(uid.to_owned())
+            }
+        };
+        if is_first {
+            self.recorder.record(&live).await;
+        }
+        Ok(metadata["resourceVersion"].as_str().map(str::to_owned))
+    }
+}

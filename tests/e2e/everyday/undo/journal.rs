@@ -1,0 +1,87 @@
+//! Deletions that only the journal knows about.
+
+use serde_json::json;
+
+use super::{Office, undo_from_now};
+use crate::support::expiry::Housekeeper;
+use crate::support::user::{APP, sample};
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
+    let Some(mut office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    office.kubectl("create quota rare -n bolt --hard=configmaps=50");
+    // A new App makes the inventory count its Site.
+    office.admin.set_up(&sample(APP, "bolt", 2));
+    office.kubectl("create quota rare -n acme --hard=configmaps=50");
+    office.admin.wait_until(
+        "configmap reprieve-journal -n reprieve-system",
+        "a watch of the new kind",
+        |it| it.to_string().contains("ResourceQuota"),
+    );
+    office.kubectl("create configmap unwanted -n acme");
+    office.kubectl("delete configmap unwanted -n acme");
+    office.kubectl(r#"patch secret db -n acme -p {"stringData":{"password":"changed"}}"#);
+    let (before, undo) = (office.database("acme"), undo_from_now() + " --yes");
+
+    office.kubectl("delete secret/db quota/rare -n acme");
+    office.0.operator.process_mut().kill().expect("the operator stops");
+    office.kubectl("create secret generic db -n acme --from-literal=password=generated");
+    office.script("acme");
+    office.restart_operator().await;
+    for _ in 0..2 {
+        let output = office.run("oncall", &undo, 0, &["1 of 1 sites"]);
+        assert!(!output.contains("backup"), "{output}");
+        assert_eq!(office.database("acme"), before);
+    }
+    assert!(office.has("quota rare -n acme") && !office.has("configmap unwanted -n acme"));
+
+    for n in 0..12 {
+        let metadata = json!({"name": format!("flood-{n}"), "namespace": "bolt"});
+        office.admin.create(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"a": "a".repeat(700_000)}})).expect_ok();
+    }
+    let (store, undo) = (office.sandbox.store_dir(), undo_from_now() + " --yes");
+    std::fs::rename(&store, store.with_extension("away")).expect("the store goes");
+    office.kubectl("delete secret --all -n bolt");
+    office.script("acme");
+    office.run("oncall", &format!("{undo} --name=waits --no-wait"), 0, &[]);
+    office
+        .admin
+        .wait_until("restore waits", "a wait", |it| it.to_string().contains("StoreUnavailable"));
+    office.admin.wait_until("site bolt", "a gap in the log", |_| {
+        office.operator.process().log_tail(500).contains("did not keep up")
+    });
+    std::fs::rename(store.with_extension("away"), &store).expect("the store returns");
+    let ended = office
+        .admin
+        .wait_until("restore waits", "its end", |it| it["status"]["completionTime"].is_string())
+        .to_string();
+    assert!(ended.contains("did not keep up") && ended.contains("in 1 Site: bolt"), "{ended}");
+    assert_eq!(office.database("acme"), before);
+    assert!(office.has("secret flood-0 -n bolt") && !office.has("secret flood-9 -n bolt"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_journal_is_verified_and_expires_unless_it_is_held() {
+    let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    office.kubectl("label secret db -n bolt owner=helm name=shop version=3 status=uninstalling");
+    let undo = undo_from_now();
+    office.kubectl("delete secret -A --field-selector=metadata.name=db");
+    office.run(
+        "oncall",
+        &format!("{undo} --dry-run"),
+        0,
+        &["Create: 2", "helm rollback shop 3 -n bolt"],
+    );
+    let files = || ["site-1", "site-2"].map(|id| office.stored(&format!("sites/{id}/bin")));
+    std::fs::copy(&files()[1][0], &files()[0][0]).expect("another Site's file");
+    office.run("oncall", &format!("{undo} --yes"), 3, &["journal is invalid"]);
+    assert!(office.has("secret db -n bolt") && !office.has("secret db -n acme"));
+
+    office.run("lawyer", "legal-hold bolt --reason=case", 0, &[]);
+    let housekeeper = Housekeeper::new(&office.sandbox).await;
+    for (days, expected) in [(6, [1, 3]), (8, [0, 3])] {
+        housekeeper.run_after_days(days).await;
+        assert_eq!(files().map(|it| it.len()), expected, "after {days} days");
+    }
+}
