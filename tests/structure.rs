@@ -40,7 +40,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 58] = [
+const PURE: [&str; 59] = [
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
@@ -85,6 +85,7 @@ const PURE: [&str; 58] = [
     "restore/rollback/plan",
     "restore/rollback/replace",
     "restore/rollback/rivals",
+    "restore/rollback/stranded",
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",

@@ -209,7 +209,13 @@ fn repaired(object: &str) -> EventRecord {
 fn restore_will_write_status(site: &Site) -> bool {
     let status = site.status.as_ref();
     let marked = site.annotations().contains_key(names::ANNOTATION_RESTORE);
-    marked && status.is_none_or(|s| s.restore.is_none() && s.deletion.is_none())
+    // A rollback writes no progress.
+    marked
+        && status.is_none_or(|s| {
+            s.restore.is_none()
+                && s.deletion.is_none()
+                && !s.conditions.is_true(ConditionType::Ready)
+        })
 }
 
 fn duplicate(facts: &Facts) -> Option<Problem> {

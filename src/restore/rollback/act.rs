@@ -52,6 +52,17 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             patch_site_status(client, &site.name_any(), &site.uid().unwrap_or_default(), status)
                 .await
         }
+        (Effect::ReportMissing(new), Some(site)) => {
+            let all: Vec<_> =
+                site.status.iter().flat_map(|it| &it.missing_volumes).chain(new).collect();
+            patch_site_status(
+                client,
+                &site.name_any(),
+                &site.uid().unwrap_or_default(),
+                json!({ "missingVolumes": all }),
+            )
+            .await
+        }
         (Effect::RecordReplaced(volumes), Some(site)) => {
             let (all, mut volumes) =
                 (context.volumes.get(client, &context.uid).await?, volumes.clone());
@@ -102,15 +113,14 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             Effect::MarkSite
             | Effect::UnmarkSite
             | Effect::ClearMissing(_)
+            | Effect::ReportMissing(_)
             | Effect::RecordReplaced(_)
             | Effect::BackUp,
             None,
         ) => Ok(()),
-        (Effect::Annotate { namespace, claim, annotations }, _) => {
+        (Effect::PatchClaim { namespace, claim, metadata }, _) => {
             let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
-            patch_if_unchanged(&api, claim, json!({ "metadata": { "annotations": annotations } }))
-                .await
-                .map(drop)
+            patch_if_unchanged(&api, claim, json!({ "metadata": metadata })).await.map(drop)
         }
         (Effect::Edit(edit), _) => apply_edit(ctx, edit).await,
         (Effect::CheckDeletion { namespace, claim }, _) => {
@@ -123,8 +133,11 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             delete_as_site(ctx, namespace, "pods", pod, false).await
         }
         (Effect::CreateClaim(claim), _) => {
-            let claim: PersistentVolumeClaim = serde_json::from_value(claim.clone())
+            let dead = super::admission::dead_owners(ctx, claim).await?;
+            let mut claim: PersistentVolumeClaim = serde_json::from_value(claim.clone())
                 .map_err(|error| Error::other("read the planned PVC", error))?;
+            claim.owner_references_mut().retain(|it| !dead.contains(&it.uid));
+            claim.metadata.managed_fields = None;
             let api = Api::namespaced(client.clone(), &claim.namespace().unwrap_or_default());
             create_if_absent(&api, &claim).await.map(drop)
         }

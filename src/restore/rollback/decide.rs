@@ -12,7 +12,9 @@ use super::outcome::{left_alone, outcome};
 use super::plan::{check_site, check_volume, plan};
 use super::replace::{self, Step};
 use super::rivals::{Turn, turn};
+use super::stranded;
 use crate::cluster::EventRecord;
+use crate::cluster::objects::canonical::SNAPSHOT_SOURCE_FINALIZER;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::holder::Holder;
@@ -30,7 +32,9 @@ use crate::restore::source::selection::SourceError;
 use crate::restore::verdict::{Verdict, verdict};
 use crate::restore::volume::claim::Binding;
 
-/// The longest time in one stage, except for `Reverting`.
+/// A rollback that must end gives up on a write or a finalizer after this time without progress.
+const GIVE_UP_SECONDS: i64 = 60;
+/// The longest time in one stage.
 pub const STAGE_TIMEOUT_SECONDS: i64 = 3600;
 /// A cancelled rollback still waits this long for its volumes to be bound. Kubernetes' binder runs every 15 seconds.
 const BIND_SECONDS: i64 = 30;
@@ -68,6 +72,24 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
 /// Reports a write that has failed. It is retried until the stage times out.
 pub fn blocked(facts: &Facts, error: &str, requeue: Duration, now: Time) -> Decision {
     let decider = Decider { facts, now };
+    if let Some(plan) = facts.plan().filter(|_| decider.is_stuck_on("retrying: ", GIVE_UP_SECONDS))
+    {
+        match plan.stage {
+            RollbackStage::Reverting if let Some(decision) = decider.give_up(plan, error) => {
+                return decision;
+            }
+            RollbackStage::Reverting | RollbackStage::Replacing => {}
+            _ if decider.stop_cause().is_none() => {}
+            RollbackStage::Starting => {
+                let workloads = listed(&plan.workloads, MAX_NAMED);
+                return decider.end(
+                    Reason::PartiallyFailed,
+                    format!("{error}; these workloads may still be stopped: {workloads}"),
+                );
+            }
+            _ => return decider.refuse(error),
+        }
+    }
     let mut decision =
         decider.running(facts.plan().cloned(), Reason::RollingBack, &format!("retrying: {error}"));
     if facts.restore.status.as_ref() != Some(&decision.status) {
@@ -83,6 +105,9 @@ impl Decider<'_> {
         if restore.spec.cancel || restore.metadata.deletion_timestamp.is_some() {
             return Some("the Restore was cancelled or deleted".to_owned());
         }
+        if let Some(name) = self.facts.lost_namespaces.first() {
+            return Some(format!("namespace {name} was deleted and must be restored"));
+        }
         let since = self.facts.plan()?.stage_time;
         (self.now.seconds_since(since) >= STAGE_TIMEOUT_SECONDS).then(|| {
             let last =
@@ -91,6 +116,45 @@ impl Decider<'_> {
                 last.map_or("", |it| it.message.split(": kubectl ").next().unwrap_or_default());
             format!("no progress for {}: {last}", duration(STAGE_TIMEOUT_SECONDS))
         })
+    }
+
+    /// Whether the stage is this old, and the last reconcile has reported the same. Downtime alone is no reason to give up.
+    fn is_stuck_on(&self, message: &str, seconds: i64) -> bool {
+        let last = self
+            .facts
+            .restore
+            .status
+            .as_ref()
+            .and_then(|it| it.conditions.get(ConditionType::Succeeded));
+        last.is_some_and(|it| it.message.starts_with(message))
+            && self.facts.plan().is_some_and(|it| self.now.seconds_since(it.stage_time) >= seconds)
+    }
+
+    /// Leaves `Reverting`, unless something could then start a workload on a half-filled volume.
+    fn give_up(&self, plan: &RollbackStatus, why: &str) -> Option<Decision> {
+        let revert_cause = plan.revert_cause.as_ref().map(|cause| format!("{cause}; then {why}"));
+        plan.volumes.iter().all(|it| self.facts.half_filled(it).is_none()).then(|| {
+            self.enter(
+                &RollbackStatus { revert_cause, ..plan.clone() },
+                RollbackStage::Starting,
+                &format!("giving up: {why}"),
+            )
+        })
+    }
+
+    /// Returns why a PVC cannot be replaced right now.
+    fn obstacle(&self) -> Option<String> {
+        let held = self.facts.claims.iter().find_map(|(claim, live)| {
+            let finalizer = live["metadata"]["finalizers"]
+                .as_array()?
+                .iter()
+                .find(|it| *it != super::plan::IN_USE_FINALIZER)?;
+            Some(match finalizer == SNAPSHOT_SOURCE_FINALIZER {
+                true => format!("waiting for a snapshot of PVC {claim} to be ready"),
+                false => format!("waiting for the finalizer {finalizer} of PVC {claim}"),
+            })
+        });
+        held.or(self.facts.obstacle.clone())
     }
 
     fn refuse(&self, why: &str) -> Decision {
@@ -234,6 +298,9 @@ impl Decider<'_> {
             return self.running(Some(plan.clone()), reason, &why);
         }
         let plan = &self.with_provided(plan);
+        if let Some(why) = self.obstacle() {
+            return self.running(Some(plan.clone()), Reason::RollingBack, &why);
+        }
         let may_delete = facts.claims.iter().map(|(claim, live)| Effect::CheckDeletion {
             namespace: split_claim(claim).0.to_owned(),
             claim: version_of(&live["metadata"]),
@@ -286,6 +353,9 @@ impl Decider<'_> {
         }
         let is_filling = !reverts && plan.volumes.iter().any(awaits_fill_in_place);
         let step = |planned: &RollbackVolume| {
+            if facts.is_in_lost_namespace(&planned.claim) {
+                return Step::Done;
+            }
             if is_filling && awaits_fill_in_place(planned) {
                 let stopping = format!("waiting for the Pods of PVC {} to stop", planned.claim);
                 return Step::Wait(self.awaited().map_or(stopping, |(_, why)| why));
@@ -340,6 +410,22 @@ impl Decider<'_> {
         effects.splice(..0, retained);
         effects.extend(others);
         let message = waiting.unwrap_or_else(|| "replacing the PVCs".to_owned());
+        // A Pod may have a long grace period.
+        let is_stopping = plan
+            .volumes
+            .iter()
+            .flat_map(|it| facts.users.active(&it.claim))
+            .any(|it| it.deleted.is_some());
+        let limit = if is_stopping { STAGE_TIMEOUT_SECONDS } else { GIVE_UP_SECONDS };
+        if reverts
+            && effects.is_empty()
+            && self.is_stuck_on(&message, limit)
+            && let Some(decision) = self.give_up(plan, &message)
+        {
+            return decision;
+        }
+        let stage_time = if reverts && !effects.is_empty() { self.now } else { plan.stage_time };
+        let plan = &RollbackStatus { stage_time, ..plan.clone() };
         let requeue = if effects.is_empty() { POLL_INTERVAL } else { POLL_INTERVAL / 10 };
         Decision {
             effects,
@@ -350,10 +436,21 @@ impl Decider<'_> {
 
     fn start(&self, plan: &RollbackStatus) -> Decision {
         let (facts, holder) = (self.facts, self.facts.holder());
-        let workloads = facts.workloads.iter().filter_map(|it| it.held.restart(&holder));
+        let stranded = stranded::claims(facts, plan);
+        let startable =
+            facts.workloads.iter().filter(|it| !stranded.iter().any(|of| it.uses(&of.claim)));
+        let workloads = startable.filter_map(|it| {
+            it.held
+                .restart(&holder)
+                .or_else(|| it.held.restart(&self.ended_holder(plan, &it.held)?))
+        });
         let own = &[holder.clone(), Holder::Binding(facts.owner().uid)];
-        let bound =
-            || facts.claims.values().filter_map(|claim| Some((claim, facts.volume_of(claim)?)));
+        let bound = || {
+            let settled = facts.claims.iter().filter(|(name, _)| {
+                !facts.is_in_lost_namespace(name) && stranded.iter().all(|it| it.claim != **name)
+            });
+            settled.filter_map(|(_, claim)| Some((claim, facts.volume_of(claim)?)))
+        };
         let volumes =
             bound().filter_map(|(claim, volume)| hand_back(volume, claim, own, &plan.site_id));
         // The backup that follows would skip a PVC that is still `Pending`.
@@ -362,8 +459,8 @@ impl Decider<'_> {
         let is_unbound = bound().any(|(_, it)| it["status"]["phase"] != "Bound")
             || facts.claims.values().any(is_binding);
         let stop_cause = self.stop_cause().or(self.rival(plan));
-        let may_wait =
-            stop_cause.is_none() || self.now.seconds_since(plan.stage_time) < BIND_SECONDS;
+        let may_wait = stop_cause.is_none() && stranded.is_empty()
+            || self.now.seconds_since(plan.stage_time) < BIND_SECONDS;
         let edits = workloads.map(|(edit, _)| edit).chain(volumes);
         let mut effects: Vec<Effect> = edits.map(Effect::Edit).collect();
         if effects.is_empty() && is_unbound && may_wait {
@@ -377,7 +474,14 @@ impl Decider<'_> {
             let claims: Vec<String> = plan.volumes.iter().map(|it| it.claim.clone()).collect();
             let mut missing =
                 facts.site.iter().flat_map(|site| &site.status).flat_map(|it| &it.missing_volumes);
-            if plan.revert_cause.is_none() && missing.any(|it| claims.contains(&it.claim)) {
+            let is_new = |of: &&crate::kinds::RestoredVolume| {
+                !facts.is_in_lost_namespace(&of.claim)
+                    && missing.clone().all(|it| it.claim != of.claim)
+            };
+            let unreported: Vec<_> = stranded.iter().filter(is_new).cloned().collect();
+            if self.marks_site() && !unreported.is_empty() {
+                effects.push(Effect::ReportMissing(unreported));
+            } else if plan.revert_cause.is_none() && missing.any(|it| claims.contains(&it.claim)) {
                 effects.push(Effect::ClearMissing(claims));
             } else if self.marks_site() {
                 effects.push(Effect::UnmarkSite);
@@ -387,6 +491,12 @@ impl Decider<'_> {
             let running =
                 self.running(Some(plan.clone()), Reason::RollingBack, "starting the workloads");
             return Decision { effects, requeue: POLL_INTERVAL / 10, ..running };
+        }
+        if !stranded.is_empty() {
+            return self.end(
+                Reason::PartiallyFailed,
+                stranded::describe(plan, &stranded, |it| self.is_kept(it)),
+            );
         }
         if let Some(cause) = &plan.revert_cause {
             return self.end(
@@ -437,6 +547,16 @@ impl Decider<'_> {
                 )
             }
         }
+    }
+
+    /// Returns an earlier rollback that has left a workload stopped, if this one has given it its volumes.
+    fn ended_holder(&self, plan: &RollbackStatus, held: &HeldObject) -> Option<Holder> {
+        let has_ended = |it: &Holder| matches!(it, Holder::Rollback(uid) if self.facts.rollbacks.iter().all(|it| it.uid().as_ref() != Some(uid)));
+        held.original_state()?
+            .holders
+            .into_iter()
+            .find(has_ended)
+            .filter(|_| plan.revert_cause.is_none() && plan.workloads.contains(&held.path()))
     }
 
     /// Whether this volume was read back, and outlives its PVC.

@@ -45,6 +45,10 @@ pub struct Facts {
     pub staged: BTreeMap<String, Staged>,
     /// Why PVCs cannot be provisioned or mounted. Read only while the workloads start.
     pub warnings: Vec<String>,
+    /// Why a PVC could not be created again. Read only until the workloads stop.
+    pub obstacle: Option<String>,
+    /// The namespaces of the PVCs that are missing or terminating.
+    pub lost_namespaces: Vec<String>,
 }
 
 /// The Site of a rollback, and its backup.
@@ -105,6 +109,10 @@ impl Facts {
         self.restore.status.as_ref()?.rollback.as_ref()
     }
 
+    pub fn is_in_lost_namespace(&self, claim: &str) -> bool {
+        self.lost_namespaces.iter().any(|it| it == split_claim(claim).0)
+    }
+
     pub fn owner(&self) -> Owner {
         Owner::restore(&self.restore.name_any(), &self.restore.uid().unwrap_or_default())
     }
@@ -161,11 +169,13 @@ pub enum Effect {
     },
     /// Remove these PVCs from the Site's missing volumes.
     ClearMissing(Vec<String>),
-    /// Set these annotations on a PVC that already has the right volume.
-    Annotate {
+    /// Add these PVCs to the Site's missing volumes, which keeps it from being ready.
+    ReportMissing(Vec<crate::kinds::RestoredVolume>),
+    /// Patch the metadata of a PVC that already has the right volume.
+    PatchClaim {
         namespace: String,
         claim: ObjectVersion,
-        annotations: Value,
+        metadata: Value,
     },
     /// Note that these volumes, and all other earlier ones of the PVCs, no longer have the Site's data.
     RecordReplaced(Vec<String>),

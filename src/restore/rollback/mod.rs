@@ -5,6 +5,7 @@
 //! status before anything is changed, so a restarted operator continues or reverts.
 
 mod act;
+mod admission;
 mod backup;
 mod decide;
 mod facts;
@@ -13,6 +14,7 @@ mod outcome;
 mod plan;
 mod replace;
 mod rivals;
+mod stranded;
 #[cfg(test)]
 mod tests;
 
@@ -55,6 +57,10 @@ pub async fn reconcile(
             }
             Err(error) => {
                 decision = decide::blocked(&facts, &error.to_string(), ERROR_RETRY, ctx.now());
+                // A rollback that gives up leaves the rest to housekeeping.
+                for effect in &decision.effects {
+                    _ = act::perform(context, &facts, effect).await;
+                }
                 break;
             }
         }

@@ -93,7 +93,16 @@ pub async fn observe(
         users: ClaimUsers::read(client, &namespaces).await?,
         staged: BTreeMap::new(),
         warnings: vec![],
+        obstacle: None,
+        lost_namespaces: vec![],
     };
+    for name in namespaces.iter().filter(|_| started.is_some()) {
+        let live = untyped::get(client, "Namespace", None, name).await?;
+        facts.lost_namespaces.extend(
+            live.is_none_or(|it| it["metadata"]["deletionTimestamp"].is_string())
+                .then(|| name.clone()),
+        );
+    }
     if let Some(site) = facts.site.as_ref().filter(|_| started.is_none()) {
         facts.owned = owned_namespaces(client, site).await?;
     }
@@ -122,6 +131,7 @@ pub async fn observe(
         facts.claims.extend(live.map(|live| (claim, live)));
     }
     match (&started, facts.source.clone()) {
+        (Some(_), _) if !facts.lost_namespaces.is_empty() => {}
         (Some(plan), _) => facts.staged = stage(context, &facts, plan).await?,
         (None, Some(Ok(source))) => match read_data(context, &facts, &source).await {
             Ok(data) => facts.data = data,
@@ -131,7 +141,37 @@ pub async fn observe(
         },
         (None, _) => {}
     }
+    facts.obstacle = obstacle(context, &facts).await?;
     Ok(facts)
+}
+
+/// Tries the creation of each PVC for the plan, and again just before the workloads stop.
+async fn obstacle(context: &RestoreContext, facts: &Facts) -> Result<Option<String>> {
+    let is_staged = facts.staged.values().all(|it| matches!(it, Staged::Ready(_)));
+    let manifests: Vec<_> = match (&facts.source, facts.plan()) {
+        (Some(Ok(source)), _) => {
+            let own = requested(&facts.restore, source)
+                .into_iter()
+                .filter(|it| facts.owned.iter().any(|of| of == split_claim(&it.claim).0));
+            own.filter_map(|it| Some((manifest_for(facts, &it)?, it.claim))).collect()
+        }
+        (_, Some(plan)) if plan.stage == RollbackStage::Preparing && is_staged => {
+            plan.volumes.iter().map(|it| (original(it), it.claim.clone())).collect()
+        }
+        _ => vec![],
+    };
+    for (manifest, claim) in manifests {
+        if let Some(why) = super::admission::refusal(
+            &context.cluster,
+            &manifest,
+            facts.claims.contains_key(&claim),
+        )
+        .await?
+        {
+            return Ok(Some(format!("PVC {claim} could not be created again: {why}")));
+        }
+    }
+    Ok(None)
 }
 
 fn workload(held: HeldObject, live: &Value) -> Workload {

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 
 use super::facts::Facts;
 use super::facts::Source;
-use crate::cluster::objects::canonical::canonical_form;
+use crate::cluster::objects::canonical::{canonical_form, field_owners};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::claim_record::former_claim;
+use crate::cluster::objects::disks::snapshots::is_reserved_name;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::hold::workload::HeldKind;
@@ -27,7 +28,7 @@ use crate::restore::volume::facts::Source as From;
 const MAX_CLAIMS: usize = 32;
 
 /// Kubernetes removes this finalizer once no Pod uses the PVC.
-const IN_USE_FINALIZER: &str = "kubernetes.io/pvc-protection";
+pub const IN_USE_FINALIZER: &str = "kubernetes.io/pvc-protection";
 
 fn data_source(restore: &Restore) -> DataSource {
     restore.spec.data.as_ref().and_then(|data| data.from).unwrap_or_default()
@@ -106,6 +107,9 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
             stoppable => stoppable.map_err(about)?,
         });
     }
+    if let Some(why) = &facts.obstacle {
+        return Err(why.clone());
+    }
     let changes: Vec<_> = volumes
         .iter()
         .map(|it| {
@@ -164,7 +168,11 @@ fn plan_volume(
             "its volume is being deleted and cannot be kept; copy the data first".to_owned()
         );
     }
-    let chosen = predict(data).map_err(|(_, why)| why)?;
+    let mut chosen = predict(data).map_err(|(_, why)| why)?;
+    let seed = &manifest["spec"]["dataSourceRef"]["name"];
+    if chosen.source == From::Snapshot && seed.is_string() && !is_reserved_name(seed) {
+        chosen.result.message += ". Its dataSource and dataSourceRef change, so remove them from its manifest before the next sync";
+    }
     let current = current.and_then(|volume| volume["metadata"]["name"].as_str()).map(str::to_owned);
     let snapshot = data.backup.snapshot.as_ref().filter(|_| chosen.source == From::Snapshot);
     let copy = data.backup.copy.as_ref().filter(|_| matches!(chosen.source, From::Store(_)));
@@ -222,6 +230,9 @@ fn manifest_of(live: &Value) -> Value {
     let (mut manifest, metadata) = (canonical_form(live.clone()), &live["metadata"]);
     if let Some(finalizers) = manifest["metadata"]["finalizers"].as_array_mut() {
         finalizers.retain(|it| it != IN_USE_FINALIZER);
+    }
+    if let Some(owners) = field_owners(live) {
+        manifest["metadata"]["managedFields"] = json!(owners);
     }
     if metadata["ownerReferences"].is_array() {
         manifest["metadata"]["ownerReferences"] = metadata["ownerReferences"].clone();

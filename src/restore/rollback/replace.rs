@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts, original};
 use super::plan::with_mapped_class;
+use crate::cluster::objects::disks::snapshots::is_reserved_name;
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
 use crate::hold::gate::{Action, Safeguard, permit};
 use crate::hold::read::version_of;
@@ -11,6 +12,8 @@ use crate::hold::volumes::with_claim;
 use crate::hold::volumes::{edit_for, held};
 use crate::kinds::ClaimSource;
 use crate::kinds::{RollbackStatus, RollbackVolume, names};
+use crate::restore::archive::transform::with_later_writers;
+use crate::restore::objects::diff::lacks_managed_fields;
 use crate::snapshots::objects::provision_from;
 
 /// How many earlier volumes the annotation of a PVC lists.
@@ -48,9 +51,11 @@ pub fn rolled_back(facts: &Facts, planned: &RollbackVolume) -> Value {
             claim["spec"]["volumeName"] = json!(name);
             claim["spec"]["storageClassName"] =
                 json!(spec["storageClassName"].as_str().unwrap_or_default());
-            // The source may be a snapshot that the PVC no longer waits for.
-            claim["spec"]["dataSource"].take();
-            claim["spec"]["dataSourceRef"].take();
+            // A user's own source stays, because the next sync could not set it again.
+            if is_reserved_name(&claim["spec"]["dataSource"]["name"]) {
+                claim["spec"]["dataSource"].take();
+                claim["spec"]["dataSourceRef"].take();
+            }
         }
         None => {
             claim = with_mapped_class(&facts.restore, claim);
@@ -70,7 +75,7 @@ pub fn reverted(facts: &Facts, planned: &RollbackVolume) -> Option<Value> {
 }
 
 /// Whether a live PVC has, or will get, the data that `goal` describes.
-fn has_reached(live: &Value, goal: &Value) -> bool {
+pub fn has_reached(live: &Value, goal: &Value) -> bool {
     let (spec, wanted) = (&live["spec"], &goal["spec"]);
     live["metadata"]["deletionTimestamp"].is_null()
         && match wanted["volumeName"].is_string() {
@@ -121,7 +126,18 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
             }
         }
         if annotations != json!({}) {
-            return write(Effect::Annotate { namespace, claim: version, annotations });
+            return write(Effect::PatchClaim {
+                namespace,
+                claim: version,
+                metadata: json!({ "annotations": annotations }),
+            });
+        }
+        // Otherwise the next server-side apply would conflict with the operator.
+        if let Some(owners) =
+            goal["metadata"]["managedFields"].as_array().filter(|_| lacks_managed_fields(live))
+        {
+            let metadata = json!({ "managedFields": with_later_writers(owners, live) });
+            return write(Effect::PatchClaim { namespace, claim: version, metadata });
         }
         return Step::Done;
     }

@@ -23,6 +23,7 @@ use crate::store::{CatalogueEntry, CataloguedSnapshot, Identity, Storage, Volume
 
 const CLAIMS: [&str; 2] = ["acme/data-db-0", "acme/wal-db-0"];
 
+mod endings;
 mod rivals;
 
 #[derive(Clone)]
@@ -188,6 +189,8 @@ impl World {
             ),
             staged: CLAIMS.map(|claim| (claim.to_owned(), self.snapshots.clone())).into(),
             warnings: vec![],
+            obstacle: None,
+            lost_namespaces: vec![],
         }
     }
 
@@ -230,14 +233,15 @@ impl World {
                 let change = json!({"spec": {"claimRef": {"uid": claim_uid}}});
                 return patch(self.volumes.get_mut(&volume.name), &volume, change);
             }
-            Effect::Annotate { claim, annotations, .. } => {
-                let change = json!({"metadata": {"annotations": annotations}});
+            Effect::PatchClaim { claim, metadata, .. } => {
+                let change = json!({"metadata": metadata});
                 return patch(self.claims.get_mut(&key(&claim)), &claim, change);
             }
             Effect::MarkSite => {
                 self.site["metadata"]["annotations"] =
                     json!({"reprieve.dev/restore": self.restore.metadata.name})
             }
+            Effect::ReportMissing(all) => self.site["status"]["missingVolumes"] = json!(all),
             Effect::UnmarkSite => self.site["metadata"]["annotations"] = json!({}),
             _ => {}
         }
@@ -314,6 +318,10 @@ proptest! {
         let is_replaced = outcome.starts_with("RolledBack") || outcome.starts_with("WaitingForReady");
         let expected = json!(if is_replaced { "backup" } else { "current" });
         prop_assert!(world.restore.has_ended(), "{outcome}");
+        if outcome.contains("to stop. Fix that") {
+            prop_assert!(world.site["status"]["missingVolumes"].is_array(), "{outcome}");
+            return Ok(());
+        }
         prop_assert_eq!(world.data(), [expected.clone(), expected], "{}", outcome);
         prop_assert!(world.pod.is_some() && world.site["metadata"]["annotations"]["reprieve.dev/restore"].is_null());
         prop_assert_eq!(&world.set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"], "Delete");

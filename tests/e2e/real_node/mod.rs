@@ -10,6 +10,7 @@ mod install;
 mod isolation;
 mod recovery;
 mod rollback;
+mod rollback_obstacles;
 mod seeded;
 mod stage;
 mod tenant;

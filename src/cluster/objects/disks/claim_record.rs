@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::cluster::objects::canonical::canonical_form;
+use crate::cluster::objects::canonical::{canonical_form, field_owners};
 use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::disks::snapshots::is_reserved_name;
 use crate::kinds::{ClaimResult, ClaimSource, names};
 
 /// Labels or annotations above this size are left out. Otherwise a tenant could make the volume's patch fail.
@@ -25,6 +26,8 @@ pub struct ClaimRecord {
     annotations: Value,
     access_modes: Value,
     resources: Value,
+    managed_fields: Value,
+    data_source_ref: Value,
 }
 
 impl ClaimRecord {
@@ -44,6 +47,12 @@ impl ClaimRecord {
                 .is_some_and(|(_, it)| it.source != ClaimSource::Empty),
             uid: claim["metadata"]["uid"].clone(),
             stamp: stamp(claim),
+            managed_fields: json!(
+                field_owners(claim).filter(|it| json!(it).to_string().len() <= MAX_BYTES)
+            ),
+            data_source_ref: json!(
+                claim["spec"].get("dataSourceRef").filter(|it| !is_reserved_name(&it["name"]))
+            ),
             labels: bounded("labels"),
             annotations: bounded("annotations"),
             access_modes: claim["spec"]["accessModes"].clone(),
@@ -83,13 +92,14 @@ pub fn former_claim(volume: &Value) -> Value {
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {
             "namespace": spec["claimRef"]["namespace"], "name": spec["claimRef"]["name"],
-            "labels": record.labels, "annotations": record.annotations,
+            "labels": record.labels, "annotations": record.annotations, "managedFields": record.managed_fields,
         },
         "spec": {
             "accessModes": or(record.access_modes, spec["accessModes"].clone()),
             "resources": or(record.resources, json!({ "requests": spec["capacity"] })),
             "storageClassName": spec["storageClassName"].as_str().unwrap_or_default(),
             "volumeMode": spec["volumeMode"],
+            "dataSourceRef": record.data_source_ref,
             "volumeAttributesClassName": spec["volumeAttributesClassName"],
         },
     })
