@@ -60,9 +60,9 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It overwrites an object only if `spec.revert` is set and
-          `spec.include` names it. With `spec.rollback`, it replaces the volumes of an existing
-          Site instead, and keeps the previous ones.
+          by reading it back. It overwrites an object only if `spec.revert` is set. With
+          `spec.rollback`, it replaces the volumes of an existing Site instead, and keeps the
+          previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -277,6 +277,7 @@ spec:
               revert:
                 description: |-
                   If true, the objects that `include` names are overwritten with their versions in the backup.
+                  With `source.recycleBin`, the Secrets that were recreated with other values are overwritten instead.
                   The Site is backed up first. PVCs cannot be reverted. Defaults to false. Immutable.
                 nullable: true
                 type: boolean
@@ -633,7 +634,7 @@ spec:
             - message: "report requires dryRun: true and exactly one ID in source.sites"
               rule: "!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1"
             - message: revert requires include, with a kind and a name in every entry
-              rule: "!(has(self.revert) && self.revert) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))"
+              rule: "!(has(self.revert) && self.revert) || has(self.source.recycleBin) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))"
             - message: >-
                 volume requires exactly one Site ID or Backup as the source, and no rollback,
                 include, exclude or report

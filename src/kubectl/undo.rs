@@ -26,6 +26,9 @@ pub struct Args {
     /// Leave this object deleted. Can be repeated.
     #[arg(long, value_name = "OBJECT")]
     exclude: Vec<String>,
+    /// Overwrite the Secrets that were recreated with other values. The Site is backed up first.
+    #[arg(long)]
+    revert: bool,
     /// Create a PVC empty if neither the recycle bin nor a backup has its data.
     #[arg(long)]
     accept_data_loss: bool,
@@ -55,6 +58,7 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         "source": { "recycleBin": { "sinceTime": args.since, "ids": Some(ids).filter(|it| !it.is_empty()) } },
         "include": Some(selectors(&args.object)?).filter(|it| !it.is_empty()),
         "exclude": Some(selectors(&args.exclude)?).filter(|it| !it.is_empty()),
+        "revert": args.revert,
         "acceptDataLoss": args.accept_data_loss,
         "data": args.skip_safety_backup.then(|| json!({ "skipSafetyBackup": true })),
     });

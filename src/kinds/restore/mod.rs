@@ -42,7 +42,7 @@ use crate::kinds::time::Time;
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new Restore"),
     doc = "A Restore recreates deleted Sites and Apps, lost namespaces or individual objects from \
          backups. It restores several Sites in parallel and verifies every object by reading it \
-         back. It overwrites an object only if `spec.revert` is set and `spec.include` names it. With `spec.rollback`, it replaces the volumes of \
+         back. It overwrites an object only if `spec.revert` is set. With `spec.rollback`, it replaces the volumes of \
          an existing Site instead, and keeps the previous ones.",
     printcolumn(
         name = "Sites",
@@ -110,7 +110,7 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("(has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) && (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)").message("dryRun and revert are immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)").message("dryRun cannot be used with rollback, which shows its own plan, or with a drill"))]
 #[x_kube(validation = Rule::new("!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1").message("report requires dryRun: true and exactly one ID in source.sites"))]
-#[x_kube(validation = Rule::new("!(has(self.revert) && self.revert) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))").message("revert requires include, with a kind and a name in every entry"))]
+#[x_kube(validation = Rule::new("!(has(self.revert) && self.revert) || has(self.source.recycleBin) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))").message("revert requires include, with a kind and a name in every entry"))]
 #[x_kube(validation = Rule::new("!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("volume requires exactly one Site ID or Backup as the source, and no rollback, include, exclude or report"))]
 #[x_kube(validation = Rule::new("has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))").message("volume is immutable; create a new Restore"))]
 pub struct RestoreSpec {
@@ -148,6 +148,7 @@ pub struct RestoreSpec {
     #[schemars(length(min = 1, max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     pub exclude: Option<Vec<ObjectSelector>>,
     /// If true, the objects that `include` names are overwritten with their versions in the backup.
+    /// With `source.recycleBin`, the Secrets that were recreated with other values are overwritten instead.
     /// The Site is backed up first. PVCs cannot be reverted. Defaults to false. Immutable.
     #[serde(
         default,

@@ -18,11 +18,13 @@ use crate::restore::objects::diff::without_rejected_address;
 use crate::restore::objects::outcome::refusal;
 use crate::restore::objects::volumes::without_data;
 use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
+use crate::restore::rollback;
 use crate::restore::site::app::restrict_to_app;
 use crate::restore::site::attempt::Interrupted;
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::revert::NO_PVC;
+use crate::restore::site::undo::{REGENERATED, is_regenerated};
 use crate::restore::site::{namespaces, results, verify, volumes};
 use crate::restore::verdict::{self, verdict};
 use crate::restore::volume::decide::predict;
@@ -98,11 +100,24 @@ pub async fn site(
         verdict::Verdict::Failed(all) if prepared.is_ok() => all,
         _ => vec![],
     };
+    let mut swapped = std::collections::BTreeMap::new();
+    if let Some(swap) = context.next_swap(job, &plan, &seen, 0).await? {
+        swapped = Box::pin(rollback::preview(context, swap)).await?;
+    }
     let mut reader = context.open(job, &plan).await?;
     while let Some(entry) = reader.next().await? {
         let key = entry.key.clone();
         let Some(item) = plan.archived(&key) else { continue };
         let desired = DesiredObject::new(item, entry, &plan.name);
+        if let Some(planned) = swapped.get(&key.claim_name()).filter(|_| key.is_pvc()) {
+            match planned {
+                Ok(what) => {
+                    tally.warn(&key, if seen.contains_key(&key) { Revert } else { Create }, what)
+                }
+                Err(why) => tally.add(&key, Refuse, why),
+            }
+            continue;
+        }
         if key.is_pvc()
             && seen.contains_key(&key)
             && let Some((outcome, why)) = preview.existing_claim(&key).await?
@@ -178,12 +193,17 @@ impl Preview<'_> {
             return self.missing(kind, desired).await;
         };
         if !live["metadata"]["deletionTimestamp"].is_null() {
-            return Ok((Skip, "exists, but is being deleted".to_owned()));
+            let outcome = if self.context.options.is_undo { Create } else { Skip };
+            return Ok((outcome, "exists, but is being deleted".to_owned()));
         }
         let mut now = canonical_form(live.clone());
         now["apiVersion"] = json!(*desired.item.api_version);
         let fields = changed_fields(&desired.expected(), &now);
-        if self.context.reverts(key) {
+        let is_wanted = !self.context.options.is_undo || is_regenerated(&desired.entry, &live);
+        if self.context.options.is_undo && is_wanted && !self.context.revert {
+            return Ok((Refuse, REGENERATED.to_owned()));
+        }
+        if self.context.reverts(key) && is_wanted {
             return Ok(match self.writer.overwrite(kind, desired, &live, true).await {
                 _ if key.is_pvc() => (Refuse, NO_PVC.to_owned()),
                 Ok(_) => (Revert, fields),

@@ -194,7 +194,7 @@ impl Decider<'_> {
             return self.refuse(&why);
         }
         let confirmed = facts.restore.spec.rollback.as_ref().and_then(|it| it.confirm.as_ref());
-        if confirmed == Some(&planned.digest) {
+        if confirmed == Some(&planned.digest) || facts.is_part_of_undo() {
             return self.enter(
                 &planned,
                 RollbackStage::Preparing,
@@ -688,7 +688,9 @@ impl Decider<'_> {
             .facts
             .plan()
             .filter(|it| it.stage == RollbackStage::Starting && it.revert_cause.is_none());
-        let back_up = replaced.filter(|it| !it.location.is_empty()).map(|_| Effect::BackUp);
+        let back_up = replaced
+            .filter(|it| !it.location.is_empty() && !self.facts.is_part_of_undo())
+            .map(|_| Effect::BackUp);
         if replaced.is_none() {
             status.volumes.clear();
         } else {

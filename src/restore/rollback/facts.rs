@@ -113,6 +113,14 @@ impl Facts {
         self.lost_namespaces.iter().any(|it| it == split_claim(claim).0)
     }
 
+    /// Whether an undo has created this rollback. Its user has confirmed the undo, which also waits for the workloads.
+    pub fn is_part_of_undo(&self) -> bool {
+        self.restore
+            .owner_references()
+            .iter()
+            .any(|it| it.kind == "Restore" && it.api_version == crate::kinds::names::API_VERSION)
+    }
+
     pub fn owner(&self) -> Owner {
         Owner::restore(&self.restore.name_any(), &self.restore.uid().unwrap_or_default())
     }

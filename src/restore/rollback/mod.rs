@@ -12,6 +12,7 @@ mod facts;
 mod observe;
 mod outcome;
 mod plan;
+mod preview;
 mod replace;
 mod rivals;
 mod stranded;
@@ -29,6 +30,8 @@ use super::site::context::RestoreContext;
 use super::source;
 use crate::cluster::{Result, set_finalizer, write_status};
 use crate::kinds::Restore;
+
+pub use preview::preview;
 
 const ERROR_RETRY: Duration = Duration::from_secs(2);
 

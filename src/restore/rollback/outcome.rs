@@ -108,7 +108,10 @@ pub fn outcome(facts: &Facts, plan: &RollbackStatus) -> Outcome {
             && !facts.users.is_unused(&it.claim);
         claim
     });
-    let mut started = facts.workloads.iter().filter(|it| plan.workloads.contains(&it.held.path()));
+    let mut started = facts
+        .workloads
+        .iter()
+        .filter(|it| plan.workloads.contains(&it.held.path()) && !facts.is_part_of_undo());
     let deleted = plan
         .workloads
         .iter()

@@ -103,7 +103,7 @@ impl SiteProgress {
                 // Poll hooks more often, because a poll is one small read and the site is out of
                 // service meanwhile.
                 let max_pause = match reason {
-                    Reason::HookRunning => HOOK_PAUSE,
+                    Reason::HookRunning | Reason::RollingBack => HOOK_PAUSE,
                     Reason::FillingVolumes => FILL_PAUSE,
                     _ => PAUSE.1,
                 };

@@ -91,6 +91,8 @@ pub struct AttemptProgress {
     pub verified: Option<(VerifiedSite, Vec<RestoreFailure>)>,
     pub hooks_started: Option<Instant>,
     pub fills: Fills,
+    /// The ended rollbacks of an undo.
+    pub swaps: Vec<crate::kinds::Restore>,
     /// The data of the PVCs, once the site has ended.
     pub volumes: Vec<ClaimResult>,
 }

@@ -336,6 +336,9 @@ impl RestoreContext {
             && self.is_running(by).await?
         {
             let why = format!("the Site is being restored by Restore {by}");
+            if self.options.is_undo {
+                return Err(Interrupted::Waiting(Reason::RollingBack, why));
+            }
             return Err(Interrupted::failed(job, Reason::SiteLives, why));
         }
         Ok(())

@@ -21,6 +21,8 @@ pub mod revert;
 pub mod safety;
 pub mod stage;
 pub mod status;
+pub mod swap;
+pub mod undo;
 pub mod verify;
 pub mod volumes;
 
@@ -162,11 +164,20 @@ impl RestoreContext {
             self.stages.set(&job.name, SiteStage::Creating);
             terminating::release(self, &writer, job, plan, &states).await?;
             adopted::adopt(self, &writer, job, plan, &states).await?;
-            let mut notices = self.revert_named(&writer, job, &live, plan).await?;
-            let seen = match prepared.fresh {
-                true => None,
-                false => Some(verify::find_existing(&writer, plan).await?),
-            };
+            progress.swaps = self.ended_swaps(job, plan).await?;
+            let mut notices = vec![];
+            if self.options.is_undo && self.revert {
+                // The backup before a revert cannot save a terminating PVC.
+                let seen = verify::find_existing(&writer, plan).await?;
+                Box::pin(self.swap_claims(job, plan, &seen, &progress.swaps)).await?;
+            }
+            notices.extend(self.revert_named(&writer, job, &live, plan).await?);
+            let (mut seen, mut taken) = (None, vec![]);
+            if !prepared.fresh {
+                let seen = seen.insert(verify::find_existing(&writer, plan).await?);
+                notices.extend(Box::pin(self.swap_claims(job, plan, seen, &progress.swaps)).await?);
+                taken = Box::pin(self.check_taken(&writer, job, plan, seen)).await?;
+            }
             let purged = match &seen {
                 Some(seen) if existed => self.purged_apps(plan, seen).await?,
                 _ => HashSet::new(),
@@ -178,8 +189,19 @@ impl RestoreContext {
                 plan.leave_out(key);
             }
             let wait_expired = progress.wait_expired;
-            let mut outcome =
-                create::create(self, &writer, job, plan, seen.as_ref(), done, wait_expired).await?;
+            let outcome =
+                create::create(self, &writer, job, plan, seen.as_ref(), done, wait_expired).await;
+            if self.options.is_undo
+                && !outcome.as_ref().is_ok_and(|it| it.refused.is_empty() && it.kept.is_empty())
+            {
+                // A controller may have been quicker to create a PVC.
+                let seen = verify::find_existing(&writer, plan).await?;
+                Box::pin(self.swap_claims(job, plan, &seen, &progress.swaps)).await?;
+            }
+            let mut outcome = outcome?;
+            // The workloads may not start until these are resolved.
+            progress.wait_expired |= !taken.is_empty();
+            outcome.refused.extend(taken);
             outcome.left_out.extend(purged);
             outcome.notices.extend(notices);
             progress.created = Some(outcome);
@@ -214,6 +236,9 @@ impl RestoreContext {
                 }
                 result => result?,
             };
+        if verified.left_out == 0 {
+            Box::pin(self.check_restarted(&progress.swaps)).await?;
+        }
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();
         let not_serving = operators::check(&writer, plan, &outcome, progress.wait_expired).await?;

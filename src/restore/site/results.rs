@@ -187,7 +187,16 @@ impl RestoreContext {
         attempt: Attempt,
     ) -> Attempt {
         let outcome = self.results(job, plan).await.map(|(results, outcome)| {
-            progress.volumes = results;
+            let swapped =
+                progress.swaps.iter().flat_map(|it| &it.status).flat_map(|it| &it.volumes);
+            let with_source = |result: ClaimResult| match swapped
+                .clone()
+                .rfind(|it| it.volume == result.volume)
+            {
+                Some(swap) => ClaimResult { newer: result.newer, ..swap.clone() },
+                None => result,
+            };
+            progress.volumes = results.into_iter().map(with_source).collect();
             outcome
         });
         let mut verified = attempt?;

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
+use super::undo::is_regenerated;
 use super::verify::find_existing;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::canonical::canonical_form;
@@ -30,6 +31,9 @@ type Saved = HashMap<ObjectKey, String>;
 impl RestoreContext {
     /// Whether a revert overwrites this object. Naming its namespace is not enough.
     pub fn reverts(&self, key: &ObjectKey) -> bool {
+        if self.options.is_undo {
+            return self.revert && key.is("", "Secret");
+        }
         let mut named = self.selection.include.iter();
         self.revert
             && named
@@ -69,7 +73,7 @@ impl RestoreContext {
                     format!("waiting for Backup {name}"),
                 ));
             }
-            if missing == 0 && !self.has_created(writer, plan).await? {
+            if !self.options.is_undo && missing == 0 && !self.has_created(writer, plan).await? {
                 let why = format!(
                     "the named objects match backup {}; choose an earlier one with atTime (see \
                      kubectl reprieve backup ls {})",
@@ -83,8 +87,14 @@ impl RestoreContext {
         let (reverted, _) = self.overwrite_all(writer, job, plan, Some(&saved)).await?;
         let default = backups::default_location(&self.store, &job.site.id).await;
         let default = default.map_err(|error| Interrupted::unreadable(job, &error))?;
-        create_if_absent(&api, &backup("after", default.as_ref() == Some(&job.backup.location)))
+        // The other objects of an undo are still missing.
+        if !self.options.is_undo {
+            create_if_absent(
+                &api,
+                &backup("after", default.as_ref() == Some(&job.backup.location)),
+            )
             .await?;
+        }
         let why = format!(
             "overwritten from backup {}; Backup {name} has the previous version",
             job.backup.name
@@ -150,7 +160,10 @@ impl RestoreContext {
                 missing += 1;
                 continue;
             };
-            if !self.reverts(&key) || plan.is_equal(&key, live.clone(), false) {
+            if !self.reverts(&key)
+                || self.options.is_undo && !is_regenerated(&entry, &live)
+                || plan.is_equal(&key, live.clone(), false)
+            {
                 continue;
             }
             let failed =

@@ -305,9 +305,23 @@ fn existing(facts: &Facts) -> Candidate {
 }
 
 /// Whether an undo has found the very volume that the PVC had when it was deleted.
-pub fn is_undone(facts: &Facts) -> bool {
+fn is_undone(facts: &Facts) -> bool {
     facts.options.is_undo
         && facts.volume.as_ref().is_some_and(|it| !it.is_replaced && it.claim_uid.is_some())
+}
+
+/// Whether an undo can give the PVC its volume back, which it lacks or is about to lose.
+pub fn needs_rebinding(facts: &Facts) -> bool {
+    let Some(volume) = facts.volume.as_ref().filter(|it| is_undone(facts) && !it.is_deleting)
+    else {
+        return false;
+    };
+    match &facts.live {
+        Some(live) if live.volume_name == facts.wanted.volume => {
+            live.is_deleting || !live.awaits_binding && live.volume.is_none()
+        }
+        _ => volume.is_retained,
+    }
 }
 
 /// Returns why a volume with the backup's name cannot be given to the PVC at all. The name of its former PVC

@@ -233,6 +233,8 @@ pub struct LiveClaim {
     pub volume: Option<Volume>,
     pub is_deleting: bool,
     pub is_lost: bool,
+    /// Whether a restore has created it, and is about to bind its volume.
+    pub awaits_binding: bool,
     /// The volumes that it declares to replace.
     pub replaces: Vec<String>,
     pub data_source: Option<String>,
@@ -257,6 +259,9 @@ impl LiveClaim {
             data_source: text(&spec["dataSource"]["name"]),
             is_from_snapshot: spec["dataSource"]["kind"] == SNAPSHOT,
             is_ours: false,
+            awaits_binding: live["metadata"]["annotations"]
+                [crate::kinds::names::ANNOTATION_RESTORE]
+                .is_string(),
             restored: restored.map(|(_, result)| result),
         }
     }

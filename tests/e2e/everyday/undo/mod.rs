@@ -2,6 +2,7 @@
 
 mod from_backup;
 mod journal;
+mod recreated;
 
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 mod lifetime;
 mod reports;
 mod retained;
+mod undo;
 
 use serde_json::{Value, json};
 

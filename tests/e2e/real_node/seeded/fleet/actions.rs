@@ -21,6 +21,10 @@ pub enum Action {
     RestoreFromStore,
     RestoreObject,
     RestoreFromBin,
+    /// Runs `undo` from the time at which the workload last ran.
+    UndoDeletions,
+    /// Deletes the PVCs under the running Pod, and runs `undo`.
+    UndoTermination,
     RollBack,
     RollBackTo,
     /// Runs the command that the last rollback has printed.
@@ -40,6 +44,7 @@ pub struct Sequence<'a> {
     disks: Option<Disks>,
     /// What the PVCs had when they were last deleted, if the recycle bin is on.
     binned: Option<Content>,
+    last_ran: String,
     has_namespace: bool,
     last_file: u32,
     advice: Option<String>,
@@ -60,6 +65,7 @@ impl<'a> Sequence<'a> {
             oracle,
             disks,
             binned: None,
+            last_ran: String::new(),
             has_namespace: true,
             last_file,
             advice: None,
@@ -96,6 +102,8 @@ impl<'a> Sequence<'a> {
             (RestoreFromStore, 2, !has_claims),
             (RestoreObject, 3, self.has_namespace && !runs),
             (RestoreFromBin, 6, self.site.setup.bin && self.has_namespace && !has_claims),
+            (UndoDeletions, 6, self.site.setup.bin && self.has_namespace && !runs),
+            (UndoTermination, 2, self.site.setup.bin && runs),
             (RollBack, 1, runs),
             (RollBackTo, 1, runs),
             (Undo, 5, runs && self.undo.is_some()),
@@ -116,7 +124,22 @@ impl<'a> Sequence<'a> {
         let [point, other] =
             [index, index + 1].map(|it| points.get(it % points.len().max(1)).cloned());
         let (point, other) = (point.as_ref(), other.as_ref());
+        if self.site.has_workload() {
+            self.last_ran = chrono::Utc::now().format("%FT%TZ").to_string();
+        }
         match action {
+            Action::UndoDeletions | Action::UndoTermination => {
+                if matches!(action, Action::UndoTermination) {
+                    self.site.terminate_claims();
+                }
+                let Answer { is_success, text } = self.site.plugin(&format!(
+                    "undo --site={} --since={} --yes",
+                    self.site.name, self.last_ran
+                ));
+                assert!(is_success, "{text}");
+                let latest = self.disks.clone().map(|it| it.content).or(self.binned.clone());
+                self.expect(&Vec::from_iter(latest), &text);
+            }
             Action::Write | Action::Wipe => self.change_files(matches!(action, Action::Wipe)),
             Action::BackUp => self.back_up(),
             Action::DeleteWorkload => self.site.delete("deployment"),

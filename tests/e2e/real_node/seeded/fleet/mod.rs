@@ -72,7 +72,19 @@ async fn fixed_sequences_return_the_right_bytes() {
         (
             4,
             Setup { bin: true, ..setup(true, false, true) },
-            &[RollBack, Write, DeleteClaims, RestoreFromBin, Write, LoseNamespace, Restore],
+            &[
+                RollBack,
+                Write,
+                DeleteClaims,
+                RestoreFromBin,
+                Write,
+                LoseNamespace,
+                Restore,
+                UndoTermination,
+                Write,
+                DeleteClaims,
+                UndoDeletions,
+            ],
         ),
     ])
     .await;

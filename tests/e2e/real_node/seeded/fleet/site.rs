@@ -115,6 +115,13 @@ impl<'a> Site<'a> {
         });
     }
 
+    pub fn terminate_claims(&self) {
+        self.stage
+            .admin
+            .kubectl(&format!("delete pvc --all --wait=false -n {}", self.name))
+            .expect_ok();
+    }
+
     pub fn lose_namespace(&self) {
         // Reprieve retains the volume of a PVC that is deleted while it is in use, if it is quick enough.
         self.delete("deployment");

@@ -1,0 +1,43 @@
+//! Plans the rollback of an undo without creating it.
+
+use std::collections::BTreeMap;
+
+use super::decide::decide;
+use super::observe::observe;
+use crate::cluster::Result;
+use crate::kinds::{ConditionType, Conditions, Restore, RollbackClaim};
+use crate::restore::site::context::RestoreContext;
+use crate::restore::source;
+use crate::restore::volume::facts::Options;
+
+/// Returns what would happen to each PVC, or why the rollback would be refused.
+pub async fn preview(
+    context: &RestoreContext,
+    rollback: Restore,
+) -> Result<BTreeMap<String, Result<String, String>>> {
+    let context = &RestoreContext { options: Options::of(&rollback), ..context.clone() };
+    let facts = observe(context, source::Facts::of(rollback), vec![]).await?;
+    let status = decide(&facts, context.cluster.now()).status;
+    let describe = |wanted: &RollbackClaim| {
+        let plan = status.rollback.as_ref()?;
+        let planned = plan.volumes.iter().find(|it| it.claim == wanted.claim)?;
+        let kept = planned.kept_volume.iter().map(|it| format!("its current volume {it} is kept"));
+        let stopped = plan.workloads.iter().map(|it| format!("{it} is restarted"));
+        Some(
+            Vec::from_iter(
+                [format!("gets its volume {} back", planned.volume.as_ref()?)]
+                    .into_iter()
+                    .chain(kept)
+                    .chain(stopped),
+            )
+            .join("; "),
+        )
+    };
+    let refusal = status
+        .conditions
+        .get(ConditionType::Succeeded)
+        .map(|it| it.message.clone())
+        .unwrap_or_default();
+    let claims = facts.restore.spec.rollback.iter().flat_map(|it| &it.claims);
+    Ok(claims.map(|it| (it.claim.clone(), describe(it).ok_or(refusal.clone()))).collect())
+}

@@ -1,0 +1,154 @@
+//! Lets an undo give terminating and recreated PVCs their volumes back. It creates a rollback for them, and waits for its end.
+
+use std::collections::{BTreeSet, HashMap};
+
+use kube::{Api, ResourceExt};
+use serde_json::json;
+
+use super::attempt::{Interrupted, Seen};
+use super::context::RestoreContext;
+use crate::cluster::create_if_absent;
+use crate::cluster::objects::digest::digest_of;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::readiness::readiness;
+use crate::hold::read::list_workloads;
+use crate::kinds::{
+    ConditionType, Conditions, Reason, Restore, RestoreFailure, RollbackClaim, names,
+};
+use crate::restore::archive::Plan;
+use crate::restore::job::{Job, failure};
+use crate::restore::objects::volumes::wanted;
+use crate::restore::volume::decide::needs_rebinding;
+
+/// The limit of `spec.rollback.claims`.
+const MAX_CLAIMS: usize = 32;
+/// A rollback is refused while controllers still react to the deletion, so it is repeated with growing pauses.
+const MAX_RETRIES: usize = 4;
+
+fn outcome(rollback: &Restore) -> (bool, String) {
+    let conditions = rollback.status.as_ref().map(|it| &it.conditions);
+    let message = conditions
+        .and_then(|it| it.get(ConditionType::Succeeded))
+        .map_or("starting", |it| &it.message);
+    (
+        conditions.is_some_and(|it| it.is_true(ConditionType::Succeeded)),
+        format!("Restore {}: {message}", rollback.name_any()),
+    )
+}
+
+impl RestoreContext {
+    fn rollback_name(&self, job: &Job, number: usize) -> String {
+        let digest = digest_of(format!("{}/{}", self.uid, job.name).as_bytes());
+        format!("undo-{}-{number}", &digest["sha256:".len()..][..12])
+    }
+
+    /// Returns the rollbacks that this undo has created for a Site, once they have all ended.
+    pub async fn ended_swaps(&self, job: &Job, plan: &Plan) -> Result<Vec<Restore>, Interrupted> {
+        let (api, mut all) = (Api::<Restore>::all(self.cluster.client.clone()), vec![]);
+        let may_have = self.options.is_undo && plan.items().any(|(_, it)| it.volume_name.is_some());
+        while may_have && let Some(it) = api.get_opt(&self.rollback_name(job, all.len())).await? {
+            if !it.has_ended() {
+                return Err(Interrupted::Waiting(Reason::RollingBack, outcome(&it).1));
+            }
+            all.push(it);
+        }
+        Ok(all)
+    }
+
+    /// Returns the rollback that the Site needs, if any. It includes the missing PVCs, which a restarted StatefulSet would create empty.
+    pub async fn next_swap(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        seen: &HashMap<ObjectKey, Seen>,
+        number: usize,
+    ) -> Result<Option<Restore>, Interrupted> {
+        if !self.options.is_undo || seen.iter().all(|(key, it)| it.same || !key.is_pvc()) {
+            return Ok(None);
+        }
+        let (provider, mut claims, mut exists) = (self.provider(job), vec![], false);
+        for key in
+            plan.items().map(|(key, _)| key).filter(|key| key.is_pvc()).collect::<BTreeSet<_>>()
+        {
+            let live = self.read_claim(&key.claim_name()).await?;
+            let facts = provider.observe_existing(wanted(plan, key), live.as_ref()).await?;
+            if needs_rebinding(&facts) {
+                exists |= live.is_some();
+                claims.push(RollbackClaim { claim: key.claim_name(), volume: facts.wanted.volume });
+            }
+        }
+        claims.truncate(MAX_CLAIMS);
+        let owner = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "name": self.restore, "uid": self.uid });
+        let rollback = json!({
+            "metadata": { "name": self.rollback_name(job, number), "ownerReferences": [owner] },
+            "spec": { "source": { "sites": { "ids": [job.site.id] } }, "rollback": { "claims": claims } },
+        });
+        Ok(exists.then(|| serde_json::from_value(rollback).expect("a valid Restore")))
+    }
+
+    /// Returns once no PVC needs a rollback, with a notice for each that has succeeded.
+    pub async fn swap_claims(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        seen: &HashMap<ObjectKey, Seen>,
+        ended: &[Restore],
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let Some(next) = self.next_swap(job, plan, seen, ended.len()).await? else {
+            let done = ended.iter().map(outcome).filter(|it| it.0);
+            return Ok(done
+                .map(|(_, message)| failure(&job.name, None, Reason::RolledBack, message))
+                .collect());
+        };
+        if let Some(last) = ended.last() {
+            let (succeeded, why) = outcome(last);
+            if last.spec.cancel || ended.len() > MAX_RETRIES + plan.index.claims.len() / MAX_CLAIMS
+            {
+                let why = if succeeded {
+                    "its PVCs are deleted again and again; stop that first".to_owned()
+                } else {
+                    why
+                };
+                return Err(Interrupted::failed(job, Reason::RollbackRefused, why));
+            }
+            let retry = last
+                .status
+                .as_ref()
+                .and_then(|it| it.completion_time)
+                .map(|it| it.plus_seconds(1 << ended.len().min(MAX_RETRIES)));
+            if !succeeded && retry > Some(self.cluster.now()) {
+                return Err(Interrupted::Waiting(
+                    Reason::RollingBack,
+                    format!("about to retry {why}"),
+                ));
+            }
+        }
+        create_if_absent(&Api::all(self.cluster.client.clone()), &next).await?;
+        Err(Interrupted::Waiting(Reason::RollingBack, outcome(&next).1))
+    }
+
+    /// Waits for the workloads that the rollbacks have started. They may need objects that the undo has only restored since.
+    pub async fn check_restarted(&self, swaps: &[Restore]) -> Result<(), Interrupted> {
+        let paths: BTreeSet<_> = swaps
+            .iter()
+            .flat_map(|it| &it.status)
+            .flat_map(|it| &it.rollback)
+            .flat_map(|it| &it.workloads)
+            .collect();
+        let namespaces: BTreeSet<_> =
+            paths.iter().filter_map(|it| it.split('/').nth(1)).map(str::to_owned).collect();
+        if namespaces.is_empty() {
+            return Ok(());
+        }
+        let all = list_workloads(&self.cluster.client, &namespaces, |held, live| {
+            Some((held.path(), readiness(live).waiting_for()?.to_owned()))
+        })
+        .await?;
+        match all.into_iter().flatten().find(|(path, _)| paths.contains(path)) {
+            Some((path, why)) => {
+                Err(Interrupted::Waiting(Reason::WaitingForReady, format!("{path}: {why}")))
+            }
+            None => Ok(()),
+        }
+    }
+}

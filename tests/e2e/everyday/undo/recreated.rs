@@ -1,0 +1,55 @@
+//! Deleted objects whose names are taken, and a sync that goes on pruning.
+
+use super::{DATABASE, Office, undo_from_now};
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn undo_swaps_taken_pvcs_and_names_what_it_cannot_undo() {
+    let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    let databases = || ["acme", "bolt"].map(|site| office.database(site));
+    let (before, undo) = (databases(), undo_from_now());
+    let run = |flags: &str, code, expected: &[&str]| {
+        office.run("oncall", &format!("{undo} {flags}"), code, expected)
+    };
+    office.kubectl("delete pvc,secret --all -n acme --wait=false");
+    office.script("bolt");
+    office
+        .admin
+        .apply(
+            &DATABASE
+                .replace("TENANT-disk", "second")
+                .replace("of-TENANT", "new")
+                .replace("Handle: TENANT", "Handle: second")
+                .replace("TENANT", "bolt"),
+        )
+        .expect_ok();
+    office.admin.wait_until("sts db -n bolt", "ready", |it| it["status"]["readyReplicas"] == 1);
+
+    run("--dry-run", 3, &["second is kept", "StatefulSet/acme/db is restarted", "--revert"]);
+    run("--yes", 3, &["Secret bolt/db", "--revert", "kept in second"]);
+    assert_eq!(office.database("acme"), before[0]);
+    assert_ne!(office.database("bolt")[2], before[1][2]);
+    run("--yes --revert", 0, &["has the previous version"]);
+    run("--yes", 0, &["2 of 2 sites"]);
+    assert_eq!(databases(), before);
+
+    // The quota keeps the undo waiting for its Pod.
+    office.kubectl("create quota pods -n acme --hard=pods=0");
+    office.script("acme");
+    run("--yes --no-wait --name=pruned", 0, &[]);
+    office.admin.wait_until("sts db -n acme", "its return", |it| it.is_object());
+    office.script("acme");
+    let ended = office
+        .admin
+        .wait_until("restore pruned", "its end", |it| it["status"]["completionTime"].is_string());
+    crate::support::user::expect_condition(&ended, "Succeeded", &["False", "acme"]);
+    office.kubectl("delete quota pods -n acme");
+    run("--yes --exclude=resourcequota", 0, &[]);
+    assert_eq!(databases(), before);
+    assert_eq!(office.admin.get("pv second")["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+
+    office
+        .kubectl(r#"patch secret db -n acme -p {"metadata":{"finalizers":["example.com/slow"]}}"#);
+    office.kubectl("delete secret db -n acme --wait=false");
+    run("--yes --object=secret", 3, &["example.com/slow", "undo again"]);
+}

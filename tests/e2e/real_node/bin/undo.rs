@@ -1,0 +1,36 @@
+//! A script hits databases that have no backup, while their clients are writing.
+
+use crate::real_node::stage::Stage;
+use crate::real_node::tenant::{Database, Rows};
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn every_acknowledged_row_is_there_after_an_undo() {
+    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let kubectl = |line: &str| _ = stage.admin.kubectl(line).expect_ok();
+    stage.set_bin(3600);
+    let all = Database::create(&stage, ["acme", "bolt"]);
+    kubectl("create secret generic payment -n acme --from-literal=key=abc");
+    let disks = all.each_ref().map(Database::volume);
+    let undo = format!("undo --yes --since={}", chrono::Utc::now().format("%FT%TZ"));
+
+    // The App recreates its StatefulSet, which then starts on an empty disk.
+    kubectl("delete pvc,secret,sts --all -n acme");
+    all[0].wait_until_up();
+    let empty = all[0].volume();
+    // This database goes on writing to its terminating PVC.
+    kubectl("delete pvc --all -n bolt --wait=false");
+    all[1].wait_for_writes();
+
+    for _ in 0..2 {
+        eprintln!("{}", stage.restorer.expect_line(&undo, 0, &["2 of 2 sites verified"]));
+        for database in &all {
+            database.expect_rows(&database.committed(), &Rows::new());
+            database.wait_for_writes();
+        }
+        assert_eq!(all.each_ref().map(Database::volume), disks);
+    }
+    assert_eq!(stage.admin.get("secret payment -n acme")["data"]["key"], "YWJj");
+    assert!(empty != disks[0] && stage.stored("volumes").contains(&empty.1));
+    assert!(stage.admin.get("backups")["items"][0].is_null());
+}
