@@ -47,7 +47,10 @@ pub struct Position {
     /// When the watch was last known to be current.
     pub time: Time,
     #[serde(skip)]
-    pub is_current: bool,
+    pub is_connected: bool,
+    /// The watch has delivered everything that happened before this instant.
+    #[serde(skip)]
+    pub caught_up: Option<std::time::Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,7 +121,7 @@ impl Coverage {
         ));
         for (kind, it) in &self.kinds {
             let late = before(it.since, "some kinds were not watched yet");
-            let broken = (!it.is_current).then(|| {
+            let broken = (!it.is_connected).then(|| {
                 Gap::new(it.time.max(since), now, format!("the watch of {kind} is interrupted"))
             });
             all.extend(late.into_iter().chain(broken).map(|gap| gap.of_kind(kind)));

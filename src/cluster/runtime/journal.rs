@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::objects::gaps::Coverage;
+use crate::cluster::objects::gaps::Position;
 
-/// A watch that is not current after this time counts as a gap.
+/// A watch that is not connected after this time counts as a gap.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -16,6 +17,8 @@ pub struct JournalProgress {
     stored: watch::Sender<Option<(Instant, Coverage)>>,
     /// Starts the next flush early.
     pub flush: Notify,
+    /// Makes each watch check whether it lags.
+    pub catch_up: watch::Sender<()>,
 }
 
 impl JournalProgress {
@@ -23,18 +26,46 @@ impl JournalProgress {
         self.stored.send_replace(Some((began, coverage)));
     }
 
-    /// Waits until every deletion that was seen before this call is in the store or in a gap.
+    /// Waits until every deletion from before this call is in the store or in a gap.
     pub(crate) async fn settled(&self) -> Option<Coverage> {
         let (asked, mut stored) = (Instant::now(), self.stored.subscribe());
+        self.catch_up.send_replace(());
+        let is_done = |it: &Position| {
+            it.caught_up >= Some(asked) || !it.is_connected && asked.elapsed() > WATCH_TIMEOUT
+        };
         let is_settled = |(began, coverage): &(Instant, Coverage)| {
-            *began > asked
-                && (coverage.kinds.values().all(|it| it.is_current)
-                    || asked.elapsed() > WATCH_TIMEOUT)
+            *began > asked && coverage.kinds.values().all(is_done)
         };
         let settled = tokio::time::timeout(
             FLUSH_TIMEOUT,
             stored.wait_for(|it| it.as_ref().is_some_and(is_settled)),
         );
         settled.await.ok()?.ok()?.clone().map(|(_, coverage)| coverage)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_undo_waits_for_a_watch_that_is_connected_but_lags() {
+        let (progress, earlier, time) =
+            (JournalProgress::default(), Instant::now(), chrono::Utc::now().into());
+        let publish = |caught_up| {
+            let position =
+                Position { since: time, version: "1".into(), time, is_connected: true, caught_up };
+            progress.publish(
+                Instant::now(),
+                Coverage { kinds: [("Secret".into(), position)].into(), ..Coverage::default() },
+            );
+        };
+        let mut settled = std::pin::pin!(progress.settled());
+        for _ in 0..2 {
+            assert!(futures::poll!(&mut settled).is_pending());
+            publish(Some(earlier));
+        }
+        publish(Some(Instant::now()));
+        assert!(settled.await.is_some());
     }
 }

@@ -77,7 +77,8 @@ impl Watches {
                 since: now,
                 version: String::new(),
                 time: now,
-                is_current: false,
+                is_connected: false,
+                caught_up: None,
             });
             let start = || {
                 (

@@ -16,8 +16,8 @@ use crate::cluster::objects::gaps::{Gap, Position};
 use crate::kinds::names;
 
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
-/// A new watch has caught up once it is silent for the first duration, or has run for the second.
-const CATCH_UP: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+/// A watch has caught up once it reaches the API server's version, or is silent for this long.
+const CATCH_UP: Duration = Duration::from_secs(1);
 /// The API server sends a bookmark every minute, so a longer silence means a dead connection.
 const MAX_SILENCE: Duration = Duration::from_secs(90);
 
@@ -39,7 +39,7 @@ pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
             Err(kube::Error::Api(status)) if status.code == 410 => watch.skip_to_now().await,
             result => result,
         };
-        watch.position(|it| it.is_current = false);
+        watch.position(|it| it.is_connected = false);
         pause = if result.is_ok() { RETRY.0 } else { RETRY.1.min(pause * 2) };
         if let Err(error) = result {
             tracing::warn!(
@@ -57,10 +57,15 @@ impl Watch {
         self.recorder.coverage.lock().kinds.get_mut(&self.name).map(change)
     }
 
-    async fn skip_to_now(&mut self) -> kube::Result<()> {
+    async fn latest_version(&self) -> kube::Result<String> {
         let api =
             Api::<DynamicObject>::all_with(self.recorder.ctx.client.clone(), &self.kind.resource);
         let list = api.list_metadata(&ListParams::default().limit(1)).await?;
+        Ok(list.metadata.resource_version.unwrap_or_default())
+    }
+
+    async fn skip_to_now(&mut self) -> kube::Result<()> {
+        let version = self.latest_version().await?;
         let now = self.recorder.ctx.now();
         match self.position(|it| it.clone()).filter(|it| !it.version.is_empty()) {
             Some(last) => {
@@ -68,9 +73,7 @@ impl Watch {
             }
             None => _ = self.position(|it| it.since = now),
         }
-        self.position(|it| {
-            (it.version, it.time) = (list.metadata.resource_version.unwrap_or_default(), now)
-        });
+        self.position(|it| (it.version, it.time) = (version, now));
         self.recorded.clear();
         Ok(())
     }
@@ -89,22 +92,33 @@ impl Watch {
             .watch(&params, &version)
             .map_err(kube::Error::BuildRequest)?;
         let mut events = self.recorder.ctx.client.request_events::<Value>(request).await?.boxed();
-        let (started, mut is_current) = (Instant::now(), false);
+        let mut asked = self.recorder.ctx.journal.catch_up.subscribe();
+        let (mut started, mut target, mut is_current) = (Instant::now(), None, false);
         loop {
-            let silence = if is_current { MAX_SILENCE } else { CATCH_UP.0 };
-            let version = match tokio::time::timeout(silence, events.next()).await {
+            let silence = if is_current { MAX_SILENCE } else { CATCH_UP };
+            let next = tokio::select! {
+                next = tokio::time::timeout(silence, events.next()) => next,
+                Ok(()) = asked.changed(), if is_current => {
+                    (started, target, is_current) = (Instant::now(), None, false);
+                    continue;
+                }
+            };
+            let version = match next {
                 Ok(Some(event)) => self.handle(event?).await?,
                 Err(_) if !is_current => None,
                 Ok(None) | Err(_) => return Ok(()),
             };
-            is_current |= version.is_none() || started.elapsed() > CATCH_UP.1;
+            if !is_current && version.is_some() && target.is_none() {
+                target = self.latest_version().await?.parse::<u64>().ok();
+            }
+            is_current |= version.as_ref().is_none_or(|it| it.parse().ok() >= target);
             let now = self.recorder.ctx.now();
             self.position(|it| {
                 if let Some(version) = version {
-                    it.version = version;
+                    (it.version, it.is_connected) = (version, true);
                 }
                 if is_current {
-                    (it.is_current, it.time) = (true, now);
+                    (it.is_connected, it.time, it.caught_up) = (true, now, Some(started));
                 }
             });
         }
