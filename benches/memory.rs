@@ -3,18 +3,16 @@
 //! `cargo bench --bench memory -- --megabytes 200,1000 --kilobytes 400,1000`
 
 use anyhow::{Result, ensure};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use clap::Parser;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use kube::Client;
 use reprieve::api::Backup;
 use reprieve::sandbox::{Options, Sandbox};
-use serde_json::json;
 
 mod common;
-use common::fleet::{create_backups, create_sites, name, until_ready, until_settled};
-use common::{Count, post};
+use common::Count;
+use common::fleet::{
+    create_backups, create_secret, create_sites, name, until_ready, until_settled,
+};
 
 const MIB: u64 = 1024 * 1024;
 const LIMIT_MIB: u64 = 256;
@@ -90,15 +88,4 @@ async fn measure(args: &Args, megabytes: usize, kilobytes: usize) -> Result<[u64
     drop(operator);
     sandbox.stop()?;
     Ok(peaks)
-}
-
-/// Creates a Secret of random bytes, which fill the upload buffers because they do not compress.
-async fn create_secret(client: &Client, namespace: String, n: usize, bytes: usize) -> Result<()> {
-    let mut data = vec![0; bytes];
-    ensure!(aws_lc_rs::rand::fill(&mut data).is_ok(), "cannot generate random bytes");
-    let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("release-{n}")},
-        "data": {"release": STANDARD.encode(data)},
-    });
-    post(client, format!("/api/v1/namespaces/{namespace}/secrets"), secret).await
 }

@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, DeleteParams, ListParams};
@@ -255,4 +257,20 @@ pub async fn delete_fleet(client: &Client) -> Result<()> {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     Ok(())
+}
+
+/// Creates a Secret of random bytes, which fill the upload buffers because they do not compress.
+pub async fn create_secret(
+    client: &Client,
+    namespace: String,
+    n: usize,
+    bytes: usize,
+) -> Result<()> {
+    let mut data = vec![0; bytes];
+    ensure!(aws_lc_rs::rand::fill(&mut data).is_ok(), "cannot generate random bytes");
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("release-{n}")},
+        "data": {"release": STANDARD.encode(data)},
+    });
+    post(client, format!("/api/v1/namespaces/{namespace}/secrets"), secret).await
 }

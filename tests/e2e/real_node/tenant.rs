@@ -39,11 +39,13 @@ impl<'a> Database<'a> {
     }
 
     pub fn sql(&self, statement: &str) -> CommandResult {
-        let run = || self.stage
-            .admin
-            .run(&["exec", "-n", self.site, "db-0", "--", "psql", "-Atc", statement], "");
-// The sandbox's driver pauses the container during a snapshot. The statement has not run then.
-(0..100).map(|_| run()).find(|it| !it.err.contains("paused container")).unwrap_or_else(run)
+        let run = || {
+            self.stage
+                .admin
+                .run(&["exec", "-n", self.site, "db-0", "--", "psql", "-Atc", statement], "")
+        };
+        // The sandbox's driver pauses the container during a snapshot. The statement has not run then.
+        (0..100).map(|_| run()).find(|it| !it.err.contains("paused container")).unwrap_or_else(run)
     }
 
     pub fn wait_until_up(&self) {

@@ -1,0 +1,201 @@
+//! Compares an undo with a restore of the same objects, and measures the journal's delay and memory.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Parser;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use kube::Client;
+use reprieve::sandbox::{Operator, Options, Sandbox};
+use serde_json::{Value, json};
+
+mod common;
+use common::fleet::{back_up, create_fleet, create_secret, name, until_ready, until_settled};
+use common::{REPRIEVE, get, in_parallel, median, post, status_when};
+
+/// The API prefix and the name of each kind that the script deletes.
+const DELETED: [(&str, &str); 3] =
+    [("/api/v1", "PersistentVolumeClaim"), ("/api/v1", "Secret"), ("/apis/apps/v1", "Deployment")];
+const SCRIPTS: usize = 4;
+
+#[derive(Debug, Parser)]
+struct Args {
+    #[arg(long, default_value_t = 400)]
+    sites: usize,
+    /// Number of pairs of an undo and a restore.
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Total size of the Secrets for the memory measurement, in MB. 0 skips it.
+    #[arg(long, default_value_t = 1000)]
+    megabytes: usize,
+    /// Passed by `cargo bench`; ignored.
+    #[arg(long, hide = true)]
+    bench: bool,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let args = Args::parse();
+    if args.rounds > 0 {
+        speed(args.sites, args.rounds).await?;
+    }
+    if args.megabytes > 0 {
+        memory(args.megabytes).await?;
+    }
+    Ok(())
+}
+
+async fn start(sites: usize, objects: usize) -> Result<(Sandbox, Operator)> {
+    let sandbox = Sandbox::start(Options::new(env!("CARGO_BIN_EXE_reprieve"))).await?;
+    sandbox.install().await?;
+    sandbox.turn_on_recycle_bin().await?;
+    create_fleet(&sandbox.admin(), sites, objects, None).await?;
+    until_settled(&sandbox.admin(), sites).await?;
+    let operator = sandbox.start_operator(&[]).await?;
+    until_ready(&sandbox.admin(), sites).await?;
+    Ok((sandbox, operator))
+}
+
+async fn speed(sites: usize, rounds: usize) -> Result<()> {
+    let (sandbox, _operator) = start(sites, common::fleet::OBJECTS).await?;
+    let client = &sandbox.admin();
+    in_parallel(
+        (0..sites).map(|site| post(client, "/api/v1/persistentvolumes".to_owned(), volume(site))),
+    )
+    .await?;
+    until_volumes_are(client, "Bound").await?;
+    back_up(client, sites).await?;
+    let ids = Vec::from_iter((0..sites).map(|site| format!("site-{site}")));
+    let from_backup = json!({"source": {"sites": {"ids": ids}}, "include": DELETED.map(|(_, kind)| json!({"kind": kind}))});
+    let (before, mut ratios, mut delays) = (counts(client).await?, vec![], vec![]);
+    for round in 0..rounds {
+        let mut seconds = [0.0; 2];
+        for turn in [round % 2, 1 - round % 2] {
+            let spec = [undo_from_now(), from_backup.clone()][turn].take();
+            let sent: Vec<_> = stream::iter(0..sites)
+                .map(|site| script(client, site))
+                .buffered(SCRIPTS)
+                .try_collect()
+                .await?;
+            until_volumes_are(client, "Released").await?;
+            for (site, sent) in sent.into_iter().enumerate() {
+                delays.extend(journal_delays(&sandbox, site, sent)?);
+            }
+            seconds[turn] = restore(client, &format!("round-{round}-{turn}"), spec).await?;
+            until_volumes_are(client, "Bound").await?;
+            ensure!(counts(client).await? == before, "objects are missing");
+        }
+        println!("{sites} Sites: undo {:.1} s, restore {:.1} s", seconds[0], seconds[1]);
+        ratios.push(seconds[0] / seconds[1]);
+    }
+    delays.sort();
+    println!(
+        "median ratio {:.2}; a deletion is stored within {:.2?} at p99",
+        median(ratios),
+        delays[delays.len() * 99 / 100]
+    );
+    Ok(())
+}
+
+async fn memory(megabytes: usize) -> Result<()> {
+    const SITES: usize = 16;
+    let (sandbox, operator) = start(SITES, 2).await?;
+    let (client, peak) = (&sandbox.admin(), || operator.process().peak_memory() >> 20);
+    let secrets = (0..megabytes * 2).map(|n| create_secret(client, name(n % SITES), n, 500_000));
+    stream::iter(secrets).buffer_unordered(SCRIPTS).try_collect::<()>().await?;
+    let (before, undo) = (counts(client).await?, undo_from_now());
+    stream::iter(0..SITES)
+        .map(|site| script(client, site))
+        .buffered(SCRIPTS)
+        .try_collect::<Vec<_>>()
+        .await?;
+    println!("{megabytes} MB of Secrets deleted: peak of {} MiB", peak());
+    let seconds = restore(client, "secrets", undo).await?;
+    println!(
+        "undone in {seconds:.0} s: peak of {} MiB; {} of {} Secrets are back",
+        peak(),
+        counts(client).await?[1],
+        before[1]
+    );
+    Ok(())
+}
+
+/// Neither operation reads a volume, so it needs no disk.
+fn volume(site: usize) -> Value {
+    json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name(site)}, "spec": {
+        "capacity": {"storage": "1Ti"}, "accessModes": ["ReadWriteOnce"], "storageClassName": "none", "persistentVolumeReclaimPolicy": "Delete",
+        "claimRef": {"namespace": name(site), "name": "data"}, "csi": {"driver": "disks.example.com", "volumeHandle": name(site)},
+    }})
+}
+
+async fn until_volumes_are(client: &Client, phase: &str) -> Result<()> {
+    let is_done = |it: &Value| {
+        it["status"]["phase"] == phase && it["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+    };
+    for _ in 0..1200 {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        if get(client, "/api/v1/persistentvolumes").await?["items"]
+            .as_array()
+            .is_some_and(|all| all.iter().all(is_done))
+        {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("not every volume is {phase}")
+}
+
+/// Returns when the first and the last request were sent.
+async fn script(client: &Client, site: usize) -> Result<[SystemTime; 2]> {
+    let mut sent = [SystemTime::now(); 2];
+    for (api, kind) in DELETED {
+        sent[1] = SystemTime::now();
+        let path = format!("{api}/namespaces/{}/{}s", name(site), kind.to_lowercase());
+        client.request_text(http::Request::delete(path).body(vec![])?).await?;
+    }
+    Ok(sent)
+}
+
+/// Returns the time from the first request to the first new file, and from the last request to the last file.
+fn journal_delays(sandbox: &Sandbox, site: usize, sent: [SystemTime; 2]) -> Result<[Duration; 2]> {
+    let files = std::fs::read_dir(sandbox.store_dir().join(format!("sites/site-{site}/bin")))?;
+    let times: Vec<_> = files
+        .filter_map(|it| it.ok()?.metadata().ok()?.modified().ok())
+        .filter(|it| *it >= sent[0])
+        .collect();
+    let (first, last) =
+        times.iter().min().zip(times.iter().max()).context("a deletion is not in the store")?;
+    Ok([first.duration_since(sent[0])?, last.duration_since(sent[1])?])
+}
+
+async fn counts(client: &Client) -> Result<Vec<u64>> {
+    let mut all = vec![];
+    for (api, kind) in DELETED {
+        let page = get(client, &format!("{api}/{}s?limit=1", kind.to_lowercase())).await?;
+        all.push(
+            page["metadata"]["remainingItemCount"].as_u64().unwrap_or(0)
+                + u64::from(page["items"][0].is_object()),
+        );
+    }
+    Ok(all)
+}
+
+fn undo_from_now() -> Value {
+    json!({"source": {"recycleBin": {"sinceTime": chrono::Utc::now().format("%FT%TZ").to_string()}}})
+}
+
+/// Returns the seconds from the creation of a Restore to its success.
+async fn restore(client: &Client, name: &str, spec: Value) -> Result<f64> {
+    let (started, path) = (Instant::now(), format!("{REPRIEVE}/restores"));
+    post(client, path.clone(), json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": name}, "spec": spec})).await?;
+    let status =
+        status_when(client, &format!("{path}/{name}"), |it| it["completionTime"].is_string())
+            .await?;
+    ensure!(status["sites"]["failed"] == 0, "{}", status["conditions"]);
+    let gaps = status["notices"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|it| it["reason"] == "JournalGap");
+    gaps.for_each(|it| println!("{}", it["message"]));
+    Ok(started.elapsed().as_secs_f64())
+}
