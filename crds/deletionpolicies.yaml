@@ -338,6 +338,12 @@ spec:
                 maxItems: 100
                 nullable: true
                 type: array
+              protectCrds:
+                description: |-
+                  If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from
+                  the policy `default`. Defaults to false.
+                nullable: true
+                type: boolean
               quarantine:
                 anyOf:
                 - enum:

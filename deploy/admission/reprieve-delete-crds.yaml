@@ -2,6 +2,9 @@
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-crds
@@ -28,10 +31,17 @@ spec:
       delete all their objects. To uninstall, follow docs/uninstall.md
     messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete all its objects and bypass the other admission policies. To uninstall, follow docs/uninstall.md, which first removes the policy bindings: kubectl delete validatingadmissionpolicybindings -l app.kubernetes.io/part-of=reprieve'"
     reason: Forbidden
+  - expression: "!('reprieve.dev/in-use' in oldObject.metadata.?labels.orValue({})) || oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') == 'true'"
+    message: a CustomResourceDefinition with objects in Sites cannot be deleted
+    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete its objects in all Sites. To list them: kubectl get ' + oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl annotate crd ' + oldObject.metadata.name + ' reprieve.dev/allow-deletion=true'"
+    reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-crds

@@ -25,6 +25,8 @@ spec:
   # The volume of a deleted PVC is kept for seven days.
   recycleBin:
     keepSeconds: 604800
+  # A CRD cannot be deleted while a Site has objects of it.
+  protectCrds: true
   alerts:
     alertmanager:
       url: http://alertmanager-operated.monitoring.svc:9093

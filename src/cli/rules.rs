@@ -318,7 +318,7 @@ pub fn prometheus_rule(runbook_base: &str) -> Value {
     json!({
         "apiVersion": "monitoring.coreos.com/v1",
         "kind": "PrometheusRule",
-        "metadata": { "name": "reprieve", "namespace": OPERATOR_NAMESPACE },
+        "metadata": { "name": "reprieve", "namespace": OPERATOR_NAMESPACE, "annotations": crate::guard::cascade_protection() },
         "spec": { "groups": groups(runbook_base) },
     })
 }

@@ -21,7 +21,7 @@ mod static_form;
 
 pub use compare::{Difference, difference};
 pub use docs::docs_page;
-pub use object::{GuardKind, GuardObject, GuardPolicy, GuardRule};
+pub use object::{GuardKind, GuardObject, GuardPolicy, GuardRule, cascade_protection};
 pub use probe::{Probe, ProbeRequest, is_denied_by, probes};
 pub use rbac::flow::operator_flow;
 pub use rbac::operator::{

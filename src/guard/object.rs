@@ -67,11 +67,23 @@ impl GuardObject {
         let object = json!({
             "apiVersion": "admissionregistration.k8s.io/v1",
             "kind": kind.as_str(),
-            "metadata": { "name": name, "labels": { "app.kubernetes.io/part-of": "reprieve" } },
+            "metadata": {
+                "name": name,
+                "labels": { "app.kubernetes.io/part-of": "reprieve" },
+                "annotations": cascade_protection(),
+            },
             "spec": spec,
         });
         GuardObject { kind, name: name.to_owned(), spec, object }
     }
+}
+
+/// The annotations that make an object outlast its Argo CD Application or Flux Kustomization. `helm uninstall` still removes it.
+pub fn cascade_protection() -> Value {
+    json!({
+        "argocd.argoproj.io/sync-options": "Delete=false",
+        "kustomize.toolkit.fluxcd.io/prune": "disabled",
+    })
 }
 
 /// A policy and the binding that enforces it.

@@ -18,6 +18,8 @@ pub const LABEL_SITE: &str = "reprieve.dev/site";
 /// Label on the objects that an App has applied: the App's name. It is informational. The UIDs in
 /// the App's status determine ownership.
 pub const LABEL_APP: &str = "reprieve.dev/app";
+/// Label on a CRD of which a Site has objects. The guard denies its deletion.
+pub const LABEL_IN_USE: &str = "reprieve.dev/in-use";
 /// Label on a retained PersistentVolume: the Site that it is retained for. Only the operator may
 /// set, change or remove the label, delete the volume, or change its reclaim policy.
 pub const LABEL_KEPT: &str = "reprieve.dev/kept";

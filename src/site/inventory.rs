@@ -64,6 +64,8 @@ struct State {
     /// The kinds that the counts have found, as `Kind.group`.
     kinds: BTreeSet<String>,
     wants_full_round: bool,
+    /// When `kinds` last became complete.
+    last_full_round: Option<Time>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -117,6 +119,19 @@ impl Inventories {
 
     pub fn kinds(&self) -> BTreeSet<String> {
         self.state().kinds.clone()
+    }
+
+    pub fn last_full_round(&self) -> Option<Time> {
+        self.state().last_full_round
+    }
+
+    fn record_kinds(&self, kinds: BTreeSet<String>, full_round: Option<Time>) {
+        let mut state = self.state();
+        if full_round.is_some() {
+            state.kinds.clear();
+            state.last_full_round = full_round;
+        }
+        state.kinds.extend(kinds);
     }
 
     /// Starts the next full round early.
@@ -275,9 +290,12 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
         let at = ctx.now();
         // Count the Apps before the objects. A change during the count then triggers another one.
         let mut sizes = apps(fleet, &sites);
-        match count(ctx, fleet, &mut sizes).await {
+        match count(ctx, fleet, &mut sizes, if everything { Duration::ZERO } else { KINDS_MAX_AGE })
+            .await
+        {
             Ok(kinds) => {
-                inventories.state().kinds.extend(kinds);
+                inventories
+                    .record_kinds(kinds, (everything && sizes.len() == sites.len()).then_some(at));
                 let counted: Vec<String> = sizes.keys().cloned().collect();
                 inventories.compare(&sizes, fleet, at);
                 inventories.record(sizes, at, everything);
@@ -314,9 +332,10 @@ async fn count(
     ctx: &Context,
     fleet: &Fleet,
     sizes: &mut BTreeMap<String, Size>,
+    max_age: Duration,
 ) -> Result<BTreeSet<String>> {
     let mut used = BTreeSet::new();
-    let kinds = ctx.kinds(KINDS_MAX_AGE).await?;
+    let kinds = ctx.kinds(max_age).await?;
     let mut sites: BTreeMap<String, Vec<String>> =
         sizes.keys().map(|site| (site.clone(), vec![])).collect();
     for (namespace, row) in fleet.rows().namespaces.iter() {

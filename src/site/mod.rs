@@ -23,6 +23,7 @@ mod owners;
 pub(crate) mod protection;
 pub mod recreate;
 mod terminating;
+mod used_crds;
 mod watch;
 
 use std::sync::Arc;
@@ -74,6 +75,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     });
     let apps = app::run(ctx.clone(), fleet.clone(), controllers.apps, down.clone());
     let bin = bin::run(ctx.clone(), fleet.clone(), down.clone());
+    let crds = used_crds::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
     spawn_all([
         sites.boxed(),
@@ -81,6 +83,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         counted.boxed(),
         holds.boxed(),
         bin.boxed(),
+        crds.boxed(),
         journal.boxed(),
     ])
     .await;

@@ -184,6 +184,10 @@ fn the_chart_builds_runbook_urls_from_a_base() {
         [("", "docs/runbooks"), ("https://example.com/r/", "https://example.com/r")]
     {
         let object: Value = serde_saphyr::from_slice(&render(value).stdout).expect("YAML");
+        assert_eq!(
+            object["metadata"]["annotations"]["argocd.argoproj.io/sync-options"],
+            "Delete=false"
+        );
         expect_runbook_urls(&object["spec"], base);
     }
     assert!(!render("example.com/r").status.success());

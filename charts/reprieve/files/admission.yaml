@@ -2,6 +2,9 @@
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-entities
@@ -54,6 +57,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-entities
@@ -66,6 +72,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-crds
@@ -92,10 +101,17 @@ spec:
       delete all their objects. To uninstall, follow docs/uninstall.md
     messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete all its objects and bypass the other admission policies. To uninstall, follow docs/uninstall.md, which first removes the policy bindings: kubectl delete validatingadmissionpolicybindings -l app.kubernetes.io/part-of=reprieve'"
     reason: Forbidden
+  - expression: "!('reprieve.dev/in-use' in oldObject.metadata.?labels.orValue({})) || oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') == 'true'"
+    message: a CustomResourceDefinition with objects in Sites cannot be deleted
+    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete its objects in all Sites. To list them: kubectl get ' + oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl annotate crd ' + oldObject.metadata.name + ' reprieve.dev/allow-deletion=true'"
+    reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-crds
@@ -108,6 +124,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-change-crds
@@ -148,6 +167,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-change-crds
@@ -160,6 +182,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-finalizers
@@ -205,6 +230,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-finalizers
@@ -217,6 +245,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-owner-references
@@ -250,6 +281,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-owner-references
@@ -262,6 +296,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-status
@@ -299,6 +336,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-status
@@ -311,6 +351,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-restore-mark
@@ -354,6 +397,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-restore-mark
@@ -366,6 +412,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-namespaces
@@ -415,6 +464,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-namespaces
@@ -427,6 +479,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-namespace-marks
@@ -515,6 +570,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-namespace-marks
@@ -527,6 +585,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-backups
@@ -558,6 +619,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-backups
@@ -570,6 +634,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-kept-volumes
@@ -676,6 +743,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-kept-volumes
@@ -688,6 +758,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-snapshots
@@ -745,6 +818,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-snapshots
@@ -757,6 +833,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-purge-ledger
@@ -796,6 +875,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-purge-ledger
@@ -808,6 +890,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-keys
@@ -841,6 +926,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-delete-keys
@@ -853,6 +941,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-drill-restores
@@ -898,6 +989,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-drill-restores
@@ -910,6 +1004,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-approvals
@@ -1020,6 +1117,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-approvals
@@ -1032,6 +1132,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-requested-by
@@ -1093,6 +1196,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-requested-by
@@ -1105,6 +1211,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-tombstones
@@ -1139,6 +1248,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-tombstones
@@ -1151,6 +1263,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-legal-hold
@@ -1207,6 +1322,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-legal-hold
@@ -1219,6 +1337,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-weaken
@@ -1282,7 +1403,7 @@ spec:
     name: before
   - expression: "object == null ? dyn({}) : dyn(object.spec)"
     name: after
-  - expression: "((variables.after.?retention.?minimumSeconds.orValue(null) == null ? 86400 : variables.after.retention.minimumSeconds) < (variables.before.?retention.?minimumSeconds.orValue(null) == null ? 86400 : variables.before.retention.minimumSeconds) ? ['retention.minimumSeconds'] : []) + ((variables.after.?retention.?defaultSeconds.orValue(null) == null ? 259200 : variables.after.retention.defaultSeconds) < (variables.before.?retention.?defaultSeconds.orValue(null) == null ? 259200 : variables.before.retention.defaultSeconds) ? ['retention.defaultSeconds'] : []) + ((variables.after.?retention.?maximumSeconds.orValue(null) == null ? 7776000 : variables.after.retention.maximumSeconds) < (variables.before.?retention.?maximumSeconds.orValue(null) == null ? 7776000 : variables.before.retention.maximumSeconds) ? ['retention.maximumSeconds'] : []) + ((variables.after.?blastRadius.?rolling.?windowSeconds.orValue(null) == null ? 86400 : variables.after.blastRadius.rolling.windowSeconds) < (variables.before.?blastRadius.?rolling.?windowSeconds.orValue(null) == null ? 86400 : variables.before.blastRadius.rolling.windowSeconds) ? ['blastRadius.rolling.windowSeconds'] : []) + ((variables.after.?quorum.?approvals.orValue(null) == null ? 2 : variables.after.quorum.approvals) < (variables.before.?quorum.?approvals.orValue(null) == null ? 2 : variables.before.quorum.approvals) ? ['quorum.approvals'] : []) + ((variables.after.?quorum.?overrideApprovals.orValue(null) == null ? 3 : variables.after.quorum.overrideApprovals) < (variables.before.?quorum.?overrideApprovals.orValue(null) == null ? 3 : variables.before.quorum.overrideApprovals) ? ['quorum.overrideApprovals'] : []) + ((variables.after.?backup.?keepSeconds.orValue(null) == null ? 2592000 : variables.after.backup.keepSeconds) < (variables.before.?backup.?keepSeconds.orValue(null) == null ? 2592000 : variables.before.backup.keepSeconds) ? ['backup.keepSeconds'] : []) + ((variables.after.?backup.?drillBeforePurge.orValue(null) == null ? false : variables.after.backup.drillBeforePurge) < (variables.before.?backup.?drillBeforePurge.orValue(null) == null ? false : variables.before.backup.drillBeforePurge) ? ['backup.drillBeforePurge'] : []) + ((variables.after.?backup.?snapshots.orValue(null) == null ? false : variables.after.backup.snapshots) < (variables.before.?backup.?snapshots.orValue(null) == null ? false : variables.before.backup.snapshots) ? ['backup.snapshots'] : []) + ((variables.after.?backup.?storeData.orValue(null) == null ? false : variables.after.backup.storeData) < (variables.before.?backup.?storeData.orValue(null) == null ? false : variables.before.backup.storeData) ? ['backup.storeData'] : []) + ((variables.after.?backup.?dataBeforePurge.orValue(null) == null ? false : variables.after.backup.dataBeforePurge) < (variables.before.?backup.?dataBeforePurge.orValue(null) == null ? false : variables.before.backup.dataBeforePurge) ? ['backup.dataBeforePurge'] : []) + ((variables.after.?waves.?pauseSeconds.orValue(null) == null ? 60 : variables.after.waves.pauseSeconds) < (variables.before.?waves.?pauseSeconds.orValue(null) == null ? 60 : variables.before.waves.pauseSeconds) ? ['waves.pauseSeconds'] : []) + ((variables.after.?blastRadius.?maxEntities.orValue(null) == null ? 10 : variables.after.blastRadius.maxEntities) > (variables.before.?blastRadius.?maxEntities.orValue(null) == null ? 10 : variables.before.blastRadius.maxEntities) ? ['blastRadius.maxEntities'] : []) + ((variables.after.?blastRadius.?hardMaxEntities.orValue(null) == null ? 100 : variables.after.blastRadius.hardMaxEntities) > (variables.before.?blastRadius.?hardMaxEntities.orValue(null) == null ? 100 : variables.before.blastRadius.hardMaxEntities) ? ['blastRadius.hardMaxEntities'] : []) + ((variables.after.?blastRadius.?rolling.?maxEntities.orValue(null) == null ? 50 : variables.after.blastRadius.rolling.maxEntities) > (variables.before.?blastRadius.?rolling.?maxEntities.orValue(null) == null ? 50 : variables.before.blastRadius.rolling.maxEntities) ? ['blastRadius.rolling.maxEntities'] : []) + ((variables.after.?blastRadius.?rolling.?maxPercent.orValue(null) == null ? 5 : variables.after.blastRadius.rolling.maxPercent) > (variables.before.?blastRadius.?rolling.?maxPercent.orValue(null) == null ? 5 : variables.before.blastRadius.rolling.maxPercent) ? ['blastRadius.rolling.maxPercent'] : []) + ((variables.after.?quorum.?expiresAfterSeconds.orValue(null) == null ? 86400 : variables.after.quorum.expiresAfterSeconds) > (variables.before.?quorum.?expiresAfterSeconds.orValue(null) == null ? 86400 : variables.before.quorum.expiresAfterSeconds) ? ['quorum.expiresAfterSeconds'] : []) + ((variables.after.?waves.?first.orValue(null) == null ? 1 : variables.after.waves.first) > (variables.before.?waves.?first.orValue(null) == null ? 1 : variables.before.waves.first) ? ['waves.first'] : []) + ((variables.after.?waves.?maxPercent.orValue(null) == null ? 10 : variables.after.waves.maxPercent) > (variables.before.?waves.?maxPercent.orValue(null) == null ? 10 : variables.before.waves.maxPercent) ? ['waves.maxPercent'] : []) + (!(variables.before.?backup.?maxAgeSeconds.orValue(null) == null) && (variables.after.?backup.?maxAgeSeconds.orValue(null) == null || variables.after.backup.maxAgeSeconds > variables.before.backup.maxAgeSeconds) ? ['backup.maxAgeSeconds'] : []) + (!(variables.before.?externalKinds.orValue(null) == null) && variables.before.externalKinds.exists(e, variables.after.?externalKinds.orValue(null) == null || !(e in variables.after.externalKinds)) ? ['externalKinds'] : []) + (!(variables.before.?recycleBin.orValue(null) == null) && (variables.before.?recycleBin.?keepSeconds.orValue(null) == null ? dyn(604800) : variables.before.recycleBin.keepSeconds) > 0 && (variables.after.?recycleBin.orValue(null) == null || (variables.after.?recycleBin.?keepSeconds.orValue(null) == null ? dyn(604800) : variables.after.recycleBin.keepSeconds) < (variables.before.?recycleBin.?keepSeconds.orValue(null) == null ? dyn(604800) : variables.before.recycleBin.keepSeconds) || (variables.after.?recycleBin.?excludeStorageClasses.orValue(null) == null ? dyn([]) : variables.after.recycleBin.excludeStorageClasses).exists(c, !(c in (variables.before.?recycleBin.?excludeStorageClasses.orValue(null) == null ? dyn([]) : variables.before.recycleBin.excludeStorageClasses)))) ? ['recycleBin'] : []) + (variables.before.map(k, string(k)) + variables.after.map(k, string(k)).filter(k, !(k in variables.before))) .filter(k, !(k in ['alerts', 'backup', 'blastRadius', 'externalKinds', 'quorum', 'recycleBin', 'retention', 'waves']) && (variables.before[?k].orValue(null) == null ? {'environment': dyn('Production'), 'quarantine': dyn('ScaleDown')}[?k].orValue(null) : variables.before[k]) != (variables.after[?k].orValue(null) == null ? {'environment': dyn('Production'), 'quarantine': dyn('ScaleDown')}[?k].orValue(null) : variables.after[k])).map(k, '' + k) + ((variables.before.?backup.orValue(null) == null ? {} : variables.before.backup).map(k, string(k)) + (variables.after.?backup.orValue(null) == null ? {} : variables.after.backup).map(k, string(k)).filter(k, !(k in (variables.before.?backup.orValue(null) == null ? {} : variables.before.backup)))) .filter(k, !(k in ['dataBeforePurge', 'drillBeforePurge', 'keepSeconds', 'maxAgeSeconds', 'snapshots', 'storeData']) && ((variables.before.?backup.orValue(null) == null ? {} : variables.before.backup)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?backup.orValue(null) == null ? {} : variables.before.backup)[k]) != ((variables.after.?backup.orValue(null) == null ? {} : variables.after.backup)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?backup.orValue(null) == null ? {} : variables.after.backup)[k])).map(k, 'backup.' + k) + ((variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius).map(k, string(k)) + (variables.after.?blastRadius.orValue(null) == null ? {} : variables.after.blastRadius).map(k, string(k)).filter(k, !(k in (variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius)))) .filter(k, !(k in ['hardMaxEntities', 'maxEntities', 'rolling']) && ((variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius)[k]) != ((variables.after.?blastRadius.orValue(null) == null ? {} : variables.after.blastRadius)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?blastRadius.orValue(null) == null ? {} : variables.after.blastRadius)[k])).map(k, 'blastRadius.' + k) + ((variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling).map(k, string(k)) + (variables.after.?blastRadius.?rolling.orValue(null) == null ? {} : variables.after.blastRadius.rolling).map(k, string(k)).filter(k, !(k in (variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling)))) .filter(k, !(k in ['maxEntities', 'maxPercent', 'windowSeconds']) && ((variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling)[k]) != ((variables.after.?blastRadius.?rolling.orValue(null) == null ? {} : variables.after.blastRadius.rolling)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?blastRadius.?rolling.orValue(null) == null ? {} : variables.after.blastRadius.rolling)[k])).map(k, 'blastRadius.rolling.' + k) + ((variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum).map(k, string(k)) + (variables.after.?quorum.orValue(null) == null ? {} : variables.after.quorum).map(k, string(k)).filter(k, !(k in (variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum)))) .filter(k, !(k in ['approvals', 'expiresAfterSeconds', 'overrideApprovals']) && ((variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum)[k]) != ((variables.after.?quorum.orValue(null) == null ? {} : variables.after.quorum)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?quorum.orValue(null) == null ? {} : variables.after.quorum)[k])).map(k, 'quorum.' + k) + ((variables.before.?retention.orValue(null) == null ? {} : variables.before.retention).map(k, string(k)) + (variables.after.?retention.orValue(null) == null ? {} : variables.after.retention).map(k, string(k)).filter(k, !(k in (variables.before.?retention.orValue(null) == null ? {} : variables.before.retention)))) .filter(k, !(k in ['defaultSeconds', 'maximumSeconds', 'minimumSeconds']) && ((variables.before.?retention.orValue(null) == null ? {} : variables.before.retention)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?retention.orValue(null) == null ? {} : variables.before.retention)[k]) != ((variables.after.?retention.orValue(null) == null ? {} : variables.after.retention)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?retention.orValue(null) == null ? {} : variables.after.retention)[k])).map(k, 'retention.' + k) + ((variables.before.?waves.orValue(null) == null ? {} : variables.before.waves).map(k, string(k)) + (variables.after.?waves.orValue(null) == null ? {} : variables.after.waves).map(k, string(k)).filter(k, !(k in (variables.before.?waves.orValue(null) == null ? {} : variables.before.waves)))) .filter(k, !(k in ['first', 'maxPercent', 'pauseSeconds']) && ((variables.before.?waves.orValue(null) == null ? {} : variables.before.waves)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?waves.orValue(null) == null ? {} : variables.before.waves)[k]) != ((variables.after.?waves.orValue(null) == null ? {} : variables.after.waves)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?waves.orValue(null) == null ? {} : variables.after.waves)[k])).map(k, 'waves.' + k) + ((variables.before.?alerts.orValue(null) == null) != (variables.after.?alerts.orValue(null) == null) || ((variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts).map(k, string(k)) + (variables.after.?alerts.orValue(null) == null ? {} : variables.after.alerts).map(k, string(k)).filter(k, !(k in (variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts)))) .filter(k, !(k in ['alertmanager']) && ((variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts)[?k].orValue(null) == null ? {'ignore': dyn(['InfoInhibitor']), 'watchdog': dyn('Watchdog')}[?k].orValue(null) : (variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts)[k]) != ((variables.after.?alerts.orValue(null) == null ? {} : variables.after.alerts)[?k].orValue(null) == null ? {'ignore': dyn(['InfoInhibitor']), 'watchdog': dyn('Watchdog')}[?k].orValue(null) : (variables.after.?alerts.orValue(null) == null ? {} : variables.after.alerts)[k])).size() + ((variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager).map(k, string(k)) + (variables.after.?alerts.?alertmanager.orValue(null) == null ? {} : variables.after.alerts.alertmanager).map(k, string(k)).filter(k, !(k in (variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager)))) .filter(k, !(k in []) && ((variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager)[?k].orValue(null) == null ? {'timeoutSeconds': dyn(5), 'url': dyn('')}[?k].orValue(null) : (variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager)[k]) != ((variables.after.?alerts.?alertmanager.orValue(null) == null ? {} : variables.after.alerts.alertmanager)[?k].orValue(null) == null ? {'timeoutSeconds': dyn(5), 'url': dyn('')}[?k].orValue(null) : (variables.after.?alerts.?alertmanager.orValue(null) == null ? {} : variables.after.alerts.alertmanager)[k])).size() > 0 ? ['alerts'] : [])"
+  - expression: "((variables.after.?retention.?minimumSeconds.orValue(null) == null ? 86400 : variables.after.retention.minimumSeconds) < (variables.before.?retention.?minimumSeconds.orValue(null) == null ? 86400 : variables.before.retention.minimumSeconds) ? ['retention.minimumSeconds'] : []) + ((variables.after.?retention.?defaultSeconds.orValue(null) == null ? 259200 : variables.after.retention.defaultSeconds) < (variables.before.?retention.?defaultSeconds.orValue(null) == null ? 259200 : variables.before.retention.defaultSeconds) ? ['retention.defaultSeconds'] : []) + ((variables.after.?retention.?maximumSeconds.orValue(null) == null ? 7776000 : variables.after.retention.maximumSeconds) < (variables.before.?retention.?maximumSeconds.orValue(null) == null ? 7776000 : variables.before.retention.maximumSeconds) ? ['retention.maximumSeconds'] : []) + ((variables.after.?blastRadius.?rolling.?windowSeconds.orValue(null) == null ? 86400 : variables.after.blastRadius.rolling.windowSeconds) < (variables.before.?blastRadius.?rolling.?windowSeconds.orValue(null) == null ? 86400 : variables.before.blastRadius.rolling.windowSeconds) ? ['blastRadius.rolling.windowSeconds'] : []) + ((variables.after.?quorum.?approvals.orValue(null) == null ? 2 : variables.after.quorum.approvals) < (variables.before.?quorum.?approvals.orValue(null) == null ? 2 : variables.before.quorum.approvals) ? ['quorum.approvals'] : []) + ((variables.after.?quorum.?overrideApprovals.orValue(null) == null ? 3 : variables.after.quorum.overrideApprovals) < (variables.before.?quorum.?overrideApprovals.orValue(null) == null ? 3 : variables.before.quorum.overrideApprovals) ? ['quorum.overrideApprovals'] : []) + ((variables.after.?backup.?keepSeconds.orValue(null) == null ? 2592000 : variables.after.backup.keepSeconds) < (variables.before.?backup.?keepSeconds.orValue(null) == null ? 2592000 : variables.before.backup.keepSeconds) ? ['backup.keepSeconds'] : []) + ((variables.after.?backup.?drillBeforePurge.orValue(null) == null ? false : variables.after.backup.drillBeforePurge) < (variables.before.?backup.?drillBeforePurge.orValue(null) == null ? false : variables.before.backup.drillBeforePurge) ? ['backup.drillBeforePurge'] : []) + ((variables.after.?backup.?snapshots.orValue(null) == null ? false : variables.after.backup.snapshots) < (variables.before.?backup.?snapshots.orValue(null) == null ? false : variables.before.backup.snapshots) ? ['backup.snapshots'] : []) + ((variables.after.?backup.?storeData.orValue(null) == null ? false : variables.after.backup.storeData) < (variables.before.?backup.?storeData.orValue(null) == null ? false : variables.before.backup.storeData) ? ['backup.storeData'] : []) + ((variables.after.?backup.?dataBeforePurge.orValue(null) == null ? false : variables.after.backup.dataBeforePurge) < (variables.before.?backup.?dataBeforePurge.orValue(null) == null ? false : variables.before.backup.dataBeforePurge) ? ['backup.dataBeforePurge'] : []) + ((variables.after.?waves.?pauseSeconds.orValue(null) == null ? 60 : variables.after.waves.pauseSeconds) < (variables.before.?waves.?pauseSeconds.orValue(null) == null ? 60 : variables.before.waves.pauseSeconds) ? ['waves.pauseSeconds'] : []) + ((variables.after.?protectCrds.orValue(null) == null ? false : variables.after.protectCrds) < (variables.before.?protectCrds.orValue(null) == null ? false : variables.before.protectCrds) ? ['protectCrds'] : []) + ((variables.after.?blastRadius.?maxEntities.orValue(null) == null ? 10 : variables.after.blastRadius.maxEntities) > (variables.before.?blastRadius.?maxEntities.orValue(null) == null ? 10 : variables.before.blastRadius.maxEntities) ? ['blastRadius.maxEntities'] : []) + ((variables.after.?blastRadius.?hardMaxEntities.orValue(null) == null ? 100 : variables.after.blastRadius.hardMaxEntities) > (variables.before.?blastRadius.?hardMaxEntities.orValue(null) == null ? 100 : variables.before.blastRadius.hardMaxEntities) ? ['blastRadius.hardMaxEntities'] : []) + ((variables.after.?blastRadius.?rolling.?maxEntities.orValue(null) == null ? 50 : variables.after.blastRadius.rolling.maxEntities) > (variables.before.?blastRadius.?rolling.?maxEntities.orValue(null) == null ? 50 : variables.before.blastRadius.rolling.maxEntities) ? ['blastRadius.rolling.maxEntities'] : []) + ((variables.after.?blastRadius.?rolling.?maxPercent.orValue(null) == null ? 5 : variables.after.blastRadius.rolling.maxPercent) > (variables.before.?blastRadius.?rolling.?maxPercent.orValue(null) == null ? 5 : variables.before.blastRadius.rolling.maxPercent) ? ['blastRadius.rolling.maxPercent'] : []) + ((variables.after.?quorum.?expiresAfterSeconds.orValue(null) == null ? 86400 : variables.after.quorum.expiresAfterSeconds) > (variables.before.?quorum.?expiresAfterSeconds.orValue(null) == null ? 86400 : variables.before.quorum.expiresAfterSeconds) ? ['quorum.expiresAfterSeconds'] : []) + ((variables.after.?waves.?first.orValue(null) == null ? 1 : variables.after.waves.first) > (variables.before.?waves.?first.orValue(null) == null ? 1 : variables.before.waves.first) ? ['waves.first'] : []) + ((variables.after.?waves.?maxPercent.orValue(null) == null ? 10 : variables.after.waves.maxPercent) > (variables.before.?waves.?maxPercent.orValue(null) == null ? 10 : variables.before.waves.maxPercent) ? ['waves.maxPercent'] : []) + (!(variables.before.?backup.?maxAgeSeconds.orValue(null) == null) && (variables.after.?backup.?maxAgeSeconds.orValue(null) == null || variables.after.backup.maxAgeSeconds > variables.before.backup.maxAgeSeconds) ? ['backup.maxAgeSeconds'] : []) + (!(variables.before.?externalKinds.orValue(null) == null) && variables.before.externalKinds.exists(e, variables.after.?externalKinds.orValue(null) == null || !(e in variables.after.externalKinds)) ? ['externalKinds'] : []) + (!(variables.before.?recycleBin.orValue(null) == null) && (variables.before.?recycleBin.?keepSeconds.orValue(null) == null ? dyn(604800) : variables.before.recycleBin.keepSeconds) > 0 && (variables.after.?recycleBin.orValue(null) == null || (variables.after.?recycleBin.?keepSeconds.orValue(null) == null ? dyn(604800) : variables.after.recycleBin.keepSeconds) < (variables.before.?recycleBin.?keepSeconds.orValue(null) == null ? dyn(604800) : variables.before.recycleBin.keepSeconds) || (variables.after.?recycleBin.?excludeStorageClasses.orValue(null) == null ? dyn([]) : variables.after.recycleBin.excludeStorageClasses).exists(c, !(c in (variables.before.?recycleBin.?excludeStorageClasses.orValue(null) == null ? dyn([]) : variables.before.recycleBin.excludeStorageClasses)))) ? ['recycleBin'] : []) + (variables.before.map(k, string(k)) + variables.after.map(k, string(k)).filter(k, !(k in variables.before))) .filter(k, !(k in ['alerts', 'backup', 'blastRadius', 'externalKinds', 'protectCrds', 'quorum', 'recycleBin', 'retention', 'waves']) && (variables.before[?k].orValue(null) == null ? {'environment': dyn('Production'), 'quarantine': dyn('ScaleDown')}[?k].orValue(null) : variables.before[k]) != (variables.after[?k].orValue(null) == null ? {'environment': dyn('Production'), 'quarantine': dyn('ScaleDown')}[?k].orValue(null) : variables.after[k])).map(k, '' + k) + ((variables.before.?backup.orValue(null) == null ? {} : variables.before.backup).map(k, string(k)) + (variables.after.?backup.orValue(null) == null ? {} : variables.after.backup).map(k, string(k)).filter(k, !(k in (variables.before.?backup.orValue(null) == null ? {} : variables.before.backup)))) .filter(k, !(k in ['dataBeforePurge', 'drillBeforePurge', 'keepSeconds', 'maxAgeSeconds', 'snapshots', 'storeData']) && ((variables.before.?backup.orValue(null) == null ? {} : variables.before.backup)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?backup.orValue(null) == null ? {} : variables.before.backup)[k]) != ((variables.after.?backup.orValue(null) == null ? {} : variables.after.backup)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?backup.orValue(null) == null ? {} : variables.after.backup)[k])).map(k, 'backup.' + k) + ((variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius).map(k, string(k)) + (variables.after.?blastRadius.orValue(null) == null ? {} : variables.after.blastRadius).map(k, string(k)).filter(k, !(k in (variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius)))) .filter(k, !(k in ['hardMaxEntities', 'maxEntities', 'rolling']) && ((variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?blastRadius.orValue(null) == null ? {} : variables.before.blastRadius)[k]) != ((variables.after.?blastRadius.orValue(null) == null ? {} : variables.after.blastRadius)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?blastRadius.orValue(null) == null ? {} : variables.after.blastRadius)[k])).map(k, 'blastRadius.' + k) + ((variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling).map(k, string(k)) + (variables.after.?blastRadius.?rolling.orValue(null) == null ? {} : variables.after.blastRadius.rolling).map(k, string(k)).filter(k, !(k in (variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling)))) .filter(k, !(k in ['maxEntities', 'maxPercent', 'windowSeconds']) && ((variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?blastRadius.?rolling.orValue(null) == null ? {} : variables.before.blastRadius.rolling)[k]) != ((variables.after.?blastRadius.?rolling.orValue(null) == null ? {} : variables.after.blastRadius.rolling)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?blastRadius.?rolling.orValue(null) == null ? {} : variables.after.blastRadius.rolling)[k])).map(k, 'blastRadius.rolling.' + k) + ((variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum).map(k, string(k)) + (variables.after.?quorum.orValue(null) == null ? {} : variables.after.quorum).map(k, string(k)).filter(k, !(k in (variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum)))) .filter(k, !(k in ['approvals', 'expiresAfterSeconds', 'overrideApprovals']) && ((variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?quorum.orValue(null) == null ? {} : variables.before.quorum)[k]) != ((variables.after.?quorum.orValue(null) == null ? {} : variables.after.quorum)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?quorum.orValue(null) == null ? {} : variables.after.quorum)[k])).map(k, 'quorum.' + k) + ((variables.before.?retention.orValue(null) == null ? {} : variables.before.retention).map(k, string(k)) + (variables.after.?retention.orValue(null) == null ? {} : variables.after.retention).map(k, string(k)).filter(k, !(k in (variables.before.?retention.orValue(null) == null ? {} : variables.before.retention)))) .filter(k, !(k in ['defaultSeconds', 'maximumSeconds', 'minimumSeconds']) && ((variables.before.?retention.orValue(null) == null ? {} : variables.before.retention)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?retention.orValue(null) == null ? {} : variables.before.retention)[k]) != ((variables.after.?retention.orValue(null) == null ? {} : variables.after.retention)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?retention.orValue(null) == null ? {} : variables.after.retention)[k])).map(k, 'retention.' + k) + ((variables.before.?waves.orValue(null) == null ? {} : variables.before.waves).map(k, string(k)) + (variables.after.?waves.orValue(null) == null ? {} : variables.after.waves).map(k, string(k)).filter(k, !(k in (variables.before.?waves.orValue(null) == null ? {} : variables.before.waves)))) .filter(k, !(k in ['first', 'maxPercent', 'pauseSeconds']) && ((variables.before.?waves.orValue(null) == null ? {} : variables.before.waves)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.before.?waves.orValue(null) == null ? {} : variables.before.waves)[k]) != ((variables.after.?waves.orValue(null) == null ? {} : variables.after.waves)[?k].orValue(null) == null ? {}[?k].orValue(null) : (variables.after.?waves.orValue(null) == null ? {} : variables.after.waves)[k])).map(k, 'waves.' + k) + ((variables.before.?alerts.orValue(null) == null) != (variables.after.?alerts.orValue(null) == null) || ((variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts).map(k, string(k)) + (variables.after.?alerts.orValue(null) == null ? {} : variables.after.alerts).map(k, string(k)).filter(k, !(k in (variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts)))) .filter(k, !(k in ['alertmanager']) && ((variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts)[?k].orValue(null) == null ? {'ignore': dyn(['InfoInhibitor']), 'watchdog': dyn('Watchdog')}[?k].orValue(null) : (variables.before.?alerts.orValue(null) == null ? {} : variables.before.alerts)[k]) != ((variables.after.?alerts.orValue(null) == null ? {} : variables.after.alerts)[?k].orValue(null) == null ? {'ignore': dyn(['InfoInhibitor']), 'watchdog': dyn('Watchdog')}[?k].orValue(null) : (variables.after.?alerts.orValue(null) == null ? {} : variables.after.alerts)[k])).size() + ((variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager).map(k, string(k)) + (variables.after.?alerts.?alertmanager.orValue(null) == null ? {} : variables.after.alerts.alertmanager).map(k, string(k)).filter(k, !(k in (variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager)))) .filter(k, !(k in []) && ((variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager)[?k].orValue(null) == null ? {'timeoutSeconds': dyn(5), 'url': dyn('')}[?k].orValue(null) : (variables.before.?alerts.?alertmanager.orValue(null) == null ? {} : variables.before.alerts.alertmanager)[k]) != ((variables.after.?alerts.?alertmanager.orValue(null) == null ? {} : variables.after.alerts.alertmanager)[?k].orValue(null) == null ? {'timeoutSeconds': dyn(5), 'url': dyn('')}[?k].orValue(null) : (variables.after.?alerts.?alertmanager.orValue(null) == null ? {} : variables.after.alerts.alertmanager)[k])).size() > 0 ? ['alerts'] : [])"
     name: weaker
   - expression: >-
       authorizer.group('reprieve.dev').resource('deletionpolicies').name(variables.name) .check('weaken').allowed()
@@ -1293,6 +1414,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-weaken
@@ -1305,6 +1429,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-policy-refs
@@ -1343,6 +1470,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-policy-refs
@@ -1355,6 +1485,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-tokens
@@ -1390,6 +1523,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-tokens
@@ -1402,6 +1538,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-secrets
@@ -1441,6 +1580,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-secrets
@@ -1453,6 +1595,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-pods
@@ -1492,6 +1637,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-pods
@@ -1504,6 +1652,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-limits
@@ -1552,6 +1703,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-operator-limits
@@ -1564,6 +1718,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-app-accounts
@@ -1607,6 +1764,9 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-app-accounts

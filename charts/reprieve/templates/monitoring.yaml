@@ -29,6 +29,8 @@ metadata:
   {{- with .Values.prometheusRule.labels }}
     {{- toYaml . | nindent 4 }}
   {{- end }}
+  annotations:
+    {{- toYaml $alerts.metadata.annotations | nindent 4 }}
 spec:
   {{- toYaml $alerts.spec | nindent 2 }}
 {{- end }}

@@ -1,4 +1,4 @@
-//! Rules for Reprieve's CustomResourceDefinitions.
+//! Rules for Reprieve's CustomResourceDefinitions, and those that Sites use.
 
 use super::definition::{Check, Match, Policy};
 use crate::guard::object::GuardPolicy;
@@ -27,6 +27,16 @@ pub(super) fn delete_crds() -> GuardPolicy {
                  policies. To uninstall, follow docs/uninstall.md, which first removes the policy \
                  bindings: kubectl delete validatingadmissionpolicybindings -l \
                  app.kubernetes.io/part-of=reprieve'",
+        }, Check {
+            what: "DELETE of a CustomResourceDefinition with the label `reprieve.dev/in-use`",
+            who: "everyone, once it has the annotation `reprieve.dev/allow-deletion: \"true\"`",
+            allow: "!('$LABEL_IN_USE' in oldObject.metadata.?labels.orValue({}))
+                || oldObject.metadata.?annotations[?'$GROUP/allow-deletion'].orValue('') == 'true'",
+            message: "a CustomResourceDefinition with objects in Sites cannot be deleted",
+            explain: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, \
+                 because that would delete its objects in all Sites. To list them: kubectl get ' + \
+                 oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl \
+                 annotate crd ' + oldObject.metadata.name + ' $GROUP/allow-deletion=true'",
         }],
     }
     .build()

@@ -22,6 +22,7 @@ pub(super) const WHEN_LOWER: &[&str] = &[
     "backup.storeData",
     "backup.dataBeforePurge",
     "waves.pauseSeconds",
+    "protectCrds",
 ];
 
 pub(super) const WHEN_HIGHER: &[&str] = &[
@@ -172,6 +173,7 @@ mod tests {
     #[test]
     fn policy_fields_declare_their_weaker_direction() {
         let mut spec = DeletionPolicySpec::built_in();
+        spec.protect_crds = true;
         let backup = &mut spec.backup;
         (backup.snapshots, backup.store_data, backup.data_before_purge) = (true, true, true);
         let spec = json!(spec);

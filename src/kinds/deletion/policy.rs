@@ -116,6 +116,14 @@ pub struct DeletionPolicySpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub recycle_bin: Option<RecycleBin>,
+    /// If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from
+    /// the policy `default`. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub protect_crds: bool,
 }
 
 /// A kind of custom resource that owns data outside the cluster, and the setting that makes its
@@ -467,6 +475,7 @@ impl DeletionPolicySpec {
             alerts: None,
             external_kinds: vec![],
             recycle_bin: None,
+            protect_crds: false,
         }
     }
 

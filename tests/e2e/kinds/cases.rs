@@ -60,6 +60,7 @@ pub fn base(kind: &str) -> Value {
             "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400, "snapshots": true, "storeData": true, "dataBeforePurge": true},
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"]},
+            "protectCrds": true,
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},
             "alerts": {
