@@ -1058,6 +1058,34 @@ spec:
                                     type: integer
                                 type: object
                             type: object
+                          breaker:
+                            description: |-
+                              Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
+                              unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
+                            nullable: true
+                            properties:
+                              mode:
+                                default: Alert
+                                description: What happens when the breaker trips. Defaults to `Alert`.
+                                enum:
+                                - "Off"
+                                - Alert
+                                type: string
+                              sites:
+                                default: 5
+                                description: The breaker trips when this many Sites are hit within the window. Defaults to 5.
+                                format: int64
+                                maximum: 10000.0
+                                minimum: 1.0
+                                type: integer
+                              windowSeconds:
+                                default: 600
+                                description: The length of the window, in seconds. Defaults to 600.
+                                format: int64
+                                maximum: 86400.0
+                                minimum: 10.0
+                                type: integer
+                            type: object
                           environment:
                             description: |-
                               `Production` or `Development`. Only `Development` allows a short retention window, so use it

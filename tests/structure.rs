@@ -40,7 +40,7 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 59] = [
+const PURE: [&str; 60] = [
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
@@ -95,6 +95,7 @@ const PURE: [&str; 59] = [
     "restore/volume/wording",
     "site/app/status",
     "site/awaiting_restore",
+    "site/breaker/hit",
     "site/lost_namespace",
     "site/watch/rows",
     "site/watch/table",
@@ -556,7 +557,7 @@ const WRITERS: [(&str, &[&str]); 8] = [
     ("Site", &["site", "backup", "restore"]),
     ("App", &["site"]),
     ("DeletionRequest", &["deletion"]),
-    ("DeletionPolicy", &["deletion"]),
+    ("DeletionPolicy", &["deletion", "site"]),
     ("Backup", &["backup", "drill", "kinds"]),
     ("Restore", &["restore"]),
     ("RestoreDrill", &["drill"]),

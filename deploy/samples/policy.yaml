@@ -27,6 +27,9 @@ spec:
     keepSeconds: 604800
   # A CRD cannot be deleted while a Site has objects of it.
   protectCrds: true
+  # Alert when deletions damage five Sites within ten minutes.
+  breaker:
+    mode: Alert
   alerts:
     alertmanager:
       url: http://alertmanager-operated.monitoring.svc:9093

@@ -52,6 +52,16 @@ pub fn rules() -> Vec<Rule> {
             runbook: "unexpected-delete",
         },
         Rule {
+            alert: "ReprieveBreakerTripped",
+            expr: "max(reprieve_breaker_undo_since_timestamp_seconds) > 0".to_owned(),
+            pending: "",
+            severity: "critical",
+            summary: "Something is deleting objects in many Sites",
+            description: "The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl \
+                 reprieve undo --since {{ (toTime $value).Format \"2006-01-02T15:04:05Z\" }}`.",
+            runbook: "breaker",
+        },
+        Rule {
             alert: "ReprieveInventoriesShrinking",
             expr: "max(reprieve_sites_shrunk) >= 3".to_owned(),
             pending: "",

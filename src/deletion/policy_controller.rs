@@ -36,7 +36,11 @@ async fn reconcile(ctx: Context, store: Store, policy: Arc<DeletionPolicy>) -> R
     let operation = format!("read DeletionPolicy {name}");
     if let Some(policy) = api.get_opt(&name).await.during(operation)? {
         let status = status(&policy, ctx.now());
-        write_status(&api, &policy, policy.status.as_ref(), &status, false).await?;
+        match write_status(&api, &policy, policy.status.as_ref(), &status, true).await {
+            // The circuit breaker writes conditions too. Its change causes another reconcile.
+            Err(error) if error.is_conflict() => {}
+            written => drop(written?),
+        }
         save_to_store(&store, &policy, ctx.now()).await?;
     }
     Ok(Action::await_change())
@@ -83,6 +87,14 @@ fn status(policy: &DeletionPolicy, now: Time) -> DeletionPolicyStatus {
             (ConditionStatus::True, Reason::Ready, "the policy is active".to_owned())
         }
     };
+    let is_ignored = (policy.spec.breaker().is_some() || policy.spec.protect_crds)
+        && policy.name_any() != crate::kinds::names::DEFAULT_POLICY;
+    let message = message
+        + if is_ignored {
+            "; breaker and protectCrds are read only from the policy default"
+        } else {
+            ""
+        };
     status.conditions.set(ConditionType::Ready, holds, reason, message, generation, now);
     status
 }

@@ -109,6 +109,8 @@ condition_types! {
     VolumesConsistent,
     /// The recycle bin has the volume of a deleted PVC of the Site (abnormal-true).
     VolumesInBin,
+    /// The circuit breaker has tripped. It is present while the breaker is on or tripped.
+    Tripped,
 }
 
 /// One aspect of the observed state of an object.

@@ -91,6 +91,7 @@ conditions! {
     }
     "DeletionPolicy" {
         Ready: Ready NotConfigured InvalidMatcher;
+        [Tripped: Armed BreakerPaused TooManySitesHit;]
     }
     "Backup" {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable

@@ -41,6 +41,7 @@ pub(crate) use crds::with_defaults;
 pub use crds::{CRD_FILES, crds};
 pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
 pub use deletion::bin::RecycleBin;
+pub use deletion::breaker::{Breaker, BreakerMode, Unfreeze};
 pub use deletion::plan::{
     EntityPhase, ExternalResource, Plan, PlanApp, PlanApplied, PlanEntity, PlanHead, PlanServed,
     PlanSite, PlanTotals, Refusal, RefusalCount, RequestAction, TargetKind,

@@ -20,6 +20,10 @@ pub const LABEL_SITE: &str = "reprieve.dev/site";
 pub const LABEL_APP: &str = "reprieve.dev/app";
 /// Label on a CRD of which a Site has objects. The guard denies its deletion.
 pub const LABEL_IN_USE: &str = "reprieve.dev/in-use";
+/// The ClusterRole that has the state of the circuit breaker.
+pub const BREAKER: &str = "reprieve-breaker";
+/// Annotation on the DeletionPolicy `default` that resets the circuit breaker. The operator removes it.
+pub const ANNOTATION_UNFREEZE: &str = "reprieve.dev/unfreeze";
 /// Label on a retained PersistentVolume: the Site that it is retained for. Only the operator may
 /// set, change or remove the label, delete the volume, or change its reclaim policy.
 pub const LABEL_KEPT: &str = "reprieve.dev/kept";

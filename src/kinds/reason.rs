@@ -930,6 +930,12 @@ reasons! {
         "To get the data back, run the command in the message. If the deletion was intended, let the \
          volume expire, or run `kubectl reprieve bin empty`."
     ),
+    /// The circuit breaker is counting deletions, and has not tripped.
+    Armed: None,
+    /// The circuit breaker does not trip until the time in the message.
+    BreakerPaused: None,
+    /// Too many Sites have lost workloads, PVCs or Secrets within the window of the circuit breaker.
+    TooManySitesHit: Some("Stop whatever is deleting, and run the command in the message. See docs/runbooks/breaker.md."),
     /// Some deletions were not recorded, so an undo relies on backups for them.
     JournalGap: Some("Check the objects that came from a backup. They may be out of date, or may have been deleted on purpose."),
     /// A volume was attached again, but nothing has mounted it, so its disk may not exist.

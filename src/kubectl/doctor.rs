@@ -16,6 +16,7 @@ pub async fn doctor(session: &Session) -> Result<Exit> {
     let facts = observe(session).await?;
     let mut findings = findings(&facts, &session.reader);
     findings.push(super::view::health::recycle_bin(&facts));
+    findings.extend(super::view::breaker::findings(&facts.policies));
     let leases: Api<Lease> = Api::namespaced(session.client.clone(), names::OPERATOR_NAMESPACE);
     let lease = leases.get(names::STORE_LEASE).await.ok();
     findings.push(super::view::store_owner::finding(lease.as_ref()));

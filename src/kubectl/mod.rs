@@ -28,6 +28,7 @@ mod rollback;
 mod session;
 mod status;
 mod undo;
+mod unfreeze;
 mod view;
 
 use std::ffi::OsString;
@@ -105,6 +106,8 @@ enum Command {
     Diff(dry_run::DiffArgs),
     /// Bring back the PVCs and other objects that were deleted inside Sites, after a preview and confirmation.
     Undo(undo::Args),
+    /// Reset the circuit breaker, or pause it before a planned removal.
+    Unfreeze(unfreeze::Args),
     /// Restore Sites, Apps or individual objects, and show the progress.
     Restore(restore::Args),
     /// Roll the volumes of an existing Site back to a backup, after a preview and confirmation.
@@ -240,6 +243,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
             restore_volume::restore_volume(&session().await?, args).await
         }
         Command::Undo(args) => undo::undo(&session().await?, args).await,
+        Command::Unfreeze(args) => unfreeze::unfreeze(&session().await?, args).await,
         Command::Rollback(args) => rollback::rollback(&session().await?, args).await,
         Command::Bin(command) => bin::run(&session().await?, command).await,
         Command::Backup(args) => backup::backup(&session().await?, args).await,

@@ -44,7 +44,13 @@ pub async fn status(session: &Session) -> Result<Exit> {
     if let Some(down) = &down {
         say!("! {down}. The status below is stale, and no request proceeds or is cancelled.");
     }
-    if !print_value(&as_value(&facts, down.is_some()))? {
+    let (mut value, trip) =
+        (as_value(&facts, down.is_some()), super::unfreeze::trip(session).await);
+    value["breaker"] = json!(trip);
+    if !print_value(&value)? {
+        if let Some(trip) = trip {
+            say!("! {trip}");
+        }
         show!("{}", overview(&facts, &session.reader));
     }
     Ok(Exit::Success)
@@ -88,6 +94,10 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
         if let Some(error) = sites.last_error() {
             text += &format!("\n! This status may be stale: {error}\n");
         }
+        text += &super::unfreeze::trip(session)
+            .await
+            .map(|it| format!("\n! {it}\n"))
+            .unwrap_or_default();
         let down = session.operator_down().await;
         if let Some(down) = &down {
             text += &format!("\n! {down}\n");

@@ -134,7 +134,8 @@ impl Dispatcher {
     async fn reconcile(&mut self) {
         while self.record_writes.try_join_next().is_some() {}
         let now = self.ctx.now();
-        let facts = self.watches.facts(self.ctx.guard.problems());
+        let mut facts = self.watches.facts(self.ctx.guard.problems());
+        facts.trip.clone_from(&self.ctx.trip.lock());
         let topics = topics(&facts, self.records.values(), now);
         for notifier in facts.notifiers.clone() {
             let uid = notifier.uid().unwrap_or_default();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 
+use crate::cluster::objects::breaker::Trip;
 use crate::cluster::runtime::schedule::hash;
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Contact, DeletionRequest, DeletionRequestStatus,
@@ -48,6 +49,7 @@ pub struct Facts {
     pub deleted: HashMap<String, Arc<[Contact]>>,
     /// The problems of the guard. `None` until the first check.
     pub guard: Option<Vec<String>>,
+    pub trip: Option<Trip>,
 }
 
 /// The fields of a Site that notifications and pages need.

@@ -141,6 +141,7 @@ impl Watches {
             restores: self.restores.snapshot(),
             deleted: self.deleted.lock().clone(),
             guard,
+            trip: None,
         }
     }
 }

@@ -151,7 +151,9 @@ impl Sandbox {
     /// Turns on what `deploy/samples/policy.yaml` recommends, as `cargo sandbox up` does. After an installation alone, a deleted
     /// PVC loses its volume.
     pub async fn turn_on_recycle_bin(&self) -> Result<()> {
-        let patch = Patch::Merge(json!({ "spec": { "recycleBin": {}, "protectCrds": true } }));
+        let patch = Patch::Merge(
+            json!({ "spec": { "recycleBin": {}, "protectCrds": true, "breaker": {} } }),
+        );
         let patched = Api::<DeletionPolicy>::all(self.admin())
             .patch(DEFAULT_POLICY, &PatchParams::default(), &patch)
             .await;

@@ -9,6 +9,7 @@ pub mod app;
 mod awaiting_restore;
 mod backup_lookup;
 pub(crate) mod bin;
+pub(crate) mod breaker;
 mod decide;
 mod decision;
 mod facts;
@@ -59,8 +60,16 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
     let holds =
         legal_hold::run(ctx.clone(), store.clone(), controllers.sites.store(), down.clone());
-    let journal =
-        journal::run(ctx.clone(), store.clone(), fleet.clone(), inventories.clone(), down.clone());
+    let suspects = Arc::<breaker::Suspects>::default();
+    let breaker = breaker::run(ctx.clone(), fleet.clone(), suspects.clone(), down.clone());
+    let journal = journal::run(
+        ctx.clone(),
+        store.clone(),
+        fleet.clone(),
+        inventories.clone(),
+        suspects,
+        down.clone(),
+    );
     let reconciler = Reconciler {
         ctx: ctx.clone(),
         fleet: fleet.clone(),
@@ -83,6 +92,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         counted.boxed(),
         holds.boxed(),
         bin.boxed(),
+        breaker.boxed(),
         crds.boxed(),
         journal.boxed(),
     ])

@@ -452,3 +452,20 @@ tests:
       - expr: ALERTS{alertname="ReprieveBackupsUnscheduled",alertstate="firing"}
         eval_time: 35m
         exp_samples: []
+
+  - name: The circuit breaker trips
+    interval: 1m
+    input_series:
+      - series: 'reprieve_breaker_undo_since_timestamp_seconds{instance="a"}'
+        values: '0 0 1795158000 1795158000'
+    alert_rule_test:
+      - {alertname: ReprieveBreakerTripped, eval_time: 1m, exp_alerts: []}
+      - alertname: ReprieveBreakerTripped
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Something is deleting objects in many Sites
+              description: The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl reprieve undo --since 2026-11-20T07:00:00Z`.
+              runbook: docs/runbooks/breaker.md
+              runbook_url: docs/runbooks/breaker.md

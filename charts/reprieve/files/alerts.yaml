@@ -23,6 +23,17 @@ spec:
       expr: sum by (kind) (increase(reprieve_unexpected_deletes_total[1h])) > 0
       labels:
         severity: critical
+    - alert: ReprieveBreakerTripped
+      annotations:
+        description: >-
+          The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl
+          reprieve undo --since {{ (toTime $value).Format "2006-01-02T15:04:05Z" }}`.
+        runbook: docs/runbooks/breaker.md
+        runbook_url: docs/runbooks/breaker.md
+        summary: Something is deleting objects in many Sites
+      expr: max(reprieve_breaker_undo_since_timestamp_seconds) > 0
+      labels:
+        severity: critical
     - alert: ReprieveInventoriesShrinking
       annotations:
         description: >-

@@ -2835,6 +2835,34 @@ spec:
                                     type: integer
                                 type: object
                             type: object
+                          breaker:
+                            description: |-
+                              Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
+                              unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
+                            nullable: true
+                            properties:
+                              mode:
+                                default: Alert
+                                description: What happens when the breaker trips. Defaults to `Alert`.
+                                enum:
+                                - "Off"
+                                - Alert
+                                type: string
+                              sites:
+                                default: 5
+                                description: The breaker trips when this many Sites are hit within the window. Defaults to 5.
+                                format: int64
+                                maximum: 10000.0
+                                minimum: 1.0
+                                type: integer
+                              windowSeconds:
+                                default: 600
+                                description: The length of the window, in seconds. Defaults to 600.
+                                format: int64
+                                maximum: 86400.0
+                                minimum: 10.0
+                                type: integer
+                            type: object
                           environment:
                             description: |-
                               `Production` or `Development`. Only `Development` allows a short retention window, so use it
@@ -3556,6 +3584,35 @@ spec:
                         type: integer
                     type: object
                 type: object
+              breaker:
+                description: |-
+                  Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
+                  unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
+                nullable: true
+                properties:
+                  mode:
+                    anyOf:
+                    - enum:
+                      - "Off"
+                      - Alert
+                    description: What happens when the breaker trips. Defaults to `Alert`.
+                    nullable: true
+                    type: string
+                  sites:
+                    description: The breaker trips when this many Sites are hit within the window. Defaults to 5.
+                    format: int64
+                    maximum: 10000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  windowSeconds:
+                    description: The length of the window, in seconds. Defaults to 600.
+                    format: int64
+                    maximum: 86400.0
+                    minimum: 10.0
+                    nullable: true
+                    type: integer
+                type: object
               environment:
                 description: |-
                   `Production` or `Development`. Only `Development` allows a short retention window, so use it
@@ -3799,7 +3856,9 @@ spec:
             properties:
               conditions:
                 default: []
-                description: The conditions of the policy. `Ready` reports whether the policy is usable.
+                description: |-
+                  The conditions of the policy. `Ready` reports whether the policy is usable. The policy `default` also reports
+                  the circuit breaker.
                 items:
                   description: One aspect of the observed state of an object.
                   properties:

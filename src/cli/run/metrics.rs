@@ -10,6 +10,7 @@ use crate::hooks::HookMetrics;
 use crate::notify::metrics::MessageMetrics;
 use crate::restore::metrics::RestoreMetrics;
 use crate::site::bin::metrics::BinMetrics;
+use crate::site::breaker::metrics::BreakerMetrics;
 use crate::site::journal::metrics::JournalMetrics;
 use crate::site::protection::ProtectionMetrics;
 
@@ -22,6 +23,7 @@ pub fn all() -> Metrics {
     drop(metrics.of::<ProtectionMetrics>());
     drop(metrics.of::<BinMetrics>());
     drop(metrics.of::<JournalMetrics>());
+    drop(metrics.of::<BreakerMetrics>());
     drop(metrics.of::<DrillMetrics>());
     drop(metrics.of::<HookMetrics>());
     drop(metrics.of::<DataMetrics>());

@@ -3,6 +3,7 @@
 
 pub mod apply_order;
 pub mod bindings;
+pub mod breaker;
 pub(crate) mod canonical;
 pub mod defaults;
 pub mod digest;

@@ -75,6 +75,16 @@ pub async fn patch(client: &Client, live: &Value, mut patch: Value) -> Result<Va
     request::send(client, request, type_, patch.to_string()).await.during(format!("patch {what}"))
 }
 
+/// Gives one of the operator's own objects these fields, and creates it if it is missing.
+pub async fn put(client: &Client, object: &Value) -> Result<()> {
+    match patch(client, object, object.clone()).await {
+        Err(error) if error.status().is_some_and(|it| it.code == 404) => {
+            create(client, object).await
+        }
+        result => result.map(drop),
+    }
+}
+
 /// Deletes an object if it is unchanged. Its dependents are deleted in the background.
 pub async fn delete(client: &Client, live: &Value) -> Result<()> {
     let ((collection, name, what), metadata) = (locate(live), &live["metadata"]);

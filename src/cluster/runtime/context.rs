@@ -13,6 +13,7 @@ use super::journal::JournalProgress;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
 use crate::cluster::objects::bindings::Bindings;
+use crate::cluster::objects::breaker::Trip;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::{Kinds, discover};
 use crate::cluster::objects::pages::Lists;
@@ -54,6 +55,8 @@ pub struct Context {
     pub erase_ordered: Arc<Notify>,
     pub history: Arc<History>,
     pub journal: Arc<JournalProgress>,
+    /// The current trip of the circuit breaker.
+    pub trip: Arc<parking_lot::Mutex<Option<Trip>>>,
     pub concurrency: u16,
     recorders: Arc<[Recorder]>,
     kinds: Arc<Mutex<Option<Discovered>>>,
@@ -91,6 +94,7 @@ impl Context {
             erase_ordered: Arc::default(),
             history: Arc::default(),
             journal: Arc::default(),
+            trip: Arc::default(),
             recorders,
             kinds: Arc::default(),
             api_time: Arc::default(),

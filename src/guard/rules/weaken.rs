@@ -73,6 +73,15 @@ pub(super) fn weaken() -> GuardPolicy {
                      policy that it replaces. ' + variables.how",
             },
             Check {
+                what: "Setting the annotation `reprieve.dev/unfreeze` on a DeletionPolicy, which resets the circuit breaker",
+                who: "users with the RBAC verb `weaken` on it",
+                allow: "object == null || !('$GROUP/unfreeze' in object.metadata.?annotations.orValue({}))
+                    || (oldObject != null && oldObject.metadata.?annotations[?'$GROUP/unfreeze'] == object.metadata.?annotations[?'$GROUP/unfreeze'])
+                    || variables.mayWeaken",
+                message: "resetting the circuit breaker needs the RBAC verb weaken on the DeletionPolicy",
+                explain: "request.userInfo.username + ' cannot reset the circuit breaker. ' + variables.how",
+            },
+            Check {
                 what: "Setting an annotation `empty.reprieve.dev/…` on a DeletionPolicy, which frees a retained volume",
                 who: "users with the RBAC verb `weaken` on it",
                 allow: "object == null || object.metadata.?annotations.orValue({}).all(k, !k.startsWith('empty.$GROUP/')

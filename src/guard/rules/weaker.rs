@@ -44,6 +44,9 @@ const EXTERNAL_KINDS: &str = "externalKinds";
 /// An optional section. Removing it, shortening its window or excluding a class weakens the policy.
 const BIN: &str = "recycleBin";
 
+/// An optional section. Once it is on, any change weakens the policy.
+const BREAKER: &str = "breaker";
+
 /// A section that is compared as a whole, after applying its defaults.
 const ALERTS: &str = "alerts";
 
@@ -65,10 +68,17 @@ pub(super) fn weaker() -> String {
             terms.push(format!("({after} {comparison} {before} ? ['{f}'] : [])"));
         }
     }
-    terms.extend([raised_or_removed(MAX_AGE), lost_entry(EXTERNAL_KINDS), smaller_bin()]);
+    terms.extend([
+        raised_or_removed(MAX_AGE),
+        lost_entry(EXTERNAL_KINDS),
+        smaller_bin(),
+        changed_breaker(),
+    ]);
     // Collect the known fields and subsections of each section of the spec.
     let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[MAX_AGE, EXTERNAL_KINDS, BIN]) {
+    for field in
+        WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[MAX_AGE, EXTERNAL_KINDS, BIN, BREAKER])
+    {
         let mut path = *field;
         while !path.is_empty() {
             let (part, key) = path.rsplit_once('.').unwrap_or(("", path));
@@ -133,6 +143,14 @@ fn smaller_bin() -> String {
     let [excluded, excludes] = or_default("recycleBin.excludeStorageClasses", "[]");
     format!(
         "(!({was_off}) && {kept} > 0 && ({is_off} || {keeps} < {kept} || {excludes}.exists(c, !(c in {excluded}))) ? ['{BIN}'] : [])"
+    )
+}
+
+fn changed_breaker() -> String {
+    let ([was_off, is_off], [mode, _]) = (unset(BREAKER), or_default("breaker.mode", "'Alert'"));
+    let changed = changed(BREAKER, &[].into(), &json!(crate::kinds::Breaker::default()));
+    format!(
+        "(!({was_off}) && {mode} != 'Off' && ({is_off} || {changed}.size() > 0) ? ['{BREAKER}'] : [])"
     )
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::bin::RecycleBin;
+use super::breaker::{Breaker, BreakerMode};
 use crate::kinds::condition::Condition;
 use crate::kinds::nullable;
 use crate::kinds::references::ObjectRef;
@@ -124,6 +125,14 @@ pub struct DeletionPolicySpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub protect_crds: bool,
+    /// Reacts to deletions inside many Sites. It applies to all Sites, and is read only from the policy `default`. If
+    /// unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub breaker: Option<Breaker>,
 }
 
 /// A kind of custom resource that owns data outside the cluster, and the setting that makes its
@@ -476,12 +485,18 @@ impl DeletionPolicySpec {
             external_kinds: vec![],
             recycle_bin: None,
             protect_crds: false,
+            breaker: None,
         }
     }
 
     /// Returns the settings of the recycle bin if it is on.
     pub fn bin(&self) -> Option<&RecycleBin> {
         self.recycle_bin.as_ref().filter(|it| it.keep_seconds > 0)
+    }
+
+    /// Returns the settings of the circuit breaker if it is on.
+    pub fn breaker(&self) -> Option<&Breaker> {
+        self.breaker.as_ref().filter(|it| it.mode != BreakerMode::Off)
     }
 }
 
@@ -492,7 +507,8 @@ pub struct DeletionPolicyStatus {
     /// The `metadata.generation` that this status is based on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The conditions of the policy. `Ready` reports whether the policy is usable.
+    /// The conditions of the policy. `Ready` reports whether the policy is usable. The policy `default` also reports
+    /// the circuit breaker.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -2,6 +2,7 @@
 
 pub mod advice;
 pub mod bin;
+pub mod breaker;
 pub mod health;
 pub mod overview;
 pub mod plan;

@@ -154,8 +154,9 @@ fn templates(event: MessageEvent) -> (&'static str, &'static str) {
              Set spec.backup.schedule on each Site, for example to @daily. This message is repeated only if more Sites have no schedule.",
         ),
         MessageEvent::LossDetected => (
-            "{% if count %}Possible data loss in <SITES>{% else %}Resolved: no Site reports data loss{% endif %}",
-            "{% if count %}A backup of these Sites lacks much of the previous backup's content:\n\n<SITE_LIST>\n\
+            "{% if breaker %}The circuit breaker has tripped for <SITES>{% elif count %}Possible data loss in <SITES>{% else %}Resolved: no Site reports data loss{% endif %}",
+            "{% if breaker %}Something is deleting objects in many Sites: {{ breaker }}\n\nRunbook: docs/runbooks/breaker.md\
+             {% elif count %}A backup of these Sites lacks much of the previous backup's content:\n\n<SITE_LIST>\n\
              For details: kubectl reprieve explain site/NAME{% else %}The LossDetected condition is no longer true for any Site.{% endif %}",
         ),
         MessageEvent::DeliveryFailing => (
@@ -288,7 +289,11 @@ pub fn example(event: MessageEvent) -> Map<String, Value> {
         | MessageEvent::BackupsUnscheduled
         | MessageEvent::LossDetected => {
             let site = json!({ "name": "acme", "tenant": "Acme Corp", "message": "the cause" });
-            json!({ "count": 1, "sites": [site], "more": 0 })
+            let mut fields = json!({ "count": 1, "sites": [site], "more": 0 });
+            if event == MessageEvent::LossDetected {
+                fields["breaker"] = json!(null);
+            }
+            fields
         }
         MessageEvent::DeletionScheduled | MessageEvent::DeletionReminder => site_fields(
             json!({ "until": time, "reason": "Your contract has ended.", "suspended": true }),

@@ -2,6 +2,7 @@
 //! Pure.
 
 mod backups;
+mod breaker;
 mod deletion;
 mod health;
 mod request;
@@ -34,6 +35,7 @@ pub enum TopicState {
     Request(request::Request),
     Health(health::Health),
     Backups(backups::Affected),
+    Breaker(breaker::Tripped),
     Deletion(deletion::Deletion),
     Restore(restore::Restore),
 }
@@ -108,6 +110,7 @@ pub fn topics<'a>(
     let mut all = request::topics(facts);
     all.extend(health::topics(facts, now));
     all.extend(backups::topics(facts));
+    all.extend(breaker::topic(facts));
     all.extend(deletion::topics(facts));
     all.extend(deletion::without_request(facts, records));
     all.extend(restore::topics(facts, now));
@@ -126,6 +129,7 @@ impl Topic {
             TopicState::Request(request) => request.pending(self.audience, history),
             TopicState::Health(health) => Vec::from_iter(health.pending(history)),
             TopicState::Backups(affected) => Vec::from_iter(affected.pending(history, now)),
+            TopicState::Breaker(tripped) => Vec::from_iter(tripped.pending(history)),
             TopicState::Deletion(deletion) => Vec::from_iter(deletion.pending(history, now)),
             TopicState::Restore(restore) => Vec::from_iter(restore.pending(history, delivery, now)),
         };

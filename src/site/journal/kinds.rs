@@ -1,4 +1,4 @@
-//! Runs one watch for each kind that Sites use, while a DeletionPolicy has a recycle bin.
+//! Runs one watch for each kind that Sites use, while a DeletionPolicy has a recycle bin. The circuit breaker alone needs only four.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{Gap, Position};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::transient::is_undoable_kind;
+use crate::kinds::names::DEFAULT_POLICY;
+use crate::site::breaker;
 use crate::site::inventory::Inventories;
 
 /// These are watched without waiting for the inventory to find them.
@@ -47,7 +49,16 @@ impl Watches {
             .iter()
             .filter_map(|(name, spec)| Some((name.clone(), spec.as_ref()?.bin()?.keep_seconds)))
             .collect();
-        if windows.is_empty() {
+        let has_bin = !windows.is_empty();
+        let has_breaker = recorder
+            .fleet
+            .rows()
+            .policies
+            .get(DEFAULT_POLICY)
+            .into_iter()
+            .flatten()
+            .any(|it| it.breaker().is_some());
+        if !has_bin && !has_breaker {
             self.0.clear();
             *recorder.coverage.lock() = Default::default();
             return Ok(());
@@ -55,10 +66,10 @@ impl Watches {
         let (served, used) =
             (recorder.ctx.available_kinds(KINDS_MAX_AGE).await?, inventories.kinds());
         let (mut coverage, now) = (recorder.coverage.lock(), recorder.ctx.now());
-        coverage.set_policies(windows, now);
-        if coverage.kinds.is_empty() {
+        if has_bin && coverage.policies.is_empty() {
             inventories.count_all();
         }
+        coverage.set_policies(windows, now);
         let mut old = std::mem::take(&mut self.0);
         for kind in served
             .namespaced_data()
@@ -67,9 +78,11 @@ impl Watches {
         {
             let name = ObjectKey::new(&kind.resource.group, &kind.resource.kind, None, "")
                 .qualified_kind();
-            if !(COMMON.contains(&&*name)
+            let is_used = COMMON.contains(&&*name)
                 || used.contains(&name)
-                || coverage.kinds.contains_key(&name))
+                || coverage.kinds.contains_key(&name);
+            if !(has_bin && is_used
+                || breaker::KINDS.contains(&(&kind.resource.api_version, &kind.resource.kind)))
             {
                 continue;
             }

@@ -17,6 +17,7 @@ use futures::{StreamExt, stream};
 use self::metrics::JournalMetrics;
 use self::queue::Batch;
 use self::recorder::Recorder;
+use super::breaker::Suspects;
 use super::inventory::Inventories;
 use super::watch::Fleet;
 use crate::cluster::{Context, Shutdown};
@@ -33,6 +34,7 @@ pub(super) async fn run(
     store: Store,
     fleet: Fleet,
     inventories: Inventories,
+    suspects: Arc<Suspects>,
     down: Shutdown,
 ) {
     let work = async {
@@ -44,8 +46,13 @@ pub(super) async fn run(
             }
             tokio::time::sleep(RETRY).await;
         };
-        let recorder =
-            Arc::new(Recorder { ctx, fleet, coverage: coverage.into(), queue: Default::default() });
+        let recorder = Arc::new(Recorder {
+            ctx,
+            fleet,
+            suspects,
+            coverage: coverage.into(),
+            queue: Default::default(),
+        });
         let watch = async {
             let mut watches = kinds::Watches::default();
             loop {

@@ -1,7 +1,9 @@
 //! Assigns each deleted object to its Site, and queues it or records a gap.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kube::core::DeserializeGuard;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -12,7 +14,8 @@ use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::transient::is_undoable;
-use crate::kinds::{DeletionPhase, names};
+use crate::kinds::{DeletionPhase, Site, names};
+use crate::site::breaker::Suspects;
 use crate::site::watch::Fleet;
 use crate::store::Identity;
 
@@ -23,6 +26,7 @@ const ROOM_POLL: Duration = Duration::from_millis(10);
 pub struct Recorder {
     pub ctx: Context,
     pub fleet: Fleet,
+    pub suspects: Arc<Suspects>,
     pub coverage: Mutex<Coverage>,
     pub queue: Mutex<Queue>,
 }
@@ -30,7 +34,10 @@ pub struct Recorder {
 impl Recorder {
     pub async fn record(&self, live: &Value) {
         let Some(key) = ObjectKey::of(live).filter(|key| is_undoable(key, live)) else { return };
-        let Some((site, keep_seconds)) = self.site_of(&key, live) else { return };
+        let site = self.site_of(&key, live);
+        let Some(Ok(site)) = site.as_ref().map(|it| &it.0) else { return };
+        self.suspects.add(site, live);
+        let (site, Some(keep_seconds)) = (Identity::of(site), self.window_of(site)) else { return };
         let (object, time, started) = (JsonText::of(live), self.ctx.now(), Instant::now());
         loop {
             {
@@ -64,18 +71,19 @@ impl Recorder {
         }
     }
 
-    /// Returns the Site of an object and the window of its recycle bin, unless the Site is being purged or released.
-    fn site_of(&self, key: &ObjectKey, live: &Value) -> Option<(Identity, i64)> {
+    fn site_of(&self, key: &ObjectKey, live: &Value) -> Option<Arc<DeserializeGuard<Site>>> {
         let rows = self.fleet.rows();
-        let site = self.fleet.shared_site(match &key.namespace {
+        self.fleet.shared_site(match &key.namespace {
             Some(namespace) => rows.namespaces.get(namespace)?.site.as_deref()?,
             None => live["metadata"]["labels"][names::LABEL_SITE].as_str()?,
-        })?;
-        let site = site.0.as_ref().ok()?;
+        })
+    }
+
+    /// Returns the window of a Site's recycle bin, unless the Site is being purged or released.
+    fn window_of(&self, site: &Site) -> Option<i64> {
+        let rows = self.fleet.rows();
         let seconds = rows.policies.get(&site.spec.policy_ref.name)?.as_ref()?.bin()?.keep_seconds;
         let deletion = site.status.as_ref().and_then(|it| it.deletion.as_ref());
-        deletion
-            .is_none_or(|it| it.phase == DeletionPhase::Held)
-            .then(|| (Identity::of(site), seconds))
+        deletion.is_none_or(|it| it.phase == DeletionPhase::Held).then_some(seconds)
     }
 }

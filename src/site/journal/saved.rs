@@ -22,11 +22,5 @@ pub async fn load(client: &Client) -> Result<Coverage> {
 }
 
 pub async fn save(client: &Client, coverage: &Coverage) -> Result<()> {
-    let object = config_map(coverage);
-    match untyped::patch(client, &object, object.clone()).await {
-        Err(error) if error.status().is_some_and(|it| it.code == 404) => {
-            untyped::create(client, &object).await
-        }
-        result => result.map(drop),
-    }
+    untyped::put(client, &config_map(coverage)).await
 }

@@ -1,5 +1,7 @@
 //! On-call reverses a script that has deleted objects inside Sites.
 
+mod breaker;
+mod churn;
 mod from_backup;
 mod journal;
 mod recreated;
@@ -56,6 +58,24 @@ impl Office {
         self.0.operator.wait_until_ready().await.expect("the operator is ready");
         self.kubectl("delete lease reprieve -n reprieve-system");
         self.admin.wait_until("lease reprieve -n reprieve-system", "a leader", Value::is_object);
+    }
+
+    fn set_breaker(&self, settings: &str) {
+        self.kubectl(&format!(
+            r#"patch dpol default --type=merge -p {{"spec":{{"breaker":{settings}}}}}"#
+        ));
+        self.admin.wait_until("dpol default", "the new settings", |it| {
+            crate::support::checks::elements(&it["status"]["conditions"]).iter().any(|of| {
+                of["type"] == "Tripped" && of["observedGeneration"] == it["metadata"]["generation"]
+            })
+        });
+    }
+
+    #[track_caller]
+    fn wait_for_breaker(&self, type_: &str, text: &str) {
+        self.admin.wait_until("dpol default", text, |it| {
+            crate::support::user::condition(it, type_).contains(text)
+        });
     }
 
     fn has(&self, object: &str) -> bool {

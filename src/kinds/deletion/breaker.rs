@@ -1,0 +1,48 @@
+//! The settings of the circuit breaker.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Limits how many Sites a script can damage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Breaker {
+    /// What happens when the breaker trips. Defaults to `Alert`.
+    pub mode: BreakerMode,
+    /// The breaker trips when this many Sites are hit within the window. Defaults to 5.
+    #[schemars(range(min = 1, max = 10000))]
+    pub sites: i64,
+    /// The length of the window, in seconds. Defaults to 600.
+    #[schemars(range(min = 10, max = 86400))]
+    pub window_seconds: i64,
+}
+
+/// What the circuit breaker does when it trips.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum BreakerMode {
+    /// It never trips.
+    Off,
+    /// It alerts and notifies.
+    Alert,
+}
+
+impl Default for Breaker {
+    fn default() -> Self {
+        Self { mode: BreakerMode::Alert, sites: 5, window_seconds: 600 }
+    }
+}
+
+/// The value of the annotation `reprieve.dev/unfreeze`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unfreeze {
+    /// Why the breaker is reset.
+    pub reason: String,
+    /// For how many seconds it does not trip again.
+    pub seconds: i64,
+}
+
+impl Unfreeze {
+    /// The longest pause.
+    pub const MAX_SECONDS: i64 = 86_400;
+}

@@ -1,0 +1,29 @@
+//! The findings of `doctor` about the circuit breaker.
+
+use kube::ResourceExt as _;
+
+use super::health::{Finding, Health};
+use crate::kinds::{
+    ConditionStatus, ConditionType, Conditions as _, DeletionPolicy, Reason, names,
+};
+
+/// A breaker that is off is no failure, so that an upgrade does not change the exit code.
+pub fn findings(policies: &[DeletionPolicy]) -> Vec<Finding> {
+    let policy = policies.iter().find(|it| it.name_any() == names::DEFAULT_POLICY);
+    let condition = |type_| policy?.status.as_ref()?.conditions.get(type_);
+    let finding = |health, summary: &str| Finding {
+        health,
+        summary: summary.to_owned(),
+        remedy: (health != Health::Good).then(|| "See docs/breaker.md".to_owned()),
+    };
+    let state = match condition(ConditionType::Tripped) {
+        None => finding(
+            Health::Unknown,
+            "the circuit breaker is off, so a script can delete in any number of Sites",
+        ),
+        Some(it) if it.status == ConditionStatus::True => finding(Health::Bad, &it.message),
+        Some(it) if it.reason == Reason::Armed.as_str() => finding(Health::Good, &it.message),
+        Some(it) => finding(Health::Unknown, &it.message),
+    };
+    vec![state]
+}

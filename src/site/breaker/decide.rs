@@ -1,0 +1,116 @@
+//! Decides when the circuit breaker trips and resets. Pure.
+
+use std::collections::HashMap;
+
+use crate::cluster::objects::breaker::{BreakerState, Trip};
+use crate::kinds::format::{counted, duration};
+use crate::kinds::{Breaker, ConditionStatus, Reason, Time, Unfreeze};
+
+const MAX_NAMED: usize = 5;
+/// A script deletes other objects before the first one that counts.
+const MARGIN_SECONDS: i64 = 60;
+
+#[derive(Debug, Default)]
+pub struct Counter {
+    pub state: BreakerState,
+    /// When each Site was first hit within the window.
+    pub hits: HashMap<String, Time>,
+}
+
+impl Counter {
+    pub fn counts(&self, site: &str) -> bool {
+        self.state.paused_until.is_none() && !self.hits.contains_key(site)
+    }
+
+    pub fn reset(&mut self, order: &Unfreeze, now: Time) {
+        let paused_until =
+            (order.seconds > 0).then(|| now.plus_seconds(order.seconds.min(Unfreeze::MAX_SECONDS)));
+        *self = Self { state: BreakerState { trip: None, paused_until }, hits: HashMap::new() };
+    }
+
+    /// Applies the hits and the time to the state. Returns whether that has changed it.
+    pub fn update(&mut self, settings: Option<&Breaker>, now: Time) -> bool {
+        let before = self.state.clone();
+        let is_recent =
+            |time: Time| settings.is_some_and(|it| now.seconds_since(time) < it.window_seconds);
+        self.hits.retain(|_, time| is_recent(*time));
+        self.state.paused_until.take_if(|it| *it <= now);
+        match settings.filter(|it| self.hits.len() as i64 >= it.sites) {
+            Some(_) => _ = self.state.trip.get_or_insert_with(|| trip(&self.hits, now)),
+            None => _ = self.state.trip.take_if(|it| !is_recent(it.time)),
+        }
+        self.state != before
+    }
+
+    /// Returns the condition `Tripped`.
+    pub fn condition(
+        &self,
+        settings: Option<&Breaker>,
+    ) -> Option<(ConditionStatus, Reason, String)> {
+        if let Some(trip) = &self.state.trip {
+            return Some((ConditionStatus::True, Reason::TooManySitesHit, trip.describe()));
+        }
+        let Breaker { sites, window_seconds, .. } = *settings?;
+        Some(match self.state.paused_until {
+            Some(until) => (
+                ConditionStatus::False,
+                Reason::BreakerPaused,
+                format!("the circuit breaker is paused until {until}"),
+            ),
+            None => (
+                ConditionStatus::False,
+                Reason::Armed,
+                format!(
+                    "the circuit breaker trips at {} within {}",
+                    counted(sites, "damaged Site"),
+                    duration(window_seconds)
+                ),
+            ),
+        })
+    }
+}
+
+fn trip(hits: &HashMap<String, Time>, now: Time) -> Trip {
+    let mut all = Vec::from_iter(hits.iter().map(|(site, time)| (*time, site)));
+    all.sort();
+    let since = all.first().map_or(now, |it| it.0).plus_seconds(-MARGIN_SECONDS);
+    Trip {
+        time: now,
+        since,
+        count: all.len(),
+        sites: all.iter().take(MAX_NAMED).map(|it| it.1.clone()).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: i64) -> Time {
+        Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)
+    }
+
+    /// Hits a new Site at each time, and returns whether the breaker is tripped after the last.
+    fn hit(counter: &mut Counter, settings: &Breaker, times: &[i64]) -> bool {
+        for time in times {
+            counter.update(Some(settings), at(*time));
+            counter
+                .hits
+                .extend(counter.counts(&time.to_string()).then(|| (time.to_string(), at(*time))));
+            counter.update(Some(settings), at(*time));
+        }
+        counter.state.trip.is_some()
+    }
+
+    #[test]
+    fn trips_at_the_threshold_within_the_window_unless_it_is_paused() {
+        let (counter, settings) = (&mut Counter::default(), &Breaker::default());
+        assert!(!hit(counter, settings, &[0, 100, 100, 200, 300, 600]));
+        assert!(hit(counter, settings, &[601, 1200]));
+        assert_eq!(counter.state.trip.as_ref().unwrap().since, at(40));
+        assert!(!hit(counter, settings, &[1201]));
+        counter.reset(&Unfreeze { seconds: 10, ..Unfreeze::default() }, at(1300));
+        assert!(!hit(counter, settings, &Vec::from_iter(1300..1314)));
+        assert!(hit(counter, settings, &[1314]));
+    }
+}
