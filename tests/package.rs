@@ -12,13 +12,14 @@ use flate2::read::GzDecoder;
 #[path = "tools/mod.rs"]
 mod tools;
 
+use flate2::write::GzEncoder;
 use tools::{cargo, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// Files that Cargo adds to the package.
 const ADDED_BY_CARGO: [&str; 3] = [".cargo_vcs_info.json", "Cargo.toml.orig", "Cargo.lock"];
-/// Maximum uncompressed size in bytes. Registries accept 10 MB compressed.
-const MAX_SIZE: u64 = 5_000_000;
+/// Maximum compressed size in bytes. Registries accept 10 MB.
+const MAX_SIZE: usize = 2_000_000;
 
 /// Returns the files that a source file includes at compile time, except in tests.
 fn included_files(source: &Path) -> Vec<PathBuf> {
@@ -60,8 +61,11 @@ fn package_contains_exactly_the_required_files() {
         [&""; 0],
         "files missing from the package"
     );
-    let size = |name: &&str| fs::metadata(root.join(name)).expect("the file exists").len();
-    let size: u64 = listed.iter().map(size).sum();
+    let mut packed = GzEncoder::new(vec![], flate2::Compression::default());
+    for name in &listed {
+        std::io::copy(&mut File::open(root.join(name)).expect(name), &mut packed).expect(name);
+    }
+    let size = packed.finish().expect("it compresses").len();
     assert!(size < MAX_SIZE, "{size}");
 }
 
