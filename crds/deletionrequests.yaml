@@ -1064,12 +1064,26 @@ spec:
                               unset, the circuit breaker is off. Example: `{"mode": "Alert"}`.
                             nullable: true
                             properties:
+                              exemptUsers:
+                                description: |-
+                                  The users who may still delete during a freeze, at most 32. Their deletions count as hits too. Example:
+                                  `["system:serviceaccount:databases:operator"]`.
+                                items:
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                maxItems: 32
+                                type: array
+                                x-kubernetes-list-type: set
                               mode:
                                 default: Alert
-                                description: What happens when the breaker trips. Defaults to `Alert`.
+                                description: |-
+                                  `Off`, `Alert` or `Freeze`. When the breaker trips, `Alert` alerts and notifies. `Freeze` also refuses deletions in all
+                                  Sites until a person lifts that. Defaults to `Alert`.
                                 enum:
                                 - "Off"
                                 - Alert
+                                - Freeze
                                 type: string
                               sites:
                                 default: 5

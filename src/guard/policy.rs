@@ -4,6 +4,7 @@ pub const DELETE_ENTITIES: &str = "reprieve-delete-entities";
 pub const DELETE_NAMESPACES: &str = "reprieve-delete-namespaces";
 pub const NAMESPACE_MARKS: &str = "reprieve-namespace-marks";
 pub const DELETE_CRDS: &str = "reprieve-delete-crds";
+pub const FREEZE: &str = "reprieve-freeze";
 pub const CHANGE_CRDS: &str = "reprieve-change-crds";
 pub const DELETE_BACKUPS: &str = "reprieve-delete-backups";
 pub const KEPT_VOLUMES: &str = "reprieve-kept-volumes";

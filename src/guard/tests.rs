@@ -17,7 +17,7 @@ fn every_policy_fails_closed_without_exemptions() {
         }
         let constraints = &spec["matchConstraints"];
         assert!(constraints.get("excludeResourceRules").is_none());
-        assert_eq!(constraints["namespaceSelector"], json!({}));
+        assert_eq!(constraints["namespaceSelector"] == json!({}), policy.name != policy::FREEZE);
         assert_eq!(constraints["objectSelector"], json!({}));
         if policy.kind == GuardKind::ValidatingAdmissionPolicy {
             assert_eq!(binding.spec["validationActions"][0], "Deny");

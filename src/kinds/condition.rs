@@ -111,6 +111,8 @@ condition_types! {
     VolumesInBin,
     /// The circuit breaker has tripped. It is present while the breaker is on or tripped.
     Tripped,
+    /// A dry run has shown that a freeze refuses deletions. It is present in the mode `Freeze` and during a freeze.
+    FreezeWorks,
 }
 
 /// One aspect of the observed state of an object.

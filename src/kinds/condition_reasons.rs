@@ -69,7 +69,7 @@ conditions! {
             InvalidNamespace;
         WithinBlastRadius: WithinLimits BlastRadiusExceeded OverrideRequired OverrideNotNeeded
             RetentionOutOfBounds RollingLimitReached LedgerUnavailable PolicyNotFound;
-        GuardInPlace: GuardInPlace GuardMissing GuardChanged;
+        GuardInPlace: GuardInPlace GuardMissing GuardChanged [Frozen];
         Approved: QuorumReached NotConfirmed AwaitingApprovals;
         BackedUp: BackupsVerified WaitingForEarlierGate BackingUp VolumeNotRetained BackupFailed
             BackupOutdated ComparisonFailed StoreUnavailable DrillPending DrillFailed DrillOverdue
@@ -91,7 +91,7 @@ conditions! {
     }
     "DeletionPolicy" {
         Ready: Ready NotConfigured InvalidMatcher;
-        [Tripped: Armed BreakerPaused TooManySitesHit;]
+        [Tripped: Armed BreakerPaused TooManySitesHit Frozen; FreezeWorks: GuardInPlace FreezeNotEnforced Progressing;]
     }
     "Backup" {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable

@@ -932,6 +932,10 @@ reasons! {
     ),
     /// The circuit breaker is counting deletions, and has not tripped.
     Armed: None,
+    /// The circuit breaker refuses deletions in all Sites, and pauses purges.
+    Frozen: Some("Follow docs/runbooks/breaker.md, which ends with `kubectl reprieve unfreeze`."),
+    /// The guard has not refused the dry run that tests a freeze.
+    FreezeNotEnforced: Some("Reinstall the guard, and remove any RBAC rule that lets all ServiceAccounts create every resource."),
     /// The circuit breaker does not trip until the time in the message.
     BreakerPaused: None,
     /// Too many Sites have lost workloads, PVCs or Secrets within the window of the circuit breaker.

@@ -106,7 +106,7 @@ enum Command {
     Diff(dry_run::DiffArgs),
     /// Bring back the PVCs and other objects that were deleted inside Sites, after a preview and confirmation.
     Undo(undo::Args),
-    /// Reset the circuit breaker, or pause it before a planned removal.
+    /// Lift a freeze and reset the circuit breaker, or pause it before a planned removal.
     Unfreeze(unfreeze::Args),
     /// Restore Sites, Apps or individual objects, and show the progress.
     Restore(restore::Args),

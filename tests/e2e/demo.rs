@@ -67,6 +67,7 @@ fn demo_passes_its_checks_and_cleans_up() {
     expect_line(&transcript, &[PASSED, "purged", "namespaces"]);
     expect_line(&transcript, &[PASSED, "5 of 5"]);
     expect_line(&transcript, &[PASSED, "new UID"]);
+    expect_line(&transcript, &[PASSED, "circuit breaker"]);
     expect_line(&transcript, &[PASSED, "same disks"]);
     expect_line(&transcript, &["checks", "passed"]);
     assert!(!transcript.contains('\u{1b}'), "colour codes without a terminal:\n{transcript}");

@@ -128,6 +128,7 @@ impl Model {
         }
         facts.policies = policies(env.policy, &self.scope.policy);
         facts.guard = GuardState {
+            frozen: false,
             problems: if env.guard {
                 vec![]
             } else {

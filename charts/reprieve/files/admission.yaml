@@ -1785,3 +1785,85 @@ spec:
   validationActions:
   - Deny
   - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-freeze
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector:
+      matchExpressions:
+      - key: reprieve.dev/site
+        operator: Exists
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - "*"
+      apiVersions:
+      - "*"
+      operations:
+      - DELETE
+      resources:
+      - "*"
+      scope: Namespaced
+  validations:
+  - expression: >-
+      variables.isChurn || variables.isController || !variables.isFrozen ||
+      variables.isTemporary || variables.isExempt
+    message: the circuit breaker has frozen deletions in all Sites
+    messageExpression: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. For the undo command: kubectl reprieve status. To lift the freeze: kubectl reprieve unfreeze --reason TEXT'"
+    reason: Forbidden
+  variables:
+  - expression: >-
+      request.resource.group == 'reprieve.dev' || request.resource.group + '/' +
+      request.resource.resource in [ '/pods', '/events', '/endpoints',
+      'events.k8s.io/events', 'apps/replicasets', 'apps/controllerrevisions', 'batch/jobs',
+      'coordination.k8s.io/leases', 'discovery.k8s.io/endpointslices']
+    name: isChurn
+  - expression: >-
+      request.userInfo.username == 'system:serviceaccount:' + request.namespace +
+      ':reprieve-app'
+    name: isApp
+  - expression: >-
+      variables.isApp && request.dryRun && request.resource.resource ==
+      'serviceaccounts' && oldObject.metadata.name == 'reprieve-app'
+    name: isProbe
+  - expression: "(variables.isProbe ? ['all', 'probe'] : ['all']).exists(name, authorizer.serviceAccount('reprieve-system', 'reprieve-breaker').group('reprieve.dev').resource('freezes').name(name).check('create').allowed())"
+    name: isFrozen
+  - expression: "authorizer.serviceAccount('reprieve-system', 'reprieve-breaker').group('reprieve.dev').resource('freezes') .name('except:' + (variables.isProbe ? '' : request.userInfo.username)).check('create').allowed()"
+    name: isExempt
+  - expression: >-
+      variables.isApp && !variables.isProbe || request.userInfo.username in
+      ['system:serviceaccount:reprieve-system:reprieve', 'system:kube-controller-manager',
+      'system:serviceaccount:kube-system:namespace-controller',
+      'system:serviceaccount:kube-system:generic-garbage-collector']
+    name: isController
+  - expression: >-
+      oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod') ||
+      'helm.sh/hook' in oldObject.metadata.?annotations.orValue({}) ||
+      (oldObject.metadata.name.startsWith('sh.helm.release.') &&
+      oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])
+    name: isTemporary
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-freeze
+spec:
+  policyName: reprieve-freeze
+  validationActions:
+  - Deny
+  - Audit

@@ -6,6 +6,7 @@ use super::generations;
 use super::observe::Facts;
 use crate::backup::lists::running_restore;
 use crate::backup::snapshots::lifetime;
+use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::{Context, Error, EventRecord, ObjectVersion, Result, delete_if_unchanged};
 use crate::kinds::{Backup, Reason};
 use crate::store::bin::BinFile;
@@ -73,7 +74,7 @@ pub async fn delete_newer_apps(
     Ok(())
 }
 
-/// Deletes the archives of a Site's deleted objects that are due, unless a legal hold or a Restore may need them.
+/// Deletes the archives of a Site's deleted objects that are due, except during a legal hold, a freeze or a Restore.
 pub async fn delete_bin_files(
     ctx: &Context,
     store: &Store,
@@ -84,6 +85,7 @@ pub async fn delete_bin_files(
     let mut files = store.bin_files(directory).await.map_err(failed)?;
     files.retain(is_due);
     if files.is_empty()
+        || is_frozen(&ctx.client).await?
         || store.is_under_legal_hold(directory).await.map_err(failed)?
         || running_restore(ctx).await?.is_some()
     {

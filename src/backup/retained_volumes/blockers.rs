@@ -92,6 +92,9 @@ pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
     if by_site.is_some() {
         return by_site;
     }
+    if facts.is_frozen {
+        return needed("the circuit breaker has frozen deletions");
+    }
     if facts.has_legal_hold {
         return needed(format!("Site {} is under a legal hold", volume.kept_for));
     }

@@ -105,6 +105,7 @@ fn facts(kind: TargetKind) -> Facts {
         restore: None,
         guard: vec![],
         has_legal_hold: false,
+        is_frozen: false,
         is_erased: false,
         orders: BTreeSet::new(),
     }

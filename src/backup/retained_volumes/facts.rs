@@ -55,6 +55,7 @@ pub struct Facts {
     pub partly_restored: Option<String>,
     pub restore: Option<String>,
     pub guard: Vec<String>,
+    pub is_frozen: bool,
     /// Whether the store has a legal hold for the Site ID of the volumes.
     pub has_legal_hold: bool,
     /// Whether an erasure of that ID was approved.

@@ -219,6 +219,7 @@ pub async fn in_cluster(
         partly_restored: half_restored,
         restore,
         guard: vec![],
+        is_frozen: false,
         has_legal_hold: false,
         is_erased: false,
         orders: BTreeSet::new(),
@@ -266,7 +267,8 @@ pub async fn in_store(
             facts.backups.push(backup.map_err(|error| release_error(error.error))?);
         }
     }
-    facts.guard = observe_guard(ctx, &ProbeTargets::default()).await?.problems;
+    let guard = observe_guard(ctx, &ProbeTargets::default()).await?;
+    (facts.guard, facts.is_frozen) = (guard.problems, guard.frozen);
     store.check_available().await.map_err(release_error)?;
     let mut own = facts.site.as_ref();
     if let Some(id) = facts.volumes.first().and_then(|it| it.summary().site_id) {

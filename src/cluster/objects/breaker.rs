@@ -28,19 +28,30 @@ pub struct Trip {
     pub sites: Vec<String>,
     /// How many Sites were hit until the trip.
     pub count: usize,
+    #[serde(default)]
+    pub frozen: bool,
 }
 
 impl Trip {
     pub fn describe(&self) -> String {
         let Self { time, since, .. } = self;
+        let frozen = if self.frozen {
+            ". Deletions are frozen until you run `kubectl reprieve unfreeze --reason TEXT`"
+        } else {
+            ""
+        };
         let (count, sites) = (counted(self.count, "Site"), listed(&self.sites, self.sites.len()));
         format!(
-            "the circuit breaker tripped at {time}, because {count} lost workloads, PVCs or Secrets, starting with {sites}. To reverse that, run `kubectl reprieve undo --since {since}`"
+            "the circuit breaker tripped at {time}, because {count} lost workloads, PVCs or Secrets, starting with {sites}. To reverse that, run `kubectl reprieve undo --since {since}`{frozen}"
         )
     }
 }
 
 impl BreakerState {
+    pub fn is_frozen(&self) -> bool {
+        self.trip.as_ref().is_some_and(|it| it.frozen)
+    }
+
     /// Returns the ClusterRole, without its rules.
     pub fn role(&self) -> Value {
         let metadata = json!({ "name": names::BREAKER, "annotations": { (ANNOTATION): json!(self).to_string() } });
@@ -57,4 +68,9 @@ impl BreakerState {
             .unwrap_or_default()
         }))
     }
+}
+
+/// Reads whether a freeze is in force, for steps that delete data.
+pub async fn is_frozen(client: &Client) -> Result<bool> {
+    Ok(BreakerState::read(client).await?.is_some_and(|it| it.is_frozen()))
 }

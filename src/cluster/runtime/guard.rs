@@ -12,13 +12,16 @@ use kube::{Client, Resource};
 use serde_json::Value;
 
 use crate::cluster::client::error::{During, Error, Result, is_not_found};
+use crate::cluster::client::impersonate::request_as;
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::client::request;
+use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::runtime::context::Context;
 use crate::cluster::runtime::guard_state::GuardState;
 use crate::cluster::runtime::metrics::Policy;
 use crate::guard::{self, GuardKind, GuardObject, Probe, ProbeRequest, difference, is_denied_by};
+use crate::kinds::names::APP_ACCOUNT;
 use crate::kinds::{DeletionRequest, Site};
 
 /// The generated guard objects.
@@ -49,6 +52,7 @@ enum ProbeResult {
 /// error.
 pub async fn observe_guard(ctx: &Context, targets: &ProbeTargets) -> Result<GuardState> {
     let mut state = compare(&ctx.client).await?;
+    state.frozen = is_frozen(&ctx.client).await?;
     // Probing a broken guard would only repeat the same problems.
     if state.problems.is_empty() {
         for probe in guard::probes() {
@@ -67,6 +71,24 @@ pub async fn observe_guard(ctx: &Context, targets: &ProbeTargets) -> Result<Guar
         }
     }
     Ok(state)
+}
+
+/// Returns whether the guard refuses the dry run that is always frozen in the mode `Freeze`.
+pub async fn probe_freeze(ctx: &Context, namespace: &str) -> Result<bool> {
+    let (operation, policy) = ("test the freeze", guard::policy::FREEZE);
+    let builder = request_as(namespace, APP_ACCOUNT)
+        .ok_or_else(|| Error::other(operation, "invalid namespace"))?;
+    let delete = builder
+        .method(http::Method::DELETE)
+        .uri(format!("/api/v1/namespaces/{namespace}/serviceaccounts/{APP_ACCOUNT}"));
+    let options = r#"{"apiVersion": "v1", "kind": "DeleteOptions", "dryRun": ["All"]}"#;
+    match request::send::<Value>(&ctx.client, delete, "application/json", options).await {
+        Err(kube::Error::Api(status)) if is_denied_by(&status.message, policy) => {
+            ctx.metrics.guard_probes.get_or_create(&Policy { policy }).inc();
+            Ok(true)
+        }
+        result => result.map(|_| false).during(operation),
+    }
 }
 
 /// Compares the live guard objects with the generated ones.

@@ -18,6 +18,8 @@ pub struct GuardState {
     /// A digest of the names, UIDs and generations of the live objects. It differs even after a
     /// change is reverted.
     pub fingerprint: String,
+    /// Whether the circuit breaker has frozen deletions.
+    pub frozen: bool,
 }
 
 /// The guard state that the operator caches between checks.
@@ -91,7 +93,7 @@ mod tests {
     #[test]
     fn publishes_only_changes() {
         let guard = Guard::default();
-        let state = GuardState { problems: vec![], fingerprint: "f".to_owned() };
+        let state = GuardState { problems: vec![], fingerprint: "f".to_owned(), frozen: false };
         assert!(guard.publish(state.clone()));
         assert!(!guard.publish(state.clone()));
         assert!(guard.publish(GuardState { problems: vec!["gone".to_owned()], ..state }));

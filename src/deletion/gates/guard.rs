@@ -22,5 +22,11 @@ pub(super) fn guard_in_place(input: &GateInput<'_>) -> Verdict {
             "the guard has changed since the plan was created",
         );
     }
+    if guard.frozen {
+        return Verdict::closed(
+            Reason::Frozen,
+            "the circuit breaker has frozen deletions; to lift that: kubectl reprieve unfreeze --reason TEXT",
+        );
+    }
     Verdict::open(Reason::GuardInPlace, "all admission policies are enforced")
 }

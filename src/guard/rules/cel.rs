@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 44] {
+fn constants() -> [(&'static str, String); 45] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -64,6 +64,7 @@ fn constants() -> [(&'static str, String); 44] {
         text("$CONTROLLER_MANAGER", "system:kube-controller-manager"),
         ("$BUILT_IN_POLICY", literal(&json!(DeletionPolicySpec::built_in()))),
         ("$WEAKER", weaker().split_whitespace().collect::<Vec<_>>().join(" ")),
+        text("$BREAKER", names::BREAKER),
         text("$LEDGER", names::LEDGER),
     ]
 }

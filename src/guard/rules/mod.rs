@@ -10,6 +10,7 @@ mod defaults;
 mod definition;
 mod drills;
 mod entities;
+mod freeze;
 mod legal_hold;
 mod literal;
 mod namespaces;
@@ -53,6 +54,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         accounts::operator_pods(),
         accounts::operator_limits(),
         accounts::app_accounts(),
+        freeze::freeze(),
     ]
 }
 

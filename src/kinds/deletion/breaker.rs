@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Breaker {
-    /// What happens when the breaker trips. Defaults to `Alert`.
+    /// `Off`, `Alert` or `Freeze`. When the breaker trips, `Alert` alerts and notifies. `Freeze` also refuses deletions in all
+    /// Sites until a person lifts that. Defaults to `Alert`.
     pub mode: BreakerMode,
     /// The breaker trips when this many Sites are hit within the window. Defaults to 5.
     #[schemars(range(min = 1, max = 10000))]
@@ -15,6 +16,11 @@ pub struct Breaker {
     /// The length of the window, in seconds. Defaults to 600.
     #[schemars(range(min = 10, max = 86400))]
     pub window_seconds: i64,
+    /// The users who may still delete during a freeze, at most 32. Their deletions count as hits too. Example:
+    /// `["system:serviceaccount:databases:operator"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 253)), extend("x-kubernetes-list-type" = "set"))]
+    pub exempt_users: Vec<String>,
 }
 
 /// What the circuit breaker does when it trips.
@@ -24,11 +30,13 @@ pub enum BreakerMode {
     Off,
     /// It alerts and notifies.
     Alert,
+    /// It also refuses deletions in all Sites.
+    Freeze,
 }
 
 impl Default for Breaker {
     fn default() -> Self {
-        Self { mode: BreakerMode::Alert, sites: 5, window_seconds: 600 }
+        Self { mode: BreakerMode::Alert, sites: 5, window_seconds: 600, exempt_users: vec![] }
     }
 }
 

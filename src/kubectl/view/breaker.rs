@@ -4,7 +4,7 @@ use kube::ResourceExt as _;
 
 use super::health::{Finding, Health};
 use crate::kinds::{
-    ConditionStatus, ConditionType, Conditions as _, DeletionPolicy, Reason, names,
+    BreakerMode, ConditionStatus, ConditionType, Conditions as _, DeletionPolicy, Reason, names,
 };
 
 /// A breaker that is off is no failure, so that an upgrade does not change the exit code.
@@ -25,5 +25,16 @@ pub fn findings(policies: &[DeletionPolicy]) -> Vec<Finding> {
         Some(it) if it.reason == Reason::Armed.as_str() => finding(Health::Good, &it.message),
         Some(it) => finding(Health::Unknown, &it.message),
     };
-    vec![state]
+    let works = match condition(ConditionType::FreezeWorks) {
+        Some(it) => Some(match it.status {
+            ConditionStatus::True => finding(Health::Good, &it.message),
+            ConditionStatus::False => finding(Health::Bad, &it.message),
+            ConditionStatus::Unknown => finding(Health::Unknown, &it.message),
+        }),
+        None => policy
+            .and_then(|it| it.spec.breaker())
+            .filter(|it| it.mode == BreakerMode::Freeze)
+            .map(|_| finding(Health::Unknown, "the freeze is not tested yet")),
+    };
+    [state].into_iter().chain(works).collect()
 }

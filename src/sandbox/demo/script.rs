@@ -1,22 +1,25 @@
-//! Demo step 7: a script deletes objects inside Sites, and one command reverses that.
+//! Demo step 7: a script deletes objects inside Sites, the circuit breaker stops it, and one command reverses that.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use serde_json::Value;
+use anyhow::Result;
+use kube::api::{Api, Patch};
+use serde_json::{Value, json};
 
 use super::show::{Polled, seconds};
 use super::stage::Scenario;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::readiness::readiness;
 use crate::cluster::objects::untyped;
-use crate::kinds::Time;
+use crate::guard::is_denied_by;
+use crate::guard::policy::FREEZE;
+use crate::kinds::{Breaker, DeletionPolicy, Time, names};
 use crate::sandbox::manifests::documents;
 
 const SCRIPT: &str = "delete sts,secret,pvc --all";
 
 pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
-    stage.show.step(7, "Undo a script that deletes five databases, which have no backup");
+    stage.show.step(7, "Stop and undo a script that deletes databases without a backup");
     let mut objects = vec![];
     for site in &stage.five {
         objects.extend(documents(&include_str!("database.yaml").replace("TENANT", site))?);
@@ -24,36 +27,60 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
     for object in &objects {
         untyped::create(&stage.admin, object).await?;
     }
+    stage.show.command(
+        "admin",
+        "kubectl edit deletionpolicy default   # breaker: {mode: Freeze, sites: 3}",
+    );
+    set_breaker(stage, json!({ "mode": "Freeze", "sites": 3 })).await?;
     let before = when_ready(stage, &objects).await?;
 
     let since = format!("--since={}", Time::from(chrono::Utc::now()));
-    stage.show.command("admin", &format!("kubectl {SCRIPT} -n $site   # for each of them"));
+    stage.show.command("admin", &format!("kubectl {SCRIPT} -n $site   # for five Sites"));
+    let mut refusals = vec![];
     for site in &stage.five {
         let mut kubectl =
             stage.sandbox.command(stage.sandbox.kubectl(), &stage.sandbox.admin_kubeconfig());
         kubectl.args(SCRIPT.split(' ')).args(["-n", site]);
         let output = tokio::process::Command::from(kubectl).output().await?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        refusals.extend(
+            String::from_utf8_lossy(&output.stderr)
+                .lines()
+                .find(|it| is_denied_by(it, FREEZE))
+                .map(str::to_owned),
+        );
     }
+    let claim = format!(
+        "The circuit breaker froze deletions, and refused the script in {} of the five Sites:",
+        refusals.len()
+    );
+    stage.show.check(!refusals.is_empty(), claim, "a refusal", "none")?;
+    stage.show.quote(&refusals[0]);
 
     let started = Instant::now();
     for line in stage.run_plugin("carol", &["undo", &since, "--yes"]).await?.lines() {
         stage.show.line(format!("     {line}"));
     }
     let after = when_ready(stage, &objects).await?;
-    let is_back = |(old, new): &(&Value, &Value)| {
-        let is_same = old["metadata"]["uid"] == new["metadata"]["uid"];
-        match old["kind"] == "PersistentVolume" {
-            true => is_same,
-            false => !is_same && canonical_form((*old).clone()) == canonical_form((*new).clone()),
-        }
+    let is_back = |(old, new): &(&Value, &Value)| match old["kind"] == "PersistentVolume" {
+        true => old["metadata"]["uid"] == new["metadata"]["uid"],
+        false => canonical_form((*old).clone()) == canonical_form((*new).clone()),
     };
     let back = before.iter().zip(&after).filter(is_back).count();
     let claim = format!(
         "The databases run on the same disks with the same passwords after {}",
         seconds(started.elapsed())
     );
-    stage.show.check(back == objects.len(), claim, objects.len(), back)
+    stage.show.check(back == objects.len(), claim, objects.len(), back)?;
+    stage.run_plugin("olga", &["unfreeze", "--reason=the script is stopped"]).await?;
+    set_breaker(stage, json!(Breaker::default())).await
+}
+
+async fn set_breaker(stage: &Scenario<'_>, settings: Value) -> Result<()> {
+    let patch = Patch::Merge(json!({ "spec": { "breaker": settings } }));
+    Api::<DeletionPolicy>::all(stage.admin.clone())
+        .patch(names::DEFAULT_POLICY, &Default::default(), &patch)
+        .await?;
+    Ok(())
 }
 
 /// Reads the objects once they are ready, and the recycle bin holds the volumes.

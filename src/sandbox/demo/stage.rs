@@ -54,7 +54,8 @@ pub(super) struct Scenario<'a> {
 }
 
 /// The ClusterRole of each user.
-const ROLES: [(&str, &str); 5] = [
+const ROLES: [(&str, &str); 6] = [
+    ("olga", "reprieve-policy-admin"),
     ("rita", "reprieve-requester"),
     ("alice", "reprieve-approver"),
     ("bob", "reprieve-approver"),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::cluster::objects::breaker::{BreakerState, Trip};
 use crate::kinds::format::{counted, duration};
-use crate::kinds::{Breaker, ConditionStatus, Reason, Time, Unfreeze};
+use crate::kinds::{Breaker, BreakerMode, ConditionStatus, Reason, Time, Unfreeze};
 
 const MAX_NAMED: usize = 5;
 /// A script deletes other objects before the first one that counts.
@@ -36,8 +36,12 @@ impl Counter {
         self.hits.retain(|_, time| is_recent(*time));
         self.state.paused_until.take_if(|it| *it <= now);
         match settings.filter(|it| self.hits.len() as i64 >= it.sites) {
-            Some(_) => _ = self.state.trip.get_or_insert_with(|| trip(&self.hits, now)),
-            None => _ = self.state.trip.take_if(|it| !is_recent(it.time)),
+            Some(it) => {
+                self.state.trip.get_or_insert_with(|| trip(&self.hits, now)).frozen |=
+                    it.mode == BreakerMode::Freeze
+            }
+            // Only a person lifts a freeze. A sync may have changed or deleted the policy.
+            None => _ = self.state.trip.take_if(|it| !it.frozen && !is_recent(it.time)),
         }
         self.state != before
     }
@@ -48,7 +52,8 @@ impl Counter {
         settings: Option<&Breaker>,
     ) -> Option<(ConditionStatus, Reason, String)> {
         if let Some(trip) = &self.state.trip {
-            return Some((ConditionStatus::True, Reason::TooManySitesHit, trip.describe()));
+            let reason = if trip.frozen { Reason::Frozen } else { Reason::TooManySitesHit };
+            return Some((ConditionStatus::True, reason, trip.describe()));
         }
         let Breaker { sites, window_seconds, .. } = *settings?;
         Some(match self.state.paused_until {
@@ -78,6 +83,7 @@ fn trip(hits: &HashMap<String, Time>, now: Time) -> Trip {
         time: now,
         since,
         count: all.len(),
+        frozen: false,
         sites: all.iter().take(MAX_NAMED).map(|it| it.1.clone()).collect(),
     }
 }
@@ -100,6 +106,18 @@ mod tests {
             counter.update(Some(settings), at(*time));
         }
         counter.state.trip.is_some()
+    }
+
+    #[test]
+    fn a_freeze_outlasts_the_window_and_the_policy() {
+        let counter = &mut Counter::default();
+        hit(
+            counter,
+            &Breaker { mode: BreakerMode::Freeze, ..Breaker::default() },
+            &[1, 2, 3, 4, 5],
+        );
+        counter.update(None, at(100_000));
+        assert!(counter.state.is_frozen());
     }
 
     #[test]

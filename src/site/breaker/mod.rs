@@ -4,9 +4,10 @@ mod decide;
 mod hit;
 pub mod metrics;
 mod observe;
+mod switch;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use kube::runtime::watcher::Event;
@@ -17,9 +18,9 @@ use tokio::sync::watch;
 use self::decide::Counter;
 pub(super) use self::hit::KINDS;
 pub(super) use self::observe::Suspects;
+use self::switch::Switch;
 use super::watch::{Fleet, follow};
 use crate::cluster::objects::breaker::BreakerState;
-use crate::cluster::objects::untyped;
 use crate::cluster::{
     Context, EventRecord, ObjectVersion, Result, Shutdown, events, patch_if_unchanged, write_status,
 };
@@ -29,16 +30,14 @@ use crate::kinds::{
 };
 
 const TICK: Duration = Duration::from_secs(1);
-/// The ClusterRole is written this often, in case it was changed or deleted.
-const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_IN_FLIGHT: usize = 16;
 
 struct Controller {
     ctx: Context,
     suspects: Arc<Suspects>,
     counter: Counter,
-    /// What the ClusterRole has, and when it was written.
-    written: Option<(serde_json::Value, Instant)>,
+    fleet: Fleet,
+    switch: Switch,
 }
 
 pub(super) async fn run(ctx: Context, fleet: Fleet, suspects: Arc<Suspects>, down: Shutdown) {
@@ -66,9 +65,10 @@ pub(super) async fn run(ctx: Context, fleet: Fleet, suspects: Arc<Suspects>, dow
             }
             tokio::time::sleep(TICK).await;
         };
-        let written = stored.is_some().then(|| (json!(null), Instant::now()));
+        let switch = Switch::new(stored.is_some());
         let counter = Counter { state: stored.unwrap_or_default(), ..Counter::default() };
-        let mut controller = Controller { ctx, suspects: suspects.clone(), counter, written };
+        let mut controller =
+            Controller { ctx, suspects: suspects.clone(), counter, fleet: fleet.clone(), switch };
         loop {
             let live = policy.borrow_and_update().clone();
             if let Some(error) =
@@ -93,14 +93,7 @@ impl Controller {
         metrics.since.set(trip.as_ref().map_or(0, |it| it.since.utc().timestamp()));
         self.ctx.trip.lock().clone_from(trip);
 
-        let role = self.counter.state.role();
-        let is_needed = settings.is_some() || trip.is_some();
-        if self.written.as_ref().map_or(is_needed, |(last, at)| {
-            *last != role || is_needed && at.elapsed() > REPAIR_INTERVAL
-        }) {
-            untyped::put(&self.ctx.client, &role).await?;
-            self.written = Some((role, Instant::now()));
-        }
+        self.switch.set(&self.ctx, &self.fleet, &self.counter.state, settings).await;
         let Some(policy) = policy else { return Ok(()) };
         match policy.annotations().get(names::ANNOTATION_UNFREEZE) {
             Some(order) => self.reset(policy, order).await,
@@ -150,11 +143,14 @@ impl Controller {
 
     async fn report(&self, policy: &DeletionPolicy) -> Result<()> {
         let (mut status, mut events) = (policy.status.clone().unwrap_or_default(), vec![]);
-        let all = [(
-            ConditionType::Tripped,
-            ConditionStatus::True,
-            self.counter.condition(policy.spec.breaker()),
-        )];
+        let all = [
+            (ConditionType::FreezeWorks, ConditionStatus::False, self.switch.works.clone()),
+            (
+                ConditionType::Tripped,
+                ConditionStatus::True,
+                self.counter.condition(policy.spec.breaker()),
+            ),
+        ];
         for (type_, abnormal, condition) in all {
             let Some((value, reason, message)) = condition else {
                 status.conditions.unset(type_);

@@ -61,7 +61,7 @@ pub fn base(kind: &str) -> Value {
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"]},
             "protectCrds": true,
-            "breaker": {"mode": "Alert", "sites": 5, "windowSeconds": 600},
+            "breaker": {"mode": "Alert", "sites": 5, "windowSeconds": 600, "exemptUsers": ["robot"]},
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},
             "alerts": {

@@ -40,3 +40,62 @@ async fn a_trip_sends_a_command_that_undoes_the_script() {
     office.wait_for_breaker("Tripped", "paused");
     assert_eq!(hooks.at("/chat").len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_freeze_stops_administrators_and_purges_until_a_person_lifts_it() {
+    let Some(mut office) = Office::with_databases(&["acme", "bolt", "cork"]).await else { return };
+    office.site("dune", 4, false);
+    let robot = User::with_role(&office.sandbox, "robot", "cluster-admin");
+    let delete = |user: &User| user.kubectl("delete secret db -n cork --dry-run=server");
+    let doctor = |office: &Office, text: &str| {
+        office.wait_for_breaker("FreezeWorks", text);
+        office.run("auditor", "doctor", 3, &[text]);
+    };
+    office.kubectl("create clusterrolebinding careless --clusterrole=cluster-admin --group=system:serviceaccounts");
+    office.set_breaker(r#"{"mode":"Freeze","sites":2,"exemptUsers":["robot"]}"#);
+    doctor(&office, "a freeze does not work");
+    delete(&office.admin).expect_ok();
+    office.kubectl("delete clusterrolebinding careless");
+    doctor(&office, "a freeze works");
+
+    let (before, undo) = (["acme", "bolt"].map(|it| office.database(it)), super::undo_from_now());
+    office.script("acme");
+    office.hold("leaving", "Site", &["site-4"], 20);
+    let window_end = std::time::Instant::now() + std::time::Duration::from_secs(25);
+    office.kubectl("delete pvc --all -n bolt --wait=false");
+    office.wait_for_breaker("Tripped", "Frozen");
+    office.admin.wait_until("dpol default", "a refusal", |_| !delete(&office.admin).ok);
+    for line in ["delete sts,pvc --all -n cork", "delete --raw /api/v1/namespaces/cork/secrets"] {
+        office.admin.kubectl(line).expect_denied(&["too many Sites", "kubectl reprieve unfreeze"]);
+    }
+    delete(&robot).expect_ok();
+    office.kubectl("delete pod db-0 -n cork");
+    office.kubectl("delete configmap kube-root-ca.crt -n default");
+    office.run("owner", "bin empty acme --claim data-db-0 --yes", 3, &["frozen"]);
+
+    office.0.operator.process_mut().kill().expect("the operator stops");
+    office
+        .0
+        .sandbox
+        .process(reprieve::sandbox::Program::ApiServer)
+        .expect("an API server")
+        .restart()
+        .expect("it restarts");
+    office.0.sandbox.wait_until_ready().await.expect("the cluster is ready");
+    delete(&office.admin).expect_denied(&["frozen"]);
+    office.restart_operator().await;
+    office.run("oncall", &format!("{undo} --yes"), 0, &["2 of 2 sites"]);
+    assert_eq!(["acme", "bolt"].map(|it| office.database(it)), before);
+    delete(&office.admin).expect_denied(&["frozen"]);
+    tokio::time::sleep_until(window_end.into()).await;
+    office.admin.wait_until("dreq leaving", "a pause", |it| {
+        crate::support::user::condition(it, "GuardInPlace").contains("Frozen")
+    });
+    assert_eq!(office.admin.get("namespace dune")["status"]["phase"], "Active");
+
+    office.run("oncall", "unfreeze --reason=x", 1, &["reprieve-policy-admin"]);
+    office.run("owner", "unfreeze --reason=stopped", 0, &["allowed"]);
+    office.admin.wait_for_state("leaving", "Completed");
+    delete(&office.admin).expect_ok();
+}

@@ -1,0 +1,68 @@
+//! The rule that refuses deletions inside Sites while the circuit breaker has frozen them.
+//!
+//! Its switch is a ClusterRole, because a policy on disk can have no parameter, and an edit of the guard voids approvals.
+
+use serde_json::json;
+
+use super::definition::{Check, Match, Policy};
+use crate::guard::object::{GuardObject, GuardPolicy};
+use crate::guard::policy;
+use crate::kinds::names;
+
+pub(super) fn freeze() -> GuardPolicy {
+    let mut built = Policy {
+        name: policy::FREEZE,
+        matches: &[Match { group: "*", resources: &["*"], operations: &["DELETE"] }],
+        variables: &[
+            (
+                "isChurn",
+                "request.resource.group == '$GROUP' || request.resource.group + '/' + request.resource.resource in [
+                 '/pods', '/events', '/endpoints', 'events.k8s.io/events', 'apps/replicasets', 'apps/controllerrevisions',
+                 'batch/jobs', 'coordination.k8s.io/leases', 'discovery.k8s.io/endpointslices']",
+            ),
+            ("isApp", "request.userInfo.username == '$SERVICE_ACCOUNT_PREFIX' + request.namespace + ':$APP_ACCOUNT'"),
+            ("isProbe", "variables.isApp && request.dryRun && request.resource.resource == 'serviceaccounts' && oldObject.metadata.name == '$APP_ACCOUNT'"),
+            (
+                "isFrozen",
+                "(variables.isProbe ? ['all', 'probe'] : ['all']).exists(name,
+                 authorizer.serviceAccount('$OPERATOR_NAMESPACE', '$BREAKER').group('$GROUP').resource('freezes').name(name).check('create').allowed())",
+            ),
+            // A wildcard grant to all ServiceAccounts also exempts everyone, so it cannot freeze the cluster.
+            (
+                "isExempt",
+                "authorizer.serviceAccount('$OPERATOR_NAMESPACE', '$BREAKER').group('$GROUP').resource('freezes')
+                 .name('except:' + (variables.isProbe ? '' : request.userInfo.username)).check('create').allowed()",
+            ),
+            // Refusing the cluster's own controllers would only postpone their deletions.
+            (
+                "isController",
+                "variables.isApp && !variables.isProbe || request.userInfo.username in ['$OPERATOR_USER', '$CONTROLLER_MANAGER',
+                 '$NAMESPACE_CONTROLLER', 'system:serviceaccount:kube-system:generic-garbage-collector']",
+            ),
+            (
+                "isTemporary",
+                "oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod')
+                 || 'helm.sh/hook' in oldObject.metadata.?annotations.orValue({})
+                 || (oldObject.metadata.name.startsWith('sh.helm.release.')
+                 && oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])",
+            ),
+        ],
+        checks: &[Check {
+            what: "DELETE of a lasting object in a site namespace, during a [freeze](breaker.md#freeze)",
+            who: "Reprieve, the garbage collector, the namespace controller and `breaker.exemptUsers`",
+            allow: "variables.isChurn || variables.isController || !variables.isFrozen || variables.isTemporary || variables.isExempt",
+            message: "the circuit breaker has frozen deletions in all Sites",
+            explain: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. \
+                 For the undo command: kubectl reprieve status. To lift the freeze: kubectl reprieve unfreeze \
+                 --reason TEXT'",
+        }],
+    }
+    .build();
+    // The policy matches every kind, so it must not be able to fail outside Sites.
+    let mut spec = built.policy.spec;
+    spec["matchConstraints"]["namespaceSelector"] =
+        json!({ "matchExpressions": [{ "key": names::LABEL_SITE, "operator": "Exists" }] });
+    spec["matchConstraints"]["resourceRules"][0]["scope"] = json!("Namespaced");
+    built.policy = GuardObject::new(built.policy.kind, policy::FREEZE, spec);
+    built
+}
