@@ -14,7 +14,8 @@ const USERS: [&str; 3] = ["ann", "bob", "eve"];
 fn disturb(sim: &mut Simulator, random: &mut Rng, generation: &mut u64) {
     let person = USERS[random.usize(..3)];
     let target = ["a", "b", "c"][random.usize(..3)];
-    match random.u64(..22) {
+    match random.u64(..23) {
+        22 => sim.facts.guard.frozen ^= true,
         // Disable the guard, forge approvals and restore the guard, with or without a reconcile in
         // between. Also forge approvals for the digest that is predicted after the guard returns.
         0 => {

@@ -39,6 +39,7 @@ impl Simulator {
         assert!(!facts.request.spec.cancel, "I7: cancelled");
         assert!(facts.request.metadata.deletion_timestamp.is_none(), "I7: the request was deleted");
         assert!(facts.guard.problems.is_empty(), "the guard is enforced");
+        assert!(!facts.guard.frozen, "deletions are frozen");
         let head = plan.head.as_ref().unwrap();
         let digest = crate::deletion::plan::digest::digest(head, &plan.entities);
         let people = self.votes.iter().filter(|(_, of)| *of == digest).count();
