@@ -59,10 +59,14 @@ impl From<object_store::Error> for Refusal {
         if matches!(error, object_store::Error::NotFound { .. }) {
             return refuse(StatusCode::NOT_FOUND, "the file does not exist");
         }
-        // The details name the bucket, so they are only for the log.
-        tracing::error!("the backup store is unavailable: {}", chain(&error));
-        refuse(StatusCode::BAD_GATEWAY, "the backup store is unavailable")
+        unavailable(error)
     }
+}
+
+fn unavailable(error: object_store::Error) -> Refusal {
+    // The details name the bucket, so they are only for the log.
+    tracing::error!("the backup store is unavailable: {}", chain(&error));
+    refuse(StatusCode::BAD_GATEWAY, "the backup store is unavailable")
 }
 
 pub fn router(files: RepositoryFiles, key_file: PathBuf, read_only: bool) -> Router {
@@ -203,7 +207,8 @@ impl Gateway {
         if super::report::hex(&hash.finalize()) != id {
             return Err(refuse(StatusCode::BAD_REQUEST, "the name is not the content's SHA-256"));
         }
-        match self.files.add(repository, name, bytes.into()).await? {
+        // restic repeats no upload after a 404, which a store that has just restarted can cause.
+        match self.files.add(repository, name, bytes.into()).await.map_err(unavailable)? {
             true => Ok(().into_response()),
             false => Err(refuse(StatusCode::INSUFFICIENT_STORAGE, "the store changed the file")),
         }
