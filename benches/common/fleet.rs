@@ -46,7 +46,7 @@ pub async fn create_sites(client: &Client, sites: usize, schedule: Option<&str>)
 /// Returns a Site's ServiceAccounts, RBAC objects, ConfigMaps, Secrets, Services, Deployments with
 /// zero replicas and PVC. The operator would otherwise create the `reprieve-app` ServiceAccount and
 /// RoleBinding.
-fn objects(site: usize) -> Vec<(String, Value)> {
+pub fn objects(site: usize) -> Vec<(String, Value)> {
     let namespace = name(site);
     let mut all = vec![];
     let mut add = |path: &str, api_version: &str, kind: &str, name: &str, rest: Value| {

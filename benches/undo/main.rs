@@ -9,6 +9,8 @@ use kube::Client;
 use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
+mod breaker;
+#[path = "../common/mod.rs"]
 mod common;
 use common::fleet::{back_up, create_fleet, create_secret, name, until_ready, until_settled};
 use common::{REPRIEVE, get, in_parallel, median, post, status_when};
@@ -28,6 +30,12 @@ struct Args {
     /// Total size of the Secrets for the memory measurement, in MB. 0 skips it.
     #[arg(long, default_value_t = 1000)]
     megabytes: usize,
+    /// Instead, measure how soon the circuit breaker stops scripts.
+    #[arg(long)]
+    breaker: bool,
+    /// Instead, measure what the circuit breaker and the journal cost the API server.
+    #[arg(long, conflicts_with = "breaker")]
+    overhead: bool,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -36,6 +44,12 @@ struct Args {
 #[tokio::main]
 async fn main() -> Result<()> {
     let args = Args::parse();
+    if args.breaker {
+        return breaker::stop_scripts(args.sites, args.rounds).await;
+    }
+    if args.overhead {
+        return breaker::overhead().await;
+    }
     if args.rounds > 0 {
         speed(args.sites, args.rounds).await?;
     }
