@@ -154,6 +154,10 @@ async fn no_crash_loses_data_or_leaks_a_snapshot() {
     step("expiry deletes a snapshot with its backup, and not before");
     let _operator = start().await;
     let second = stage.back_up("acme", "second");
+    // The restore has gone back to before the rollback, so only the safety backup has the volume in between.
+    expect_condition(&second, "LossDetected", &["VolumeLost"]);
+    let held = safety["items"][0]["metadata"]["name"].as_str().expect("a name");
+    stage.restorer.expect_run(&["backup", "release", held], 0, &[]);
     let housekeeper = Housekeeper::new(&stage.sandbox).await;
     housekeeper.run_after_days(0).await;
     let earlier = &handles(&first) | &handles(&safety["items"][0]);
