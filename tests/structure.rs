@@ -40,9 +40,10 @@ const WITHIN: [(&str, &[&str]); 8] = [
 const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
-const PURE: [&str; 60] = [
+const PURE: &[&str] = &[
     "backup/claim",
     "backup/data/plan",
+    "backup/expiry/archives",
     "backup/expiry/history_limit",
     "backup/loss/data",
     "backup/retained_volumes/blockers",
@@ -376,7 +377,7 @@ fn pure_modules_use_no_client_runtime_or_clock() {
         let module = source.module.join("/");
         let is_pure = |pure: &str| module == pure || module.starts_with(&format!("{pure}/"));
         let named = source.module.iter().any(|part| PURE_NAMES.contains(&part.as_str()));
-        if is_test(source) || !named && !PURE.into_iter().any(is_pure) {
+        if is_test(source) || !named && !PURE.iter().copied().any(is_pure) {
             continue;
         }
         seen += 1;
@@ -482,6 +483,36 @@ fn files_with(matches: impl Fn(&str) -> bool) -> Vec<String> {
     product.filter(has_match).map(|source| source.module.join("/")).collect()
 }
 
+/// The exceptions remove only what never became part of a backup.
+#[test]
+fn only_a_removal_deletes_a_backup_or_a_part_of_one() {
+    let any = |words: &[&str]| {
+        let mut all = files_with(|code| words.iter().any(|word| code.contains(word)));
+        all.retain(|it| !it.starts_with("store/"));
+        all
+    };
+    let act = "backup/expiry/act";
+    assert_eq!(any(&["Removal(", "(Removal)"]), ["backup/expiry/decide"]);
+    assert_eq!(
+        any(&["pubstructRemoval(Target)"]),
+        ["backup/expiry/decide"],
+        "its field must be private"
+    );
+    assert_eq!(
+        any(&[
+            ".delete_marked_archive(",
+            ".mark_expired(",
+            ".delete_bin_file(",
+            ".delete_generation(",
+            "lifetime::expire("
+        ]),
+        [act]
+    );
+    assert_eq!(any(&[".delete_archive("]), ["backup/act", act]);
+    assert_eq!(any(&["delete_from_storage("]), [act, "snapshots/cleanup"]);
+    assert_eq!(any(&[".delete_if_exists(", ".delete_stream("]), [""; 0]);
+}
+
 /// A `VolumeToken` contains the change to a volume, so no other file may build such a change.
 #[test]
 fn only_the_gate_gives_up_a_volume() {
@@ -539,7 +570,7 @@ fn only_the_gate_gives_up_a_volume() {
 fn the_listed_modules_exist() {
     let within =
         WITHIN.iter().flat_map(|(parent, all)| all.iter().map(move |m| format!("{parent}/{m}")));
-    let listed = ORDER.into_iter().flatten().chain(&PURE).map(|module| (*module).to_owned());
+    let listed = ORDER.into_iter().flatten().chain(PURE).map(|module| (*module).to_owned());
     for module in listed.chain(within) {
         assert!(sources().iter().any(|source| source.module.join("/") == module), "{module}");
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::expiry::{erase, sweep};
+use super::expiry::{Swept, sweep, sweep_ordered};
 use super::retention::verify;
 use super::{erasure, retained_volumes};
 use crate::cluster::{Context, Result, Shutdown};
@@ -42,7 +42,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let orders = async {
         loop {
             ctx.erase_ordered.notified().await;
-            run_with(&ctx, &store, async {}).await;
+            run_with(&ctx, &store, sweep_ordered(&ctx, &store)).await;
             // A request repeats its signal until the backups are gone.
             tokio::time::sleep(ORDER_PAUSE).await;
         }
@@ -51,31 +51,23 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     tokio::select! { () = sweeps => {}, () = bin => {}, () = orders => {}, () = down.wait() => {} }
 }
 
-/// Expires backups, then checks the retained volumes and snapshots. Failures are logged and retried in the next
+/// Expires backups, then checks the retained volumes. Failures are logged and retried in the next
 /// sweep.
 pub async fn run_once(ctx: &Context, store: &Store) {
-    run_with(ctx, store, async { warn("expire backups", sweep(ctx, store).await) }).await;
+    run_with(ctx, store, sweep(ctx, store)).await;
 }
 
-async fn run_with(ctx: &Context, store: &Store, expire: impl Future<Output = ()>) {
-    let writable = store.check_writable();
-    match &writable {
-        Ok(()) => {
-            warn("erase backups", erase::all(ctx, store).await);
-            expire.await;
-            warn(
-                "release retained volumes",
-                retained_volumes::sweep::release_unneeded(ctx, store).await,
-            );
-        }
-        Err(error) => {
-            tracing::info!("skipping backup expiry and the release of retained volumes: {error}")
-        }
-    }
+async fn run_with(ctx: &Context, store: &Store, sweep: impl Future<Output = Result<Swept>>) {
+    // A content that a Restore has left would keep its snapshot.
     warn("delete unneeded snapshots", cleanup::all(ctx).await);
-    if writable.is_ok() {
-        warn("record erasures", erasure::record_all(ctx, store).await);
+    if let Err(error) = store.check_writable() {
+        return tracing::info!(
+            "skipping backup expiry and the release of retained volumes: {error}"
+        );
     }
+    warn("expire backups", Box::pin(sweep).await);
+    warn("release retained volumes", retained_volumes::sweep::release_unneeded(ctx, store).await);
+    warn("record erasures", erasure::record_all(ctx, store).await);
 }
 
 fn warn<T>(operation: &str, result: Result<T>) {

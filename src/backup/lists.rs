@@ -1,8 +1,8 @@
 //! Paginated lists of Restores, DeletionRequests and Backups, used to check whether a backup or
 //! volume is still needed.
 
+use kube::Api;
 use kube::core::DeserializeGuard;
-use kube::{Api, ResourceExt};
 
 use crate::cluster::{Context, During, Error, Pages, Result, escape_selector_value};
 use crate::kinds::{Backup, DeletionRequest, Restore, names};
@@ -12,11 +12,6 @@ pub const PAGE: u32 = 200;
 /// Excludes the final states, so that a request with no state or an unknown state counts as open.
 const OPEN_REQUESTS: &str =
     "status.state!=Completed,status.state!=Refused,status.state!=Expired,status.state!=Cancelled";
-
-/// Returns the name of an unfinished Restore, if there is one.
-pub async fn running_restore(ctx: &Context) -> Result<Option<String>> {
-    Ok(open_restores(ctx).await?.first().map(ResourceExt::name_any))
-}
 
 pub async fn open_restores(ctx: &Context) -> Result<Vec<DeserializeGuard<Restore>>> {
     list_all(ctx, Pages::of(PAGE).fields("status.completionTime="), "list unfinished Restores")

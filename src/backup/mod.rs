@@ -24,6 +24,7 @@ pub mod housekeeping;
 mod lists;
 mod loss;
 mod observe;
+mod pins;
 mod retained_volumes;
 mod retention;
 mod runner;

@@ -33,6 +33,8 @@ pub const LABEL_SNAPSHOT_FOR: &str = "reprieve.dev/snapshot-for";
 /// Label on the VolumeSnapshotContent of an expired or failed backup. Only the operator may set it.
 /// The operator deletes the snapshot as soon as nothing uses it.
 pub const LABEL_EXPIRED: &str = "reprieve.dev/expired";
+/// Annotation on the VolumeSnapshotContent of an expired backup: the Site's ID. A legal hold on that ID keeps the snapshot.
+pub const ANNOTATION_EXPIRED_FOR: &str = "reprieve.dev/expired-for";
 /// Prefix of the names of the operator's VolumeSnapshots. It is followed by 32 hexadecimal digits.
 pub const SNAPSHOT_PREFIX: &str = "reprieve-snapshot-";
 /// Label on the temporary objects that move volume data: the UID of the Backup or Restore. The

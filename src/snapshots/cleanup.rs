@@ -1,7 +1,8 @@
 //! Deletes the operator's snapshot objects once nothing needs them.
 //!
 //! A snapshot is deleted from the storage system only if its content is marked as expired. A backup
-//! that is missing from the store is not enough, because the store may be misconfigured.
+//! that is missing from the store is not enough, because the store may be misconfigured. For the snapshots
+//! that were part of a backup, `backup::expiry` decides.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::api;
-use super::objects::{Owner, is_missing_in_storage};
+use super::objects::{Owner, is_deletable};
 use crate::cluster::objects::disks::snapshot_lists::{content_kind, not_ours, snapshot_kind};
 use crate::cluster::objects::disks::snapshots::{API_VERSION, CONTENT, Content, is_reserved_name};
 use crate::cluster::objects::hold_record::RETAIN;
@@ -39,7 +40,7 @@ pub async fn after(ctx: &Context, owner: &Owner) -> Result<()> {
     repeat_on_conflict(ctx, Some(owner)).await
 }
 
-/// Cleans up after every Backup and Restore that has ended, and deletes expired snapshots.
+/// Cleans up after every Backup and Restore that has ended.
 pub async fn all(ctx: &Context) -> Result<()> {
     repeat_on_conflict(ctx, None).await
 }
@@ -48,6 +49,25 @@ pub async fn all(ctx: &Context) -> Result<()> {
 pub async fn staged_handles(ctx: &Context) -> Result<BTreeSet<String>> {
     let all = api::list(&ctx.client, content_kind(), &staged(names::LABEL_SNAPSHOT_FOR)).await?;
     Ok(all.iter().flatten().filter_map(|content| Content::of(content).handle).collect())
+}
+
+/// Lists the contents of expired backups, each with the ID of its Site.
+pub async fn of_expired_backups(ctx: &Context) -> Result<Vec<(String, Value)>> {
+    let labels = format!("{},{}", names::LABEL_SNAPSHOT_FOR, names::LABEL_EXPIRED);
+    let all = api::list(&ctx.client, content_kind(), &labels).await?.into_iter().flatten();
+    Ok(all.filter_map(|it| Some((expired_for(&it)?.to_owned(), it))).collect())
+}
+
+fn expired_for(content: &Value) -> Option<&str> {
+    content["metadata"]["annotations"][names::ANNOTATION_EXPIRED_FOR].as_str()
+}
+
+/// Lists the contents that may share their snapshot with an expired one.
+pub async fn other_contents(ctx: &Context) -> Result<Vec<Content>> {
+    let own = api::list(&ctx.client, content_kind(), &staged(names::LABEL_SNAPSHOT_FOR)).await?;
+    let foreign = api::list(&ctx.client, content_kind(), &not_ours()).await?;
+    let own = own.iter().flatten().filter(|it| !is_terminating(it));
+    Ok(own.chain(foreign.iter().flatten()).map(Content::of).collect())
 }
 
 /// Narrows the selector `own` to the second contents of snapshots.
@@ -110,7 +130,9 @@ async fn collect(ctx: &Context, ending: Option<&Owner>) -> Result<()> {
         }
     }
     for content in list(content_kind(), &format!("{own},{}", names::LABEL_EXPIRED)).await? {
-        result = result.and(delete_expired(ctx, &content, &others).await);
+        if expired_for(&content).is_none() && is_deletable(&content, &others) {
+            result = result.and(delete_from_storage(ctx, &content).await);
+        }
     }
     result
 }
@@ -191,22 +213,9 @@ async fn expire_if_abandoned(ctx: &Context, content: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Deletes an expired snapshot from the storage system, unless someone still wants it.
-async fn delete_expired(ctx: &Context, live: &Value, others: &[Content]) -> Result<()> {
+/// Deletes a content together with its snapshot in the storage system.
+pub async fn delete_from_storage(ctx: &Context, live: &Value) -> Result<()> {
     let content = Content::of(live);
-    let is_shared = others.iter().any(|other| {
-        other.precondition.uid != content.precondition.uid
-            && other.handle.is_some()
-            && (&other.driver, &other.handle) == (&content.driver, &content.handle)
-    });
-    let is_pinned = !live["metadata"]["annotations"][names::ANNOTATION_KEEP_DISK].is_null();
-    // The sidecar deletes only a snapshot that it has found.
-    let is_unconfirmed = content.pre_provisioned
-        && live["status"]["snapshotHandle"].is_null()
-        && !is_missing_in_storage(live);
-    if is_terminating(live) || is_shared || is_pinned || is_unconfirmed {
-        return Ok(());
-    }
     let mut finalizers = live["metadata"]["finalizers"].as_array().cloned().unwrap_or_default();
     if !finalizers.contains(&json!(BOUND_PROTECTION)) {
         finalizers.push(json!(BOUND_PROTECTION));

@@ -144,6 +144,22 @@ pub fn is_missing_in_storage(content: &Value) -> bool {
     ["can not find snapshot", "code = NotFound"].iter().any(|text| message.contains(text))
 }
 
+/// Whether an expired snapshot can be deleted from the storage system. `others` are the contents that may share it.
+pub fn is_deletable(live: &Value, others: &[Content]) -> bool {
+    let (content, metadata) = (Content::of(live), &live["metadata"]);
+    let is_shared = others.iter().any(|other| {
+        other.precondition.uid != content.precondition.uid
+            && other.handle.is_some()
+            && (&other.driver, &other.handle) == (&content.driver, &content.handle)
+    });
+    let is_pinned = !metadata["annotations"][names::ANNOTATION_KEEP_DISK].is_null();
+    // The sidecar deletes only a snapshot that it has found.
+    let is_unconfirmed = content.pre_provisioned
+        && live["status"]["snapshotHandle"].is_null()
+        && !is_missing_in_storage(live);
+    metadata["deletionTimestamp"].is_null() && !is_shared && !is_pinned && !is_unconfirmed
+}
+
 /// Makes a new PVC start from a VolumeSnapshot. Returns a note if the PVC had to grow to `bytes`.
 pub fn provision_from(claim: &mut Value, snapshot: &str, bytes: Option<i64>) -> Option<String> {
     let spec = claim["spec"].as_object_mut()?;

@@ -33,7 +33,7 @@ pub async fn import(
     owner: &Owner,
     name: &str,
     snapshot: &CataloguedSnapshot,
-    labels: &[(&str, &str)],
+    metadata: &Value,
 ) -> Result<Option<String>> {
     let Some(classes) = api::classes(client).await? else {
         return Ok(Some(format!(
@@ -47,8 +47,10 @@ pub async fn import(
     let original = snapshot.class_name.as_deref().filter(|name| class_names.contains(name));
     let class_name = original.or(class_names.first().copied()).map(str::to_owned);
     let mut content = owner.content(name, &CataloguedSnapshot { class_name, ..snapshot.clone() });
-    for (label, value) in labels {
-        content["metadata"]["labels"][label] = json!(value);
+    for part in ["labels", "annotations"] {
+        for (key, value) in metadata[part].as_object().into_iter().flatten() {
+            content["metadata"][part][key] = value.clone();
+        }
     }
     untyped::create(client, &content).await.map(|()| None)
 }
@@ -61,7 +63,7 @@ pub async fn look_up(
 ) -> Result<Availability> {
     let name = owner.snapshot_name(&snapshot.claim);
     if api::content(client, &name).await?.is_none()
-        && let Some(why) = import(client, owner, &name, snapshot, &[]).await?
+        && let Some(why) = import(client, owner, &name, snapshot, &Value::Null).await?
     {
         return Ok(Availability::Missing(why));
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use reprieve::backup::decisions::{
     Claim, Facts, LiveClaim, New, Past, compare, plan_copies, plan_snapshots,
 };
-use reprieve::backup::expiry::decide::{Needed, Owner, Purges, decide};
+use reprieve::backup::expiry::archives::{Needed, Owner, Purges, expired};
 use reprieve::cluster::ObjectVersion;
 use reprieve::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use reprieve::kinds::{BackupPurpose, BackupStatus, CopyState, HeldBackup, SnapshotState, Time};
@@ -213,7 +213,7 @@ impl Cluster {
             Owner::of(&store.entries, self.site_uid.clone().map(|uid| (uid, None)), &store.purges);
         let mut needed = Needed { snapshots, ..Needed::default() };
         needed.extra.holds.clone_from(&store.holds);
-        let expired = decide(&archives, &owner, &needed, self.now).expired;
+        let expired = expired(&archives, &owner, &needed, self.now).expired;
         store.entries.retain(|it| !expired.contains(it));
         let remaining = || store.entries.iter().flat_map(CatalogueEntry::own_snapshots);
         self.snapshots.retain(|handle, _| remaining().any(|it| it.handle == *handle));

@@ -1,23 +1,56 @@
-//! Deletes expired archives from the backup store, and their Backups from the cluster.
+//! Carries out removals in the backup store, the storage system and the cluster.
 
 use kube::Api;
 
-use super::generations;
+use super::decide::{Removal, Target};
 use super::observe::Facts;
-use crate::backup::lists::running_restore;
 use crate::backup::snapshots::lifetime;
-use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::{Context, Error, EventRecord, ObjectVersion, Result, delete_if_unchanged};
+use crate::data::metrics::DataMetrics;
 use crate::kinds::{Backup, Reason};
-use crate::store::bin::BinFile;
-use crate::store::{CatalogueEntry, Store, StoreError};
+use crate::snapshots::cleanup;
+use crate::store::{CatalogueEntry, CataloguedSnapshot, Mark, Repository, Store, StoreError};
 
-pub async fn expire(
+pub async fn remove(ctx: &Context, store: &Store, facts: &Facts, removal: &Removal) -> Result<()> {
+    match removal.target() {
+        Target::Backup { entry, snapshots, generations } => {
+            expire(ctx, store, facts, entry, snapshots, generations).await?
+        }
+        Target::Archive(location) | Target::NewerApps(location) => {
+            store.delete_archive(location).await.map_err(delete_error(location))?;
+            tracing::info!(location, "deleted an archive that belongs to no backup");
+        }
+        Target::BinFile(file) => {
+            store.delete_bin_file(file).await.map_err(delete_error(&file.location))?
+        }
+        Target::Retire(repository) => retire(store, repository).await?,
+        Target::Repository(repository) => {
+            store
+                .delete_generation(repository)
+                .await
+                .map_err(delete_error(&repository.directory()))?;
+            ctx.metrics.of::<DataMetrics>().expired.inc();
+            tracing::info!(repository = repository.directory(), "deleted expired volume data");
+        }
+        Target::Snapshot(content) => cleanup::delete_from_storage(ctx, content).await?,
+    }
+    Ok(())
+}
+
+async fn retire(store: &Store, repository: &Repository) -> Result<()> {
+    store
+        .mark_generation(repository, Mark::Retired)
+        .await
+        .map_err(delete_error(&repository.directory()))
+}
+
+async fn expire(
     ctx: &Context,
     store: &Store,
     facts: &Facts,
     entry: &CatalogueEntry,
-    remaining: &[&CatalogueEntry],
+    snapshots: &[CataloguedSnapshot],
+    generations: &[Repository],
 ) -> Result<()> {
     let matches_entry = |backup: &&Backup| {
         backup.status.as_ref().is_some_and(|s| s.location.as_ref() == Some(&entry.location))
@@ -35,9 +68,10 @@ pub async fn expire(
         store.unmark_expired(location).await.map_err(&failed)?;
         return Err(error);
     }
-    // Only the entry knows the snapshots and generations, so mark them while it exists.
-    lifetime::expire(ctx, store, entry, remaining).await?;
-    generations::retire(store, entry, remaining).await?;
+    lifetime::expire(ctx, store, entry, snapshots).await?;
+    for repository in generations {
+        retire(store, repository).await?;
+    }
     store.delete_marked_archive(location).await.map_err(&failed)?;
     ctx.metrics.expired_archives.inc();
     let text = format!("deleted expired backup {} from {}", entry.backup, entry.time);
@@ -46,53 +80,6 @@ pub async fn expire(
         (Some(site), _) => ctx.record_event(site, &event).await,
         (None, Some(backup)) => ctx.record_event(backup, &event).await,
         (None, None) => tracing::info!("{}", event.note),
-    }
-    Ok(())
-}
-
-pub async fn delete_leftover(store: &Store, location: &str) -> Result<()> {
-    store.delete_archive(location).await.map_err(delete_error(location))?;
-    tracing::info!(location, "deleted the archive of a failed backup attempt");
-    Ok(())
-}
-
-/// Deletes the App records of a Site that has no backup left. They are useless without a backup.
-pub async fn delete_newer_apps(
-    ctx: &Context,
-    store: &Store,
-    directory: &str,
-    is_own: impl Fn(&str) -> bool,
-) -> Result<()> {
-    let failed = |error| Error::other("list the records of lost Apps", error);
-    let newer = store.newer_apps(directory).await.map_err(failed)?;
-    if newer.is_empty() || running_restore(ctx).await?.is_some() {
-        return Ok(());
-    }
-    for location in newer.into_iter().filter(|it| is_own(it)) {
-        store.delete_archive(&location).await.map_err(delete_error(&location))?;
-    }
-    Ok(())
-}
-
-/// Deletes the archives of a Site's deleted objects that are due, except during a legal hold, a freeze or a Restore.
-pub async fn delete_bin_files(
-    ctx: &Context,
-    store: &Store,
-    directory: &str,
-    is_due: impl Fn(&BinFile) -> bool,
-) -> Result<()> {
-    let failed = |error| Error::other("expire the recycle bin", error);
-    let mut files = store.bin_files(directory).await.map_err(failed)?;
-    files.retain(is_due);
-    if files.is_empty()
-        || is_frozen(&ctx.client).await?
-        || store.is_under_legal_hold(directory).await.map_err(failed)?
-        || running_restore(ctx).await?.is_some()
-    {
-        return Ok(());
-    }
-    for file in files {
-        store.delete_bin_file(&file).await.map_err(delete_error(&file.location))?;
     }
     Ok(())
 }

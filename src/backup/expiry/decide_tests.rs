@@ -1,302 +1,403 @@
-//! Tests for which backups expire, and for each reason to keep one.
+//! Runs random histories of one Site ID against the decision. The model tracks by itself whose each file is, and when it is due.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use super::*;
-use crate::kinds::HeldBackup;
-use crate::store::fixtures::catalogued;
-use crate::store::{Damage, Hold, Identity, Listing, StoreError, Summary, layout};
+use crate::store::erasure::{EarlierOwners, EraseOrder, doubt};
+use crate::store::fixtures::{catalogued, header, purge};
+use crate::store::{ArchiveFile, Generation, Identity, Mark, Purge, Restored, layout};
 
-fn at(seconds: i64) -> Time {
-    chrono::DateTime::from_timestamp(1_800_000_000 + seconds, 0).unwrap().into()
-}
-
+const ID: &str = "s-1";
 const DAY: i64 = 86_400;
 
-/// A backup taken on `day` and kept for `keep` days.
-fn entry(uid: &str, day: i64, keep: Option<i64>) -> CatalogueEntry {
-    let (id, backup) = ("site-1", format!("b{day}"));
-    let site = Identity { name: "acme".into(), uid: uid.into(), id: id.into() };
-    let location = layout::archive(id, &backup, "u", "1");
-    CatalogueEntry {
-        keep_until_time: keep.map(|keep| at((day + keep) * DAY)),
-        ..catalogued(site, &backup, at(day * DAY), &location)
+#[derive(Clone, Debug)]
+enum Step {
+    /// A new tenant takes the ID.
+    Create,
+    /// `shares` reuses the previous backup's archive, generation and snapshot.
+    Backup {
+        days: Option<i64>,
+        shares: [bool; 3],
+    },
+    DeleteObject,
+    Leave {
+        released: bool,
+    },
+    Restore,
+    Erase,
+    Hold(bool),
+    Freeze(bool),
+    /// An inspection runs as a Restore. Its copy then shares the newest snapshot.
+    Inspect,
+    EndRestore,
+    DeleteCopy,
+    Wait(i64),
+    /// The operator crashes after this many writes.
+    Sweep(usize),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let rarely = || prop::bool::weighted(0.3);
+    prop_oneof![
+        3 => Just(Step::Create),
+        8 => (prop::option::weighted(0.8, 1..9_i64), any::<[bool; 3]>()).prop_map(|(days, shares)| Step::Backup { days, shares }),
+        2 => Just(Step::DeleteObject),
+        3 => rarely().prop_map(|released| Step::Leave { released }),
+        1 => Just(Step::Restore),
+        3 => Just(Step::Erase),
+        2 => rarely().prop_map(Step::Hold),
+        1 => rarely().prop_map(Step::Freeze),
+        1 => Just(Step::Inspect),
+        3 => Just(Step::EndRestore),
+        1 => Just(Step::DeleteCopy),
+        4 => (1..6_i64).prop_map(Step::Wait),
+        8 => (1..12_usize).prop_map(Step::Sweep),
+    ]
+}
+
+/// An archive or a file of the bin.
+struct File {
+    tenant: String,
+    time: Time,
+    due: Option<Time>,
+}
+
+#[derive(Default)]
+struct World {
+    seconds: i64,
+    kept: Kept,
+    /// The handles that exist in the storage system.
+    storage: BTreeSet<String>,
+    files: BTreeMap<String, File>,
+    site: Option<Identity>,
+    purges: Vec<Purge>,
+    restores: Vec<Restored>,
+    /// The UIDs with an erase order.
+    orders: BTreeSet<String>,
+    /// The tenant whose erasure is approved, while nobody else has shown up under the ID.
+    erased: Option<String>,
+    is_held: bool,
+    is_frozen: bool,
+    is_restoring: bool,
+    copy: Option<String>,
+}
+
+fn content(uid: &str, handle: &str) -> Value {
+    json!({"metadata": {"uid": uid}, "spec": {"driver": "d"}, "status": {"snapshotHandle": handle}})
+}
+
+impl World {
+    fn now(&self) -> Time {
+        header().time.plus_seconds(self.seconds)
     }
-}
 
-fn archives(entries: Vec<CatalogueEntry>) -> SiteArchives {
-    let archive = |e: &CatalogueEntry| ArchiveFile {
-        location: e.location.clone(),
-        size: e.bytes,
-        modified: e.time,
-    };
-    SiteArchives {
-        files: entries.iter().map(archive).collect(),
-        listing: Listing { entries, refused: vec![] },
-        expired: vec![],
+    fn entries(&self) -> &[CatalogueEntry] {
+        &self.kept.archives.listing.entries
     }
-}
 
-fn existing(keep_days: Option<i64>) -> Owner {
-    let keep = keep_days.map(|days| days * DAY);
-    Owner { live_site: Some(("u1".into(), keep)), ..Owner::default() }
-}
-
-fn expired_on(archives: &SiteArchives, owner: &Owner, needed: &Needed, day: i64) -> Vec<String> {
-    let verdict = decide(archives, owner, needed, at(day * DAY + 1));
-    verdict.expired.into_iter().map(|entry| entry.backup).collect()
-}
-
-#[test]
-fn the_latest_retention_time_applies() {
-    let all = || {
-        archives(vec![entry("u1", 0, Some(10)), entry("u1", 1, Some(10)), entry("u1", 2, Some(10))])
-    };
-    let none = Needed::default();
-    assert_eq!(expired_on(&all(), &existing(None), &none, 9), [""; 0]);
-    assert_eq!(expired_on(&all(), &existing(None), &none, 10), ["b0"]);
-    assert_eq!(expired_on(&all(), &existing(None), &none, 11), ["b0", "b1"]);
-    assert_eq!(
-        expired_on(&all(), &existing(None), &none, 99),
-        ["b0", "b1"],
-        "the last backup never expires"
-    );
-    // The Site's retention is longer, then shorter.
-    assert_eq!(expired_on(&all(), &existing(Some(30)), &none, 29), [""; 0]);
-    assert_eq!(expired_on(&all(), &existing(Some(30)), &none, 30), ["b0"]);
-    assert_eq!(expired_on(&all(), &existing(Some(1)), &none, 9), [""; 0]);
-    // The Backup's `keepUntilTime` was extended.
-    let extended = [(all().listing.entries[0].location.clone(), Some(at(50 * DAY)))].into();
-    let extended = Needed { backups: extended, ..Needed::default() };
-    assert_eq!(expired_on(&all(), &existing(None), &extended, 49), ["b1"]);
-    assert_eq!(expired_on(&all(), &existing(None), &extended, 50), ["b0", "b1"]);
-    // A backup without a retention time is kept forever, unless the Site sets one.
-    let unlimited = || archives(vec![entry("u1", 0, None), entry("u1", 1, None)]);
-    assert_eq!(expired_on(&unlimited(), &existing(None), &none, 9999), [""; 0]);
-    assert_eq!(expired_on(&unlimited(), &existing(Some(30)), &none, 31), ["b0"]);
-}
-
-#[test]
-fn a_partial_or_safety_backup_lets_no_complete_one_expire() {
-    let mut all: Vec<_> = (0..5).map(|day| entry("u1", day, Some(1))).collect();
-    all[2..4].iter_mut().for_each(|it| it.failed.push("acme/data".into()));
-    all[4].safety = Some(crate::store::Safety::Site);
-    let expired = expired_on(&archives(all), &existing(None), &Needed::default(), 99);
-    assert_eq!(expired, ["b0", "b2", "b4"]);
-}
-
-#[test]
-fn keeps_an_archive_while_backups_refer_to_it() {
-    let mut all: Vec<CatalogueEntry> = (0..4).map(|day| entry("u1", day, Some(1))).collect();
-    for refers in [1, 2] {
-        all[refers].objects_location = Some(all[0].location.clone());
-    }
-    let none = Needed::default();
-    let all = archives(all);
-    assert_eq!(
-        expired_on(&all, &existing(None), &none, 1),
-        [""; 0],
-        "two backups refer to the first archive"
-    );
-    assert_eq!(expired_on(&all, &existing(None), &none, 2), ["b1"]);
-    assert_eq!(
-        expired_on(&all, &existing(None), &none, 3),
-        ["b1", "b2", "b0"],
-        "references are deleted first"
-    );
-    // The last backup is complete only if the archive with its objects is complete.
-    let mut cut = archives(all.listing.entries[..3].to_vec());
-    assert_eq!(expired_on(&cut, &existing(None), &none, 99), ["b1"]);
-    cut.files[0].size = 3;
-    assert_eq!(
-        expired_on(&cut, &existing(None), &none, 99),
-        [""; 0],
-        "no backup is complete, so all are kept"
-    );
-}
-
-#[test]
-fn keeps_backups_that_a_request_or_restore_needs() {
-    let all = || archives((0..4).map(|day| entry("u1", day, Some(1))).collect());
-    let location = |n: usize| all().listing.entries[n].location.clone();
-    assert_eq!(expired_on(&all(), &existing(None), &Needed::default(), 99), ["b0", "b1", "b2"]);
-    let open = Needed { locations: [location(1)].into(), ..Needed::default() };
-    assert_eq!(expired_on(&all(), &existing(None), &open, 99), ["b0", "b2"]);
-    let targeted = Needed { ids: ["site-1".to_owned()].into(), ..Needed::default() };
-    assert_eq!(expired_on(&all(), &existing(None), &targeted, 99), [""; 0]);
-    let restore = Needed { restore: Some("r".into()), ..Needed::default() };
-    assert_eq!(expired_on(&all(), &existing(None), &restore, 99), [""; 0]);
-}
-
-#[test]
-fn the_backup_object_sets_the_retention_of_a_deletion_backup() {
-    let mut before = entry("u1", 0, Some(1));
-    before.purpose = BackupPurpose::BeforeDeletion;
-    let mut all = archives(vec![before.clone(), entry("u1", 1, Some(99))]);
-    assert_eq!(
-        expired_on(&all, &existing(None), &Needed::default(), 50),
-        [""; 0],
-        "no Backup, and no readable ledger"
-    );
-    let with = |until: i64| Needed {
-        backups: [(before.location.clone(), Some(at(until * DAY)))].into(),
-        ..Needed::default()
-    };
-    assert_eq!(expired_on(&all, &existing(None), &with(60), 50), [""; 0]);
-    assert_eq!(expired_on(&all, &existing(None), &with(40), 50), ["b0"]);
-    // The Backup was deleted, and then the store failed or the operator was killed.
-    all.expired.push(before.location.clone());
-    assert_eq!(expired_on(&all, &existing(None), &Needed::default(), 50), ["b0"]);
-    assert_eq!(
-        expired_on(&all, &existing(None), &with(60), 50),
-        [""; 0],
-        "the Backup overrides the expiry marker"
-    );
-}
-
-#[test]
-fn the_last_backup_expires_only_after_a_purge() {
-    let all = || archives(vec![entry("u1", 0, Some(1)), entry("u1", 1, Some(5))]);
-    let none = Needed::default();
-    let unknown = Owner { live_site: None, ..Owner::default() };
-    assert_eq!(expired_on(&all(), &unknown, &none, 99), ["b0"], "the Site may still exist");
-    let purged = Owner { live_site: None, purged: ["u1".to_owned()].into(), ..Owner::default() };
-    assert_eq!(expired_on(&all(), &purged, &none, 4), ["b0"]);
-    assert_eq!(expired_on(&all(), &purged, &none, 6), ["b0", "b1"]);
-    let restored = Owner { live_site: Some(("u2".into(), None)), ..purged.clone() };
-    assert_eq!(
-        expired_on(&all(), &restored, &none, 99),
-        ["b0"],
-        "the restored Site has no backup yet"
-    );
-    // A new, empty Site took over the ID. The former Site's last backup is its only copy.
-    let both =
-        archives(vec![entry("u0", 0, Some(1)), entry("u1", 1, Some(1)), entry("u1", 2, Some(1))]);
-    assert_eq!(expired_on(&both, &existing(None), &none, 99), ["b1"]);
-    // The last backup is the newest one with a complete archive.
-    for damage in [0, 1] {
-        let mut cut = all();
-        match damage {
-            0 => cut.files[1].size = 3,
-            _ => drop(cut.files.pop()),
+    fn apply(&mut self, step: &Step) {
+        self.seconds += 1;
+        let (time, uid) = (self.now(), format!("u{:08}", self.seconds));
+        match (step, self.site.clone(), self.purges.last().cloned()) {
+            (Step::Create, None, _) => {
+                (self.site, self.erased) =
+                    (Some(Identity { name: uid.clone(), uid, id: ID.into() }), None);
+            }
+            (Step::Restore, None, Some(last)) => {
+                self.restores.push(Restored {
+                    format: String::new(),
+                    id: ID.into(),
+                    time,
+                    restore: "r".into(),
+                    restore_uid: uid.clone(),
+                });
+                (self.site, self.erased) =
+                    (Some(Identity { name: last.name, uid, id: ID.into() }), None);
+            }
+            (Step::Erase, None, Some(last)) if !last.details.released => {
+                self.orders.insert(last.uid);
+                self.erased = Some(last.name);
+            }
+            (Step::Backup { days, shares }, Some(site), _) => {
+                self.back_up(site, &uid, *days, *shares)
+            }
+            (Step::DeleteObject, Some(site), _) => {
+                let (location, expiry) =
+                    (format!("sites/{ID}/bin/{uid}"), time.plus_seconds(3 * DAY));
+                self.files
+                    .insert(location.clone(), File { tenant: site.name, time, due: Some(expiry) });
+                self.kept.bin.push(BinFile {
+                    location,
+                    time,
+                    expiry,
+                    site_uid: site.uid,
+                    content: String::new(),
+                });
+            }
+            (Step::Leave { released }, Some(site), _) if !self.is_held => {
+                let mut record = Purge { name: site.name, time, ..purge(&site.uid, "leaving") };
+                record.details.released = *released;
+                self.purges.push(record);
+                self.site = None;
+            }
+            (Step::Hold(on), ..) => self.is_held = *on,
+            (Step::Freeze(on), ..) => self.is_frozen = *on,
+            (Step::Inspect, ..) => {
+                self.is_restoring = true;
+                self.copy = self
+                    .entries()
+                    .iter()
+                    .flat_map(|it| it.own_snapshots())
+                    .last()
+                    .map(|it| it.handle.clone());
+            }
+            (Step::EndRestore, ..) => self.is_restoring = false,
+            (Step::DeleteCopy, ..) => self.copy = None,
+            (Step::Wait(days), ..) => self.seconds += days * DAY,
+            (Step::Sweep(writes), ..) => self.sweep(*writes),
+            _ => {}
         }
-        assert_eq!(expired_on(&cut, &existing(None), &none, 99), ["b1"], "{damage}");
     }
-    let mut empty = all();
-    empty.files.clear();
-    assert_eq!(expired_on(&empty, &existing(None), &none, 99), [""; 0]);
-}
 
-#[test]
-fn queries_the_cluster_only_if_a_backup_could_expire() {
-    let all = archives(vec![entry("u1", 0, Some(5))]);
-    let no_purges = Purges::default();
-    let purged = Purges { sites: ["u1".to_owned(), "u9".to_owned()].into(), ..Purges::default() };
-    assert!(!may_have_expired(&all, &purged, at(4 * DAY)));
-    assert!(may_have_expired(&all, &purged, at(6 * DAY)));
-    assert!(!may_have_expired(&all, &no_purges, at(6 * DAY)), "the last backup is kept");
-    // etcd was rolled back to before the purge.
-    let after_rollback = Owner::of(&all.listing.entries, existing(None).live_site, &purged);
-    assert_eq!(after_rollback, existing(None));
-}
+    fn back_up(&mut self, site: Identity, name: &str, days: Option<i64>, shares: [bool; 3]) {
+        let (time, location) = (self.now(), layout::archive(ID, name, "u", "1"));
+        let last = self.entries().last().filter(|it| it.site == site).cloned();
+        let [archive, data, snapshot] = shares.map(|shares| last.as_ref().filter(|_| shares));
+        let generation = data.map_or(name, |it| &it.data[0].generation);
+        let handle =
+            snapshot.and_then(|it| it.own_snapshots().next()).map_or(name, |it| &it.handle);
+        if data.is_none() {
+            self.kept
+                .generations
+                .push(Generation { repository: Repository::new(ID, name), marks: [].into() });
+        }
+        self.storage.insert(handle.to_owned());
+        let due = days.map(|days| time.plus_seconds(days * DAY));
+        self.files.insert(location.clone(), File { tenant: site.name.clone(), time, due });
+        let mut entry = json!(catalogued(site, name, time, &location));
+        entry["keepUntilTime"] = json!(due);
+        entry["objectsLocation"] = json!(archive.map(CatalogueEntry::objects_archive));
+        entry["data"] = json!([{
+            "name": "n/c", "generation": generation, "id": "i", "time": time, "sequence": 0,
+            "bytes": 1, "files": 1, "uploadedBytes": 1, "repository": {"files": 1, "bytes": 1},
+        }]);
+        let snapshot = json!({"claim": "n/c", "backupUid": "u", "content": handle, "driver": "d", "handle": handle});
+        entry["storage"] = json!({"cluster": "c", "store": "s", "volumes": {"clear": {}}, "snapshots": [snapshot]});
+        self.kept.archives.listing.entries.push(serde_json::from_value(entry).unwrap());
+        self.kept.archives.files.push(ArchiveFile { location, size: 7, modified: time });
+    }
 
-#[test]
-fn nothing_expires_with_an_unreadable_catalogue_or_clock_skew() {
-    let mut all = archives(vec![entry("u1", 0, Some(1)), entry("u1", 1, Some(1))]);
-    all.listing.refused.push(StoreError::Entry { location: "x".into(), damage: Damage::Unsigned });
-    assert_eq!(expired_on(&all, &existing(None), &Needed::default(), 99), [""; 0]);
-    assert!(decide(&all, &existing(None), &Needed::default(), at(99 * DAY)).leftovers.is_empty());
-    assert_eq!(time(at(5), at(60)), Ok(at(5)));
-    for (own, api) in [(at(100 * DAY), at(0)), (at(0), at(100 * DAY)), (at(61), at(0))] {
-        let why = time(own, api).unwrap_err();
-        assert!(why.contains(&own.to_string()) && why.contains(&api.to_string()), "{why}");
+    /// Returns what the operator would read.
+    fn needs(&self) -> Needs {
+        let is_restored =
+            self.restores.last().map(|it| it.time) > self.purges.last().map(|it| it.time);
+        let purges = Purges {
+            sites: self.purges.iter().map(|it| it.uid.clone()).collect(),
+            restored: is_restored.then(|| ID.to_owned()).into_iter().collect(),
+            ..Purges::default()
+        };
+        Needs {
+            owner: Owner::of(self.entries(), self.site.clone().map(|it| (it.uid, None)), &purges),
+            has_legal_hold: self.is_held,
+            is_frozen: self.is_frozen,
+            is_pinned: self.is_restoring,
+            other_contents: Vec::from_iter(
+                self.copy.iter().map(|it| Content::of(&content("copy", it))),
+            )
+            .into(),
+            purged: self.purges.last().filter(|_| self.site.is_none()).map(|it| self.purged(it)),
+            ..Needs::default()
+        }
+    }
+
+    fn purged(&self, last: &Purge) -> PurgedSite {
+        let entries: Vec<_> = self.entries().iter().map(|it| (it, None)).collect();
+        let mut files: Vec<_> = self.files.iter().map(|(at, it)| (at.clone(), it.time)).collect();
+        for Generation { repository, .. } in &self.kept.generations {
+            files.push((
+                repository.key_location(),
+                header().time.plus_seconds(repository.generation[1..].parse().unwrap()),
+            ));
+        }
+        let order = EraseOrder {
+            format: String::new(),
+            id: ID.into(),
+            uid: last.uid.clone(),
+            time: last.time,
+            request: "e".into(),
+            request_uid: "e".into(),
+        };
+        PurgedSite {
+            purge: last.clone(),
+            doubt: doubt(last, &self.restores, &self.kept.archives.listing),
+            legal_hold: None,
+            tenant: last.name.clone(),
+            backups: 0,
+            earlier: EarlierOwners::of(last, &self.purges, &entries, &files),
+            files: 0,
+            order: self.orders.contains(&last.uid).then_some(order),
+            erasure: None,
+        }
+    }
+
+    fn sweep(&mut self, writes: usize) {
+        let removals = decide(&self.kept, &self.needs(), self.now());
+        assert!(
+            removals.is_empty() || !(self.is_held || self.is_frozen || self.is_restoring),
+            "{removals:?}"
+        );
+        let newest =
+            self.entries().last().filter(|it| Some(&it.site) == self.site.as_ref()).cloned();
+        let parts = |it: &Target| if matches!(it, Target::Backup { .. }) { 4 } else { 1 };
+        let all = removals
+            .iter()
+            .map(Removal::target)
+            .flat_map(|it| (0..parts(it)).map(move |part| (it, part)));
+        for (target, part) in all.take(writes) {
+            self.write(target, part);
+            self.check_references();
+        }
+        assert!(
+            newest.is_none_or(|it| self.entries().contains(&it)),
+            "a Site has lost its newest backup"
+        );
+    }
+
+    fn write(&mut self, target: &Target, part: usize) {
+        match (target, part) {
+            (Target::Backup { entry, snapshots, generations }, 0) => {
+                self.check_due(&entry.location);
+                self.kept.archives.expired.push(entry.location.clone());
+                self.kept.snapshots.extend(snapshots.iter().map(|it| content("own", &it.handle)));
+                generations.iter().for_each(|it| self.write(&Target::Retire(it.clone()), 0));
+            }
+            (Target::Backup { entry, .. }, 1) => {
+                self.kept.archives.listing.entries.retain(|it| *it != **entry);
+                // Without its entry, the archive is no backup any more.
+                self.files.get_mut(&entry.location).unwrap().due = Some(entry.time);
+            }
+            (Target::Backup { entry, .. }, 2) => self.delete(&entry.location),
+            (Target::Backup { entry, .. }, _) => {
+                self.kept.archives.expired.retain(|it| *it != entry.location)
+            }
+            (
+                Target::Archive(location)
+                | Target::NewerApps(location)
+                | Target::BinFile(BinFile { location, .. }),
+                _,
+            ) => {
+                self.delete(location);
+                self.kept.archives.expired.retain(|it| it != location);
+            }
+            (Target::Retire(repository), _) => {
+                self.kept
+                    .generations
+                    .iter_mut()
+                    .find(|it| it.repository == *repository)
+                    .unwrap()
+                    .marks
+                    .insert(Mark::Retired);
+            }
+            (Target::Repository(repository), _) => {
+                self.kept.generations.retain(|it| it.repository != *repository)
+            }
+            (Target::Snapshot(live), _) => {
+                self.storage.retain(|it| live["status"]["snapshotHandle"] != **it);
+                self.kept.snapshots.retain(|it| it != live);
+            }
+        }
+    }
+
+    fn is_due(&self, file: &File) -> bool {
+        file.due.is_some_and(|due| due < self.now()) || self.erased.as_ref() == Some(&file.tenant)
+    }
+
+    fn check_due(&self, location: &str) {
+        assert!(
+            self.files.get(location).is_none_or(|it| self.is_due(it)),
+            "{location} is removed early"
+        );
+    }
+
+    fn delete(&mut self, location: &str) {
+        self.check_due(location);
+        self.files.remove(location);
+        self.kept.archives.files.retain(|it| it.location != location);
+        self.kept.bin.retain(|it| it.location != location);
+    }
+
+    /// Returns the archives, generations and snapshots that backups refer to, each with those that exist.
+    fn references(&self) -> [(BTreeSet<&str>, BTreeSet<&str>); 3] {
+        let entries = || self.entries().iter();
+        let archives = entries().flat_map(|it| [&it.location, it.objects_archive()]);
+        let generations = self.kept.generations.iter().map(|it| &*it.repository.generation);
+        let handles = entries().flat_map(|it| it.own_snapshots()).map(|it| &*it.handle);
+        [
+            (archives.collect(), self.files.keys().map(String::as_str).collect()),
+            (entries().map(|it| &*it.data[0].generation).collect(), generations.collect()),
+            (
+                handles.chain(self.copy.as_deref()).collect(),
+                self.storage.iter().map(String::as_str).collect(),
+            ),
+        ]
+    }
+
+    fn check_references(&self) {
+        for (wanted, existing) in self.references() {
+            assert!(
+                wanted.is_subset(&existing),
+                "{wanted:?} are referenced, but only {existing:?} exist"
+            );
+        }
+    }
+
+    /// Lets everything become due. Only backups without an expiry time may remain, with what they refer to.
+    fn check_end(&mut self) {
+        let free = [Step::Hold(false), Step::Freeze(false), Step::EndRestore, Step::DeleteCopy];
+        free.iter().chain(&vec![Step::Sweep(usize::MAX); 3]).for_each(|it| self.apply(it));
+        assert!(
+            self.files.values().all(|it| self.erased.as_ref() != Some(&it.tenant)),
+            "an erasure has left a file"
+        );
+        let end = [Step::Leave { released: false }, Step::Wait(99)];
+        end.iter().chain(&vec![Step::Sweep(usize::MAX); 2]).for_each(|it| self.apply(it));
+        let lasting = || self.entries().iter().filter(|it| !self.is_due(&self.files[&it.location]));
+        for entry in self.entries() {
+            assert!(
+                lasting().any(|it| it == entry || it.objects_archive() == entry.location),
+                "{} remains",
+                entry.location
+            );
+        }
+        self.references().into_iter().for_each(|(wanted, existing)| assert_eq!(wanted, existing));
+        assert!(
+            self.kept.archives.expired.iter().all(|it| self.files.contains_key(it)),
+            "a mark remains"
+        );
     }
 }
 
-#[test]
-fn deletes_only_archives_that_are_known_leftovers() {
-    let good = entry("u1", 0, Some(9));
-    let attempt = |backup: &str, attempt: &str| ArchiveFile {
-        location: layout::archive("site-1", backup, "u", attempt),
-        size: 3,
-        modified: at(0),
-    };
-    let mut all = archives(vec![good]);
-    all.files.extend([attempt("b0", "2"), attempt("b9", "1"), attempt("b8", "1")]);
-    // The older naming scheme has no attempt suffix.
-    all.files.push(ArchiveFile {
-        location: "sites/site-1/b0.u.jsonl.zst".into(),
-        size: 3,
-        modified: at(0),
-    });
-    all.expired.push(attempt("b8", "1").location);
-    let left =
-        |seconds: i64| decide(&all, &existing(None), &Needed::default(), at(seconds)).leftovers;
-    assert_eq!(left(DAY - 1), [""; 0], "an upload may still be in progress");
-    assert_eq!(left(DAY), [attempt("b0", "2").location, attempt("b8", "1").location]);
-    assert_eq!(json!(attempt("b0", "2").backup()), json!("sites/site-1/b0.u"));
-}
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 2000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+    })]
 
-fn holding(entry: &CatalogueEntry) -> Needed {
-    let (name, reason, message) = (entry.backup.clone(), String::new(), String::new());
-    let held = HeldBackup { name, time: entry.time, objects: 1, reason, message };
-    let mut needed = Needed::default();
-    needed.extra.holds.push(Hold::new("site-1", &entry.location, held));
-    needed
-}
+    #[test]
+    fn removes_nothing_that_is_held_or_referenced_and_everything_else_in_the_end(
+        steps in prop::collection::vec(step(), 0..80),
+    ) {
+        let mut world = World::default();
+        steps.iter().for_each(|it| world.apply(it));
+        world.check_end();
+    }
 
-#[test]
-fn keeps_a_held_backup_until_the_deletion_backup_expires() {
-    let mut all: Vec<_> = (0..3).map(|day| entry("u1", day, Some(1))).collect();
-    all.push(entry("u1", 3, Some(30)));
-    all[1].objects_location = Some(all[0].location.clone());
-    let (held, all) = (holding(&all[1]), archives(all));
-    assert_eq!(
-        expired_on(&all, &existing(None), &held, 99),
-        ["b2"],
-        "the referenced archive is kept too"
-    );
-    assert_eq!(expired_on(&all, &Owner::default(), &held, 99), ["b2"], "the cluster is lost");
-    let purged = Owner { purged: ["u1".to_owned()].into(), ..Owner::default() };
-    assert_eq!(expired_on(&all, &purged, &held, 20), ["b2"]);
-    assert_eq!(expired_on(&all, &purged, &held, 40), ["b1", "b0", "b2", "b3"]);
-    assert_eq!(expired_on(&all, &Owner { restored: true, ..purged }, &held, 40), ["b2"]);
-}
-
-#[test]
-fn derives_retention_from_the_store_without_backup_objects() {
-    let mut before = entry("u1", 0, Some(35));
-    before.purpose = BackupPurpose::BeforeDeletion;
-    let all = archives(vec![before.clone()]);
-    let purges = Purges {
-        sites: ["u1".to_owned()].into(),
-        times: Some([("u1".to_owned(), at(10 * DAY))].into()),
-        ..Purges::default()
-    };
-    let (owner, mut needed) = (Owner::of(&all.listing.entries, None, &purges), Needed::default());
-    assert_eq!(expired_on(&all, &owner, &needed, 44), [""; 0], "counted from the purge");
-    assert_eq!(expired_on(&all, &owner, &needed, 45), ["b0"]);
-    needed.extra.keep_until.insert(before.location.clone(), at(90 * DAY));
-    assert_eq!(expired_on(&all, &owner, &needed, 89), [""; 0]);
-    assert_eq!(expired_on(&all, &owner, &needed, 90), ["b0"]);
-    needed.extra.unreadable.insert(before.location);
-    assert_eq!(expired_on(&all, &owner, &needed, 999), [""; 0]);
-}
-
-#[test]
-fn the_last_backup_of_a_lost_site_expires_once_a_comparable_one_exists() {
-    let all = |objects| {
-        let old = CatalogueEntry { objects: 100, ..entry("u0", 0, Some(1)) };
-        let summary = Some(Summary::default());
-        archives(vec![old, CatalogueEntry { objects, summary, ..entry("u1", 1, Some(1)) }])
-    };
-    let none = Needed::default();
-    assert_eq!(expired_on(&all(75), &existing(None), &none, 99), ["b0"]);
-    assert_eq!(expired_on(&all(74), &existing(None), &none, 99), [""; 0]);
-    let purged = Owner { purged: ["u1".to_owned()].into(), ..Owner::default() };
-    assert_eq!(
-        expired_on(&all(5), &purged, &none, 99),
-        ["b0", "b1"],
-        "a purge erases every earlier UID"
-    );
+    #[test]
+    fn finds_the_id_of_a_directory(id in ".{0,10}") {
+        assert_eq!(layout::site_id(&layout::site_directory(&id)), Some(id.clone()));
+        assert_eq!(layout::site_id(&layout::site_directory(&format!("{id:121}"))), None);
+    }
 }

@@ -1,22 +1,25 @@
-//! Deletes expired backups from the backup store.
+//! Removes what has expired or is to be erased: archives, files of the recycle bin, repositories and snapshots.
 
 mod act;
-pub mod decide;
-pub(super) mod erase;
-mod generations;
+pub mod archives;
+mod decide;
+mod facts;
 mod history_limit;
 mod observe;
 pub(super) mod trim;
 
+use std::collections::BTreeSet;
+
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 
-use self::decide::{Purges, decide, may_have_expired};
+use self::decide::{Removal, Target, decide, may_remove};
+use self::facts::Kept;
 pub use self::observe::time;
-use self::observe::{Open, expiry_error};
+use self::observe::{Fleet, Open, Pass, expiry_error};
 use crate::cluster::{Context, Error, Result};
 use crate::kinds::Time;
-use crate::store::{CatalogueEntry, SiteArchives, Store};
+use crate::store::{CatalogueEntry, Store};
 
 /// Number of Sites that share one read of the clock and of open requests and Restores. They expire
 /// concurrently, so the shared read is as fresh as a separate one would be.
@@ -30,99 +33,120 @@ pub struct Swept {
     pub left_over: Vec<String>,
 }
 
-/// Scans the whole store once. Stops if the clocks disagree. Skips the rest of a Site after a read
-/// or a delete fails for it.
+impl Swept {
+    /// Returns whether the removals have marked a generation or a snapshot.
+    fn add(&mut self, done: &[Removal]) -> bool {
+        let mut has_marked = false;
+        for removal in done {
+            match removal.target() {
+                Target::Backup { entry, snapshots, generations } => {
+                    self.expired.push((**entry).clone());
+                    has_marked |= !snapshots.is_empty() || !generations.is_empty();
+                }
+                Target::Archive(location) => self.left_over.push(location.clone()),
+                Target::Retire(_) => has_marked = true,
+                Target::NewerApps(_)
+                | Target::BinFile(_)
+                | Target::Repository(_)
+                | Target::Snapshot(_) => {}
+            }
+        }
+        has_marked
+    }
+}
+
+/// Scans the whole store. Stops if the clocks disagree. A failure for one Site does not stop the others.
 pub async fn sweep(ctx: &Context, store: &Store) -> Result<Swept> {
-    let mut swept = Swept::default();
+    sweep_where(ctx, store, |_, _| true).await
+}
+
+/// Scans only the IDs that have an erase order.
+pub async fn sweep_ordered(ctx: &Context, store: &Store) -> Result<Swept> {
+    sweep_where(ctx, store, |fleet, directory| fleet.orders.contains_key(directory)).await
+}
+
+async fn sweep_where(
+    ctx: &Context,
+    store: &Store,
+    select: fn(&Fleet, &str) -> bool,
+) -> Result<Swept> {
     // Reading the purges once is safe. A purge is permanent, and a Site that is purged during the
     // sweep keeps its last backup until the next one.
-    let purged = observe::purges(ctx, store).await?;
-    for directories in store.site_directories().await.map_err(expiry_error)?.chunks(SITES_PER_BATCH)
-    {
-        let sweep = Sweep { ctx, store, purged: &purged, now: time(ctx, "expire backups").await? };
-        let due: Vec<_> = directories.iter().map(|directory| sweep.due(directory)).collect();
-        let due: Vec<_> = stream::iter(due).buffered(MAX_CONCURRENT_READS).collect().await;
-        if due.iter().all(Option::is_none) {
-            continue;
-        }
-        // Read this after the store, which may be slow, so that the dependencies are current.
-        let open = observe::open(ctx).await?;
-        let sites = due.iter().flatten().map(|due| sweep.expire(due, &open));
-        for Swept { expired, left_over } in join_all(sites).await {
-            swept.expired.extend(expired);
-            swept.left_over.extend(left_over);
-        }
+    let purges = &observe::purges(ctx, store).await?;
+    let mut swept = Swept::default();
+    let fleet = &observe::fleet(ctx, store).await?;
+    let mut directories = fleet.directories(store).await?;
+    directories.retain(|it| select(fleet, it));
+    let marked = Pass { ctx, store, purges, fleet }.run(directories, &mut swept).await?;
+    if !marked.is_empty() {
+        let fleet = &observe::fleet(ctx, store).await?;
+        Pass { ctx, store, purges, fleet }.run(marked, &mut swept).await?;
     }
-    generations::sweep(ctx, store).await?;
     Ok(swept)
 }
 
-struct Sweep<'a> {
-    ctx: &'a Context,
-    store: &'a Store,
-    purged: &'a Purges,
-    now: Time,
-}
-
-/// A Site with archives that expire unless something in the cluster needs them.
-struct Due<'a> {
-    directory: &'a str,
-    archives: SiteArchives,
-}
-
-impl Sweep<'_> {
-    /// Checks a Site using only the store. Most Sites have nothing to delete and cause no API
-    /// request.
-    async fn due<'f>(&self, directory: &'f str) -> Option<Due<'f>> {
-        let bin = act::delete_bin_files(self.ctx, self.store, directory, |it| it.expiry < self.now);
-        if let Err(error) = bin.await {
-            self.report_failure(directory, &error);
-        }
-        let read = async {
-            let archives = self.store.site_archives(directory).await.map_err(expiry_error)?;
-            if archives.is_empty() {
-                act::delete_newer_apps(self.ctx, self.store, directory, |_| true).await?;
+impl Pass<'_> {
+    /// Returns the directories in which it has marked something, which a second pass can delete.
+    async fn run(
+        &self,
+        directories: BTreeSet<String>,
+        swept: &mut Swept,
+    ) -> Result<BTreeSet<String>> {
+        let mut marked = BTreeSet::new();
+        for batch in Vec::from_iter(directories).chunks(SITES_PER_BATCH) {
+            let now = time(self.ctx, "expire backups").await?;
+            let due: Vec<_> = batch.iter().map(|directory| self.due(directory, now)).collect();
+            let due: Vec<_> = stream::iter(due).buffered(MAX_CONCURRENT_READS).collect().await;
+            let due: Vec<_> = due.into_iter().flatten().collect();
+            if due.is_empty() {
+                continue;
             }
-            Ok(archives)
-        };
-        let archives =
-            read.await.inspect_err(|error| self.report_failure(directory, error)).ok()?;
-        for refused in &archives.listing.refused {
-            self.report_failure(directory, &expiry_error(refused));
+            // Read this after the store, which may be slow, so that the dependencies are current.
+            let has_snapshots = due.iter().any(|(_, kept)| !kept.snapshots.is_empty());
+            let open = observe::open(self.ctx, self.store, has_snapshots).await?;
+            let sites: Vec<_> = due
+                .iter()
+                .map(|(directory, kept)| self.remove(directory, kept, &open, now))
+                .collect();
+            for (done, (directory, _)) in join_all(sites).await.iter().zip(&due) {
+                if swept.add(done) {
+                    marked.insert((*directory).to_owned());
+                }
+            }
         }
-        may_have_expired(&archives, self.purged, self.now).then_some(Due { directory, archives })
+        Ok(marked)
     }
 
-    async fn expire(&self, Due { directory, archives }: &Due<'_>, open: &Open) -> Swept {
-        let Self { ctx, store, purged, now } = *self;
-        let mut swept = Swept::default();
-        let expired = async {
-            let mut facts =
-                observe::site(ctx, &archives.listing.entries, purged, open, now).await?;
-            // Read this after the Backups, because a Backup is deleted only after its extended time
-            // is in the store.
-            facts.needed.extra = store.extra_retention(directory).await.map_err(expiry_error)?;
-            if let Some(entry) = archives.listing.entries.first() {
-                let hold = store.legal_hold(&entry.site.id).await.map_err(expiry_error)?;
-                facts.needed.legal_hold |= hold.is_some();
-            }
-            let verdict = decide(archives, &facts.owner, &facts.needed, now);
-            for location in verdict.leftovers {
-                act::delete_leftover(store, &location).await?;
-                swept.left_over.push(location);
-            }
-            for entry in verdict.expired {
-                let remains = |it: &&CatalogueEntry| **it != entry && !swept.expired.contains(it);
-                let remaining: Vec<_> = archives.listing.entries.iter().filter(remains).collect();
-                act::expire(ctx, store, &facts, &entry, &remaining).await?;
-                swept.expired.push(entry);
-            }
-            Ok(())
-        };
-        if let Err(error) = expired.await {
-            self.report_failure(directory, &error);
+    /// Checks a Site using only the store. Most Sites have nothing to delete and cause no API request.
+    async fn due<'d>(&self, directory: &'d str, now: Time) -> Option<(&'d str, Kept)> {
+        let kept = observe::kept(self.store, self.fleet, directory).await;
+        let kept = kept.inspect_err(|error| self.report_failure(directory, error)).ok()?;
+        for refused in &kept.archives.listing.refused {
+            self.report_failure(directory, &expiry_error(refused));
         }
-        swept
+        (self.fleet.orders.contains_key(directory) || may_remove(&kept, self.purges, now))
+            .then_some((directory, kept))
+    }
+
+    /// Returns the removals that it has carried out.
+    async fn remove(&self, directory: &str, kept: &Kept, open: &Open, now: Time) -> Vec<Removal> {
+        let facts = observe::site(self, directory, kept, open, now).await;
+        let Ok(facts) = facts.inspect_err(|error| self.report_failure(directory, error)) else {
+            return vec![];
+        };
+        let mut done = vec![];
+        for removal in decide(kept, &facts.needs, now) {
+            match act::remove(self.ctx, self.store, &facts, &removal).await {
+                Ok(()) => done.push(removal),
+                Err(error) => {
+                    self.report_failure(directory, &error);
+                    if matches!(removal.target(), Target::Backup { .. }) {
+                        break;
+                    }
+                }
+            }
+        }
+        done
     }
 
     fn report_failure(&self, directory: &str, error: &Error) {

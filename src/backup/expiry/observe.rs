@@ -1,18 +1,25 @@
-//! Reads the live cluster state that decides whether an archive may expire.
+//! Reads what Reprieve keeps, and the live state that decides whether it may be removed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
+use serde_json::Value;
 
-use super::decide::{self, Needed, Owner, Purges};
-use crate::backup::lists::{open_requests, requests, running_restore};
+use super::archives::{self, Needed, Owner, Purges};
+use super::facts::{Kept, Needs};
+use crate::backup::lists::{backups, backups_of, open_requests, requests};
+use crate::backup::pins::Pins;
+use crate::cluster::objects::breaker::is_frozen;
+use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::{
-    Context, During, Error, Result, api_server_time, by_name, escape_selector_value,
+    Context, During, Error, Result, api_server_time, by_name, escape_selector_value, find_by_id,
 };
+use crate::data::generations::is_given_up;
 use crate::kinds::{Backup, DeletionRequest, EntityPhase, RequestState, Site, TargetKind, Time};
-use crate::snapshots::cleanup::staged_handles;
-use crate::store::{CatalogueEntry, Identity, Restored, Store};
+use crate::snapshots::cleanup;
+use crate::store::{Generation, Restored, Store, layout};
 
 pub fn expiry_error(error: impl ToString) -> Error {
     Error::other("check for expired backups", error)
@@ -20,7 +27,7 @@ pub fn expiry_error(error: impl ToString) -> Error {
 
 pub async fn time(ctx: &Context, operation: &str) -> Result<Time> {
     let api_server = api_server_time(&ctx.client).await?;
-    decide::time(ctx.now(), api_server).map_err(|why| Error::other(operation, why))
+    archives::time(ctx.now(), api_server).map_err(|why| Error::other(operation, why))
 }
 
 /// Reads the purges from the ledger, which outlasts the cluster, and from finished
@@ -60,17 +67,83 @@ pub async fn purges(ctx: &Context, store: &Store) -> Result<Purges> {
     Ok(Purges { sites, restored, times: is_complete.then_some(times) })
 }
 
+/// What is listed once for all Sites, by their directory in the store.
+#[derive(Default)]
+pub struct Fleet {
+    /// The IDs that have an erase order.
+    pub orders: BTreeMap<String, String>,
+    generations: BTreeMap<String, Vec<Generation>>,
+    snapshots: BTreeMap<String, Vec<Value>>,
+    written: BTreeSet<String>,
+}
+
+impl Fleet {
+    pub async fn directories(&self, store: &Store) -> Result<BTreeSet<String>> {
+        let others = self.generations.keys().chain(self.snapshots.keys()).cloned();
+        Ok(store
+            .site_directories()
+            .await
+            .map_err(expiry_error)?
+            .into_iter()
+            .chain(others)
+            .collect())
+    }
+}
+
+pub async fn fleet(ctx: &Context, store: &Store) -> Result<Fleet> {
+    let mut fleet = Fleet::default();
+    for order in store.erase_orders().await.map_err(expiry_error)?.good {
+        fleet.orders.insert(layout::site_directory(&order.id), order.id);
+    }
+    for generation in store.generations(None).await.map_err(expiry_error)? {
+        let directory = generation.repository.catalogue_directory();
+        if is_given_up(&generation, ctx.now()) || fleet.orders.contains_key(&directory) {
+            fleet.generations.entry(directory).or_default().push(generation);
+        }
+    }
+    for (id, content) in cleanup::of_expired_backups(ctx).await? {
+        fleet.snapshots.entry(layout::site_directory(&id)).or_default().push(content);
+    }
+    // Read the Backups after the marks and before the catalogue, because a Backup ends only after its entry is written.
+    if !fleet.generations.is_empty() {
+        let written = |backup: Backup| backup.status.filter(|it| !it.has_ended())?.data?.generation;
+        fleet.written.extend(backups(ctx, written).await?);
+    }
+    Ok(fleet)
+}
+
+pub async fn kept(store: &Store, fleet: &Fleet, directory: &str) -> Result<Kept> {
+    let archives = store.site_archives(directory).await.map_err(expiry_error)?;
+    let newer_apps = match archives.is_empty() || fleet.orders.contains_key(directory) {
+        true => store.newer_apps(directory).await.map_err(expiry_error)?,
+        false => vec![],
+    };
+    Ok(Kept {
+        archives,
+        newer_apps,
+        bin: store.bin_files(directory).await.map_err(expiry_error)?,
+        generations: fleet.generations.get(directory).cloned().unwrap_or_default(),
+        snapshots: fleet.snapshots.get(directory).cloned().unwrap_or_default(),
+    })
+}
+
 /// The dependencies of unfinished Restores and DeletionRequests.
 pub struct Open {
     needed: Needed,
+    pins: Pins,
+    is_frozen: bool,
+    other_contents: Arc<Vec<Content>>,
     /// The UIDs of the requests.
     requests: BTreeSet<String>,
 }
 
-pub async fn open(ctx: &Context) -> Result<Open> {
-    let (restore, all) = tokio::try_join!(running_restore(ctx), open_requests(ctx))?;
-    let (mut needed, mut requests) = (Needed { restore, ..Needed::default() }, BTreeSet::new());
-    needed.snapshots = staged_handles(ctx).await?;
+pub async fn open(ctx: &Context, store: &Store, has_snapshots: bool) -> Result<Open> {
+    let (pins, all, is_frozen) =
+        tokio::try_join!(Pins::read(ctx, store), open_requests(ctx), is_frozen(&ctx.client))?;
+    let mut needed = Needed { snapshots: cleanup::staged_handles(ctx).await?, ..Needed::default() };
+    let other_contents =
+        Arc::new(if has_snapshots { cleanup::other_contents(ctx).await? } else { vec![] });
+    let mut requests = BTreeSet::new();
     // A request can wait for its date for months. Its hold takes new backups.
     let is_scheduled = |request: &DeletionRequest| {
         let state = request.status.as_ref().and_then(|status| status.state);
@@ -86,34 +159,55 @@ pub async fn open(ctx: &Context) -> Result<Open> {
             needed.locations.extend(backups.map(|backup| backup.location));
         }
     }
-    Ok(Open { needed, requests })
+    Ok(Open { needed, pins, is_frozen, other_contents, requests })
+}
+
+/// What the Sites of one pass over the store share.
+pub struct Pass<'a> {
+    pub ctx: &'a Context,
+    pub store: &'a Store,
+    pub purges: &'a Purges,
+    pub fleet: &'a Fleet,
 }
 
 pub struct Facts {
-    pub owner: Owner,
-    pub needed: Needed,
+    pub needs: Needs,
     pub site: Option<Site>,
     pub backups: Vec<Backup>,
 }
 
-/// Reads the Site and the Backups of these entries. Call this after reading `open`, because a purge
+/// Reads the Site and the Backups of a directory. Call this after reading `open`, because a purge
 /// extends the `keepUntilTime` of its Backups before its request finishes.
 pub async fn site(
-    ctx: &Context,
-    entries: &[CatalogueEntry],
-    purges: &Purges,
+    pass: &Pass<'_>,
+    directory: &str,
+    kept: &Kept,
     open: &Open,
     now: Time,
 ) -> Result<Facts> {
-    let site = read_site(ctx, entries).await?;
+    let (Pass { ctx, store, purges, fleet }, entries) = (pass, &kept.archives.listing.entries);
+    let site = match (entries.iter().max_by_key(|it| it.time), layout::site_id(directory)) {
+        (Some(newest), _) => read_site(ctx, &newest.site.id, Some(&newest.site.name)).await?,
+        (None, Some(id)) => read_site(ctx, &id, None).await?,
+        (None, None) => None,
+    };
     let keep = |site: &Site| site.spec.backup.as_ref().map(|backup| backup.keep_seconds);
     let live_site = site.as_ref().map(|site| (site.uid().unwrap_or_default(), keep(site)));
     // Entries that are not due are kept regardless of their Backups.
     let due = entries.iter().filter(|entry| entry.keep_until_time.is_none_or(|until| until < now));
     let names = due.map(|entry| entry.backup.clone()).collect();
-    let backups: Vec<Backup> = by_name(&Api::all(ctx.client.clone()), &names, "Backups").await?;
+    let mut backups: Vec<Backup> =
+        by_name(&Api::all(ctx.client.clone()), &names, "Backups").await?;
+    let mut purged = None;
+    if let Some(id) = fleet.orders.get(directory)
+        && find_by_id(&ctx.client, id).await?.is_empty()
+    {
+        backups.extend(backups_of(ctx, id).await?.into_iter().filter_map(|it| it.0.ok()));
+        purged = store.purged_site(id).await.map_err(expiry_error)?;
+    }
     let mut needed = open.needed.clone();
-    needed.legal_hold = site.as_ref().is_some_and(|site| site.spec.legal_hold.is_some());
+    // Read this after the Backups, because a Backup is deleted only after its extended time is in the store.
+    needed.extra = store.extra_retention(directory).await.map_err(expiry_error)?;
     for backup in &backups {
         let status = backup.status.clone().unwrap_or_default();
         let location = status.location.unwrap_or_default();
@@ -122,17 +216,26 @@ pub async fn site(
         }
         needed.backups.insert(location, backup.spec.keep_until_time);
     }
-    Ok(Facts { owner: Owner::of(entries, live_site, purges), needed, site, backups })
+    let needs = Needs {
+        owner: Owner::of(entries, live_site, purges),
+        archives: needed,
+        has_legal_hold: site.as_ref().is_some_and(|it| it.spec.legal_hold.is_some())
+            || store.is_under_legal_hold(directory).await.map_err(expiry_error)?,
+        is_frozen: open.is_frozen,
+        is_pinned: open.pins.on(directory).is_some(),
+        written: fleet.written.clone(),
+        other_contents: open.other_contents.clone(),
+        purged,
+    };
+    Ok(Facts { needs, site, backups })
 }
 
-/// Finds the Site with the ID of these entries. Tries the last known name first, because a query by
-/// ID makes the API server scan all Sites.
-async fn read_site(ctx: &Context, entries: &[CatalogueEntry]) -> Result<Option<Site>> {
-    let Some(newest) = entries.iter().max_by_key(|entry| entry.time) else { return Ok(None) };
-    let Identity { name, id, .. } = &newest.site;
+/// Finds the Site with an ID. Tries its last known name first, because a query by ID makes the API server scan all Sites.
+async fn read_site(ctx: &Context, id: &str, name: Option<&str>) -> Result<Option<Site>> {
     let operation = format!("find the Site with ID {id}");
     let sites: Api<Site> = Api::all(ctx.client.clone());
-    if let Some(site) = sites.get_opt(name).await.during(&operation)?
+    if let Some(name) = name
+        && let Some(site) = sites.get_opt(name).await.during(&operation)?
         && site.spec.id == *id
     {
         return Ok(Some(site));

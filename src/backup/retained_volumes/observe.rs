@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use super::blockers::{by_metadata, own_blocker};
 use super::facts::{Facts, RetainedVolume, Used};
 use crate::backup::expiry;
-use crate::backup::lists::{PAGE, backups_for, requests, running_restore};
+use crate::backup::lists::{PAGE, backups_for, requests};
+use crate::backup::pins::Pins;
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::hold_record::OriginalState;
@@ -198,7 +199,6 @@ pub async fn in_cluster(
         Some(known) => known,
         None => by_uid(ctx, uids).await?.into_values().collect(),
     };
-    let restore = running_restore(ctx).await?;
     let kept_for = volumes.first().map(|volume| volume.kept_for.clone()).unwrap_or_default();
     let sites: Api<Site> = Api::all(ctx.client.clone());
     let site = sites.get_opt(&kept_for).await.during(format!("read Site {kept_for}"))?;
@@ -217,7 +217,7 @@ pub async fn in_cluster(
         existing: BTreeSet::new(),
         site,
         partly_restored: half_restored,
-        restore,
+        restore: None,
         guard: vec![],
         is_frozen: false,
         has_legal_hold: false,
@@ -271,14 +271,17 @@ pub async fn in_store(
     (facts.guard, facts.is_frozen) = (guard.problems, guard.frozen);
     store.check_available().await.map_err(release_error)?;
     let mut own = facts.site.as_ref();
+    let pins = Pins::read(ctx, store).await?;
+    // An older record has no ID, so any Restore may want its volume.
+    facts.restore = pins.any().cloned();
     if let Some(id) = facts.volumes.first().and_then(|it| it.summary().site_id) {
         own = own.filter(|site| site.spec.id == id);
+        facts.restore = pins.on(&layout::site_directory(&id)).cloned();
         facts.has_legal_hold = store.legal_hold(&id).await.map_err(release_error)?.is_some();
         let purged =
             if own.is_none() { store.purged_site(&id).await.map_err(release_error)? } else { None };
-        facts.is_erased = purged.is_some_and(|it| {
-            it.order.is_some() && it.doubt.is_none() && it.purge.name == kept_for
-        });
+        facts.is_erased =
+            purged.is_some_and(|it| it.is_to_be_erased() && it.purge.name == kept_for);
     }
     let policy = own.map_or(names::DEFAULT_POLICY, |site| &site.spec.policy_ref.name);
     let policy = Api::<DeletionPolicy>::all(ctx.client.clone())

@@ -1,9 +1,11 @@
 //! Ties snapshots to their backup: they are checked with it, and deleted when it fails or expires.
 
 use kube::ResourceExt;
+use serde_json::json;
 
 use super::{observe, owner};
 use crate::cluster::objects::disks::snapshots::Content;
+use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Error, Result};
 use crate::kinds::{Backup, names};
 use crate::snapshots::objects::Owner;
@@ -45,27 +47,26 @@ pub async fn discard(ctx: &Context, store: &Store, backup: &Backup) -> Result<()
     cleanup::after(ctx, &owner).await
 }
 
-/// Marks the snapshots of an expired backup for deletion, unless a `remaining` backup has them too.
+/// Marks the snapshots of an expired backup for deletion.
 pub async fn expire(
     ctx: &Context,
     store: &Store,
     entry: &CatalogueEntry,
-    remaining: &[&CatalogueEntry],
+    snapshots: &[CataloguedSnapshot],
 ) -> Result<()> {
-    for snapshot in entry.own_snapshots() {
-        let mut others = remaining.iter().flat_map(|entry| entry.own_snapshots());
-        if others.any(|other| other.handle == snapshot.handle) {
-            continue;
-        }
+    for snapshot in snapshots {
         let owner = owner_of(entry, snapshot);
+        let marks = json!({
+            "labels": { (names::LABEL_SNAPSHOT_FOR): owner.uid, (names::LABEL_EXPIRED): "true" },
+            "annotations": { (names::ANNOTATION_EXPIRED_FOR): entry.site.id },
+        });
         match api::content(&ctx.client, &snapshot.content).await? {
             Some(live) if Content::of(&live).handle.as_ref() == Some(&snapshot.handle) => {
-                cleanup::mark_expired(ctx, &live, &owner.uid).await?;
+                untyped::patch(&ctx.client, &live, json!({ "metadata": marks })).await?;
             }
             // Another cluster took the snapshot. In a copy of its store, it may still need it.
             None if is_original(store, entry) && has_driver(ctx, snapshot).await? => {
-                let labels = [(names::LABEL_EXPIRED, "true")];
-                staging::import(&ctx.client, &owner, &snapshot.content, snapshot, &labels).await?;
+                staging::import(&ctx.client, &owner, &snapshot.content, snapshot, &marks).await?;
             }
             _ => tracing::warn!(
                 "cannot delete the snapshot {} of the expired backup {} from this cluster; if it \
@@ -112,7 +113,7 @@ pub async fn check(ctx: &Context, store: &Store, backup: &Backup) -> Result<Avai
         if found == Availability::Ready
             && api::content(&ctx.client, &snapshot.content).await?.is_none()
         {
-            let labels = [(names::LABEL_KEPT, entry.site.name.as_str())];
+            let labels = json!({ "labels": { (names::LABEL_KEPT): entry.site.name } });
             staging::import(
                 &ctx.client,
                 &owner_of(&entry, snapshot),

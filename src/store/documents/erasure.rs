@@ -4,10 +4,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use super::earlier_owners::EarlierOwners;
-use super::ledger::Purge;
+pub use super::earlier_owners::EarlierOwners;
+use super::ledger::{Purge, Restored};
 use crate::kinds::{TargetKind, Time};
 use crate::store::backend::Store;
+use crate::store::catalogue::Listing;
 use crate::store::error::StoreError;
 use crate::store::layout::{self, ERASE_ORDERS, ERASURES, of_purge};
 
@@ -62,6 +63,26 @@ pub struct PurgedSite {
     pub erasure: Option<Erasure>,
 }
 
+impl PurgedSite {
+    /// Whether an erase order applies to what the store has of this Site.
+    pub fn is_to_be_erased(&self) -> bool {
+        self.order.is_some() && self.doubt.is_none()
+    }
+}
+
+/// Explains why the backups of an ID may belong to a Site that is still wanted. `purge` is the last one of the ID.
+pub fn doubt(purge: &Purge, restored: &[Restored], listing: &Listing) -> Option<String> {
+    if purge.details.released {
+        Some(format!("DeletionRequest {} released the Site without deleting it", purge.request))
+    } else if let Some(it) = restored.iter().find(|it| it.time >= purge.time) {
+        Some(format!("Restore {} restored the Site at {}, after its purge", it.restore, it.time))
+    } else if let Some(it) = listing.entries.iter().find(|it| it.time > purge.time) {
+        Some(format!("backup {} is newer than the purge at {}", it.backup, purge.time))
+    } else {
+        listing.refused.first().map(ToString::to_string)
+    }
+}
+
 impl Store {
     /// Returns `None` if no Site with this ID was purged or released. Fails if a record in the ledger
     /// is unreadable.
@@ -76,18 +97,7 @@ impl Store {
             return Ok(None);
         };
         let listing = self.listing_of(id).await?;
-        let doubt = if purge.details.released {
-            Some(format!("DeletionRequest {} released the Site without deleting it", purge.request))
-        } else if let Some(it) = restored.good.iter().find(|it| it.time >= purge.time) {
-            Some(format!(
-                "Restore {} restored the Site at {}, after its purge",
-                it.restore, it.time
-            ))
-        } else if let Some(it) = listing.entries.iter().find(|it| it.time > purge.time) {
-            Some(format!("backup {} is newer than the purge at {}", it.backup, purge.time))
-        } else {
-            listing.refused.first().map(ToString::to_string)
-        };
+        let doubt = doubt(&purge, &restored.good, &listing);
         let mut tenant = purge.details.tenant.clone();
         if let (None, Some(entry)) = (&tenant, listing.entries.last()) {
             tenant = self.tenant_of(entry).await?.map(|tenant| tenant.name);
