@@ -532,6 +532,7 @@ spec:
                           description: |-
                             Objects with third-party finalizers, as `Kind/namespace/name: finalizers`. The purge waits
                             until these finalizers are removed, and the hold may stop the controller that removes them.
+                            A finalizer can delete data, even on a retained volume.
                             Truncated to fit the status. Not in the digest.
                           items:
                             type: string

@@ -34,15 +34,16 @@ pub fn main(args: &Args) -> Result<ExitCode> {
     let Erasure { time, purge, erased_early_by, not_erased, signed_by, .. } = &erasure;
     let tenant = printable(purge.details.tenant.as_deref().unwrap_or(&purge.name));
     println!(
-        "Verified: the data of {tenant} (Site {}, ID {}) was erased by {time}.",
+        "Verified: Reprieve's copies of the data of {tenant} (Site {}, ID {}) were erased by {time}, \
+         except for those below.",
         purge.name, purge.id
     );
-    println!("Purged at {} by DeletionRequest {}.", purge.time, purge.request);
+    println!("It was {} at {} by DeletionRequest {}.", purge.verb(), purge.time, purge.request);
     if let Some(request) = erased_early_by {
         println!("Its backups were erased early by DeletionRequest {request}.");
     }
     println!(
-        "Signed by {}. The backup store has no archive, key or repository of this Site.",
+        "Signed by {}. The backup store has no current version of an archive, key or repository of this Site.",
         signed_by.as_deref().unwrap_or("a trusted key")
     );
     println!("Not erased:");
@@ -60,6 +61,9 @@ async fn verify(args: &Args) -> Result<Erasure> {
     if let Some(doubt) = &site.doubt {
         bail!("the data of {id} is not erased: {doubt}");
     }
+    if site.purge.details.released && site.order.is_none() {
+        bail!("the data of {id} is not erased: the Site was released, and no erasure was approved");
+    }
     let files = site.files + store.data_files(&site).await?;
     if files > 0 {
         bail!(
@@ -71,7 +75,8 @@ async fn verify(args: &Args) -> Result<Erasure> {
     let Some(erasure) = site.erasure else {
         bail!(
             "the backups of {id} are gone, but there is no erasure record yet. The operator writes it \
-             within six hours after the last retained volume is deleted"
+             within six hours after the last retained volume, snapshot and inspected copy are deleted. Its log \
+             names the one that it waits for. To list the copies: kubectl get restoredrills"
         );
     };
     if !store.requires_signatures() {

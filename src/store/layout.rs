@@ -34,18 +34,6 @@ pub fn site_directory(site_id: &str) -> String {
     format!("{SITES}/{}", segment(site_id))
 }
 
-/// Returns the ID of a Site's directory, unless it was truncated.
-pub fn site_id(directory: &str) -> Option<String> {
-    let mut parts = directory.rsplit('/').next()?.split('_');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (byte, rest) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(byte, 16).ok()?);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8(bytes).ok()
-}
-
 /// The subdirectory of a site for Apps that changed after the last backup of a lost namespace.
 pub const LATE: &str = "late";
 
@@ -109,6 +97,7 @@ pub fn legal_holds_of(id: &str) -> String {
 
 pub const ERASE_ORDERS: &str = "ledger/erase-orders";
 pub const ERASURES: &str = "ledger/erased";
+pub const LEFT_SNAPSHOTS: &str = "ledger/left-snapshots";
 
 /// The path of a document about one purge, in [`ERASE_ORDERS`] or [`ERASURES`].
 pub fn of_purge(directory: &str, id: &str, uid: &str) -> String {

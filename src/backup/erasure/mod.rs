@@ -1,16 +1,16 @@
-//! Writes the erasure record of a purged Site once its last archive, data key and retained volume are
-//! gone.
+//! Writes the erasure record of a purged Site once every copy that Reprieve made of its data is gone, or can be named.
 
 mod decide;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::PersistentVolume;
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolume};
 use kube::api::{ApiResource, DynamicObject};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
+use self::decide::Remains;
 use super::expiry;
 use super::lists::{PAGE, requests};
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
@@ -19,9 +19,10 @@ use crate::cluster::{
     Context, During, Error, EventRecord, ObjectVersion, Pages, Result, find_by_id, is_not_found,
     patch_status_if_unchanged,
 };
+use crate::kinds::format::counted;
 use crate::kinds::{DeletionRequest, Erased, Reason, TargetKind, Time, names};
 use crate::store::erasure::{Erasure, FORMAT, PurgedSite};
-use crate::store::{Store, layout};
+use crate::store::{Purge, Store, StoreError, layout};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
 
@@ -32,19 +33,34 @@ fn failed(error: impl ToString) -> Error {
 /// Writes the records that are due, and notes all records in the requests that purged their Sites.
 pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
     let mut erasures = store.erasures().await.map_err(failed)?.good;
-    let due = without_files(ctx, store, &erasures).await?;
+    let purges = store.purges().await.map_err(failed)?.good;
+    let due = without_files(ctx, store, &purges, &erasures).await?;
     if !due.is_empty() {
         let time = expiry::time(ctx, "record erasures").await?;
-        let (disks, labelled) = (disks(ctx).await?, labelled(ctx).await?);
-        for PurgedSite { purge, order, earlier, .. } in due {
-            let labelled = labelled.get(&purge.name).map_or(&[][..], Vec::as_slice);
-            let Some(not_erased) = decide::not_erased(&purge, &disks, labelled) else { continue };
+        // Read the namespaces first, because their volumes outlast them.
+        let remains = Remains {
+            copies: copies(ctx).await?,
+            disks: disks(ctx).await?,
+            labelled: labelled(ctx).await?,
+        };
+        for site in due {
+            let stored = in_store(store, &site, &purges).await.map_err(|error| error.to_string());
+            let PurgedSite { purge, order, .. } = site;
+            let not_erased = match stored
+                .and_then(|it| Ok([it, decide::not_erased(&purge, &remains)?].concat()))
+            {
+                Ok(all) => all,
+                Err(what) => {
+                    tracing::info!(id = purge.id, "the erasure record is delayed: {what}");
+                    continue;
+                }
+            };
             let erasure = Erasure {
                 format: FORMAT.to_owned(),
                 time,
                 purge,
                 erased_early_by: order.map(|order| order.request),
-                not_erased: earlier.describe().into_iter().chain(not_erased).collect(),
+                not_erased,
                 signed_by: store.signed_by(),
             };
             store.record_erasure(&erasure).await.map_err(failed)?;
@@ -54,14 +70,44 @@ pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
     note_in_requests(ctx, &erasures).await
 }
 
-/// Finds the purged Sites that have no record yet, and no files in the store.
-async fn without_files(ctx: &Context, store: &Store, done: &[Erasure]) -> Result<Vec<PurgedSite>> {
+/// Lists what remains of a Site according to the store.
+async fn in_store(
+    store: &Store,
+    site: &PurgedSite,
+    purges: &[Purge],
+) -> Result<Vec<String>, StoreError> {
+    let mut all = Vec::from_iter(site.earlier.describe());
+    for Purge { id, uid, .. } in purges.iter().filter(|it| decide::is_earlier_id(it, &site.purge)) {
+        let backups = store.backups_of(id).await?.iter().filter(|it| it.site.uid == *uid).count();
+        if backups > 0 {
+            let backups = counted(backups, "backup");
+            all.push(format!(
+                "{backups} under the earlier ID {id}; to erase: kubectl reprieve erase site {id}"
+            ));
+        }
+    }
+    for it in store.left_snapshots(&site.purge.id).await? {
+        all.push(format!(
+            "the snapshot {} of the driver {}, if it still exists",
+            it.handle, it.driver
+        ));
+    }
+    all.extend(store.old_versions(&site.purge).await?);
+    Ok(all)
+}
+
+/// Finds the purged Sites that have no record yet, and no files in the store. A released Site counts only with an erase order.
+async fn without_files(
+    ctx: &Context,
+    store: &Store,
+    purges: &[Purge],
+    done: &[Erasure],
+) -> Result<Vec<PurgedSite>> {
     let done: HashSet<&str> = done.iter().map(|erasure| erasure.purge.uid.as_str()).collect();
-    let mut purges = store.purges().await.map_err(failed)?.good;
-    purges.retain(|purge| purge.kind == TargetKind::Site && !purge.details.released);
-    purges.retain(|purge| !done.contains(purge.uid.as_str()));
+    let open =
+        purges.iter().filter(|it| it.kind == TargetKind::Site && !done.contains(it.uid.as_str()));
     let mut due = vec![];
-    for id in purges.into_iter().map(|purge| purge.id).collect::<BTreeSet<_>>() {
+    for id in open.map(|purge| purge.id.clone()).collect::<BTreeSet<_>>() {
         let site = match store.purged_site(&id).await {
             Ok(site) => site,
             Err(error) if error.is_transient() => return Err(failed(error)),
@@ -77,6 +123,7 @@ async fn without_files(ctx: &Context, store: &Store, done: &[Erasure]) -> Result
             && site.files == 0
             && site.doubt.is_none()
             && site.erasure.is_none()
+            && (!site.purge.details.released || site.order.is_some())
             && store.data_files(&site).await.map_err(failed)? == 0
             && find_by_id(&ctx.client, &id).await?.is_empty()
         {
@@ -106,6 +153,19 @@ async fn visit(
     Ok(())
 }
 
+async fn copies(ctx: &Context) -> Result<Vec<(String, String)>> {
+    let mut all = vec![];
+    let take = |namespace: DynamicObject| {
+        let original = namespace
+            .annotations()
+            .get(names::ANNOTATION_DRILL_OF)
+            .and_then(|it| it.split_once('/'));
+        all.extend(original.map(|(site, _)| (namespace.name_any(), site.to_owned())));
+    };
+    visit(ctx, &ApiResource::erase::<Namespace>(&()), names::LABEL_DRILL, take).await?;
+    Ok(all)
+}
+
 /// Reads the PersistentVolumes and VolumeSnapshotContents. Only the fields that the decision needs are
 /// kept, because a fleet has tens of thousands.
 async fn disks(ctx: &Context) -> Result<Vec<Value>> {
@@ -114,7 +174,8 @@ async fn disks(ctx: &Context) -> Result<Vec<Value>> {
         let take = |disk: DynamicObject| {
             let (metadata, spec) = (&disk.metadata, &disk.data["spec"]);
             let label = |key: &str| disk.labels().get(key);
-            let former = disk.annotations().get(names::ANNOTATION_FORMER);
+            let [former, expired] = [names::ANNOTATION_FORMER, names::ANNOTATION_EXPIRED_FOR]
+                .map(|key| disk.annotations().get(key));
             let namespace = |reference: &str| json!({ "namespace": spec[reference]["namespace"] });
             all.push(json!({
                 "kind": kind.kind,
@@ -125,7 +186,7 @@ async fn disks(ctx: &Context) -> Result<Vec<Value>> {
                         (names::LABEL_KEPT): label(names::LABEL_KEPT),
                         (names::LABEL_EXPIRED): label(names::LABEL_EXPIRED),
                     },
-                    "annotations": { (names::ANNOTATION_FORMER): former },
+                    "annotations": { (names::ANNOTATION_FORMER): former, (names::ANNOTATION_EXPIRED_FOR): expired },
                 },
                 "spec": {
                     "claimRef": namespace("claimRef"),

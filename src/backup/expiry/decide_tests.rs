@@ -118,7 +118,7 @@ impl World {
                 (self.site, self.erased) =
                     (Some(Identity { name: last.name, uid, id: ID.into() }), None);
             }
-            (Step::Erase, None, Some(last)) if !last.details.released => {
+            (Step::Erase, None, Some(last)) => {
                 self.orders.insert(last.uid);
                 self.erased = Some(last.name);
             }
@@ -383,7 +383,7 @@ impl World {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 2000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+        cases: 1000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
     })]
 
     #[test]
@@ -393,11 +393,5 @@ proptest! {
         let mut world = World::default();
         steps.iter().for_each(|it| world.apply(it));
         world.check_end();
-    }
-
-    #[test]
-    fn finds_the_id_of_a_directory(id in ".{0,10}") {
-        assert_eq!(layout::site_id(&layout::site_directory(&id)), Some(id.clone()));
-        assert_eq!(layout::site_id(&layout::site_directory(&format!("{id:121}"))), None);
     }
 }

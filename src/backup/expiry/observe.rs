@@ -19,7 +19,7 @@ use crate::cluster::{
 use crate::data::generations::is_given_up;
 use crate::kinds::{Backup, DeletionRequest, EntityPhase, RequestState, Site, TargetKind, Time};
 use crate::snapshots::cleanup;
-use crate::store::{Generation, Restored, Store, layout};
+use crate::store::{CatalogueEntry, Generation, Identity, Restored, Store, layout};
 
 pub fn expiry_error(error: impl ToString) -> Error {
     Error::other("check for expired backups", error)
@@ -186,11 +186,7 @@ pub async fn site(
     now: Time,
 ) -> Result<Facts> {
     let (Pass { ctx, store, purges, fleet }, entries) = (pass, &kept.archives.listing.entries);
-    let site = match (entries.iter().max_by_key(|it| it.time), layout::site_id(directory)) {
-        (Some(newest), _) => read_site(ctx, &newest.site.id, Some(&newest.site.name)).await?,
-        (None, Some(id)) => read_site(ctx, &id, None).await?,
-        (None, None) => None,
-    };
+    let site = read_site(ctx, entries).await?;
     let keep = |site: &Site| site.spec.backup.as_ref().map(|backup| backup.keep_seconds);
     let live_site = site.as_ref().map(|site| (site.uid().unwrap_or_default(), keep(site)));
     // Entries that are not due are kept regardless of their Backups.
@@ -230,12 +226,14 @@ pub async fn site(
     Ok(Facts { needs, site, backups })
 }
 
-/// Finds the Site with an ID. Tries its last known name first, because a query by ID makes the API server scan all Sites.
-async fn read_site(ctx: &Context, id: &str, name: Option<&str>) -> Result<Option<Site>> {
+/// Finds the Site with the ID of these entries. Tries the last known name first, because a query by
+/// ID makes the API server scan all Sites.
+async fn read_site(ctx: &Context, entries: &[CatalogueEntry]) -> Result<Option<Site>> {
+    let Some(newest) = entries.iter().max_by_key(|entry| entry.time) else { return Ok(None) };
+    let Identity { name, id, .. } = &newest.site;
     let operation = format!("find the Site with ID {id}");
     let sites: Api<Site> = Api::all(ctx.client.clone());
-    if let Some(name) = name
-        && let Some(site) = sites.get_opt(name).await.during(&operation)?
+    if let Some(site) = sites.get_opt(name).await.during(&operation)?
         && site.spec.id == *id
     {
         return Ok(Some(site));

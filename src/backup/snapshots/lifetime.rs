@@ -68,13 +68,16 @@ pub async fn expire(
             None if is_original(store, entry) && has_driver(ctx, snapshot).await? => {
                 staging::import(&ctx.client, &owner, &snapshot.content, snapshot, &marks).await?;
             }
-            _ => tracing::warn!(
-                "cannot delete the snapshot {} of the expired backup {} from this cluster; if it \
-                 still exists, delete it in the storage system of the driver {}",
-                snapshot.handle,
-                entry.backup,
-                snapshot.driver
-            ),
+            _ => {
+                let CataloguedSnapshot { driver, handle, .. } = snapshot;
+                let recorded = store.record_left_snapshot(&entry.site.id, driver, handle).await;
+                recorded.map_err(|error| Error::other("record a snapshot that remains", error))?;
+                tracing::warn!(
+                    "cannot delete the snapshot {handle} of the expired backup {} from this cluster; if it \
+                     still exists, delete it in the storage system of the driver {driver}",
+                    entry.backup,
+                );
+            }
         }
     }
     Ok(())

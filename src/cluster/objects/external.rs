@@ -47,6 +47,7 @@ pub fn owns_external_data(group: &str, kind: &str) -> bool {
 /// if the kind owns no external data. An entry never replaces another, so adding one removes no protection.
 pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mechanism> {
     let mut all = built_in(group, kind);
+    all.extend(of_operator(group, kind));
     for entry in entries {
         let in_group = match entry.group.strip_prefix("*.") {
             Some(parent) => is_below(group, parent),
@@ -62,6 +63,17 @@ pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mech
         }
     }
     all
+}
+
+/// Kinds whose finalizer deletes data through a server that keeps running, so that retaining a volume does not help.
+fn of_operator(group: &str, kind: &str) -> Option<Mechanism> {
+    Some(match (group, kind) {
+        ("postgresql.cnpg.io", "Database") => field("spec.databaseReclaimPolicy", json!("retain")),
+        ("k8s.mariadb.com", "Database") => field("spec.cleanupPolicy", json!("Skip")),
+        ("kafka.strimzi.io", "KafkaTopic") => annotation("strimzi.io/managed", &["false"]),
+        ("pxc.percona.com", "PerconaXtraDBClusterBackup") => Mechanism::Unknown,
+        _ => return None,
+    })
 }
 
 fn built_in(group: &str, kind: &str) -> Vec<Mechanism> {
@@ -197,6 +209,23 @@ mod tests {
             let set: Value = found.iter().filter_map(|m| Some(m.missing(&object)?.set)).collect();
             assert_eq!(set, expected, "{group} {policies}");
         }
+    }
+
+    #[test]
+    fn operators_are_told_to_keep_databases_and_topics() {
+        for (group, kind, expected) in [
+            ("postgresql.cnpg.io", "Database", "spec databaseReclaimPolicy=\"retain\""),
+            ("k8s.mariadb.com", "Database", "spec cleanupPolicy=\"Skip\""),
+            ("kafka.strimzi.io", "KafkaTopic", "metadata annotations strimzi.io/managed=\"false\""),
+        ] {
+            let mark = mechanisms(group, kind, &[])[0].missing(&json!({})).unwrap();
+            assert_eq!(format!("{}={}", mark.path.join(" "), mark.set), expected);
+        }
+        assert_eq!(
+            mechanisms("pxc.percona.com", "PerconaXtraDBClusterBackup", &[]),
+            [Mechanism::Unknown]
+        );
+        assert_eq!(mechanisms("postgresql.cnpg.io", "Cluster", &[]), []);
     }
 
     #[test]

@@ -14,8 +14,10 @@ use crate::cluster::EventRecord;
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::request::Ending;
 use crate::deletion::gates::input::{GateInput, window_end};
+use crate::deletion::gates::rate_limit::Reservation;
 use crate::deletion::gates::scope::check_erasable;
 use crate::deletion::gates::token::permit_erasure;
+use crate::deletion::gates::token::reserve;
 use crate::deletion::plan::summary;
 use crate::kinds::format::counted;
 use crate::kinds::{
@@ -92,10 +94,19 @@ pub(super) fn decide(
                 left.map_or(REQUEUE_IDLE, |it| REQUEUE_IDLE.min(Duration::from_secs(it.max(1))));
         }
         None => {
-            let orders = with(EntityPhase::Planned).map(|entity| order(input, entity));
-            effects.extend(
-                orders.filter_map(|it| Some(Effect::OrderErasure(permit_erasure(input)?, it))),
-            );
+            for entity in with(EntityPhase::Planned) {
+                let Some(token) = permit_erasure(input, entity) else {
+                    effects.extend(
+                        reserve(input, entity)
+                            .map(|Reservation { ledger, text }| Effect::Reserve { ledger, text }),
+                    );
+                    break;
+                };
+                effects.push(Effect::OrderErasure(token, order(input, entity)));
+            }
+            if !effects.is_empty() {
+                requeue = Duration::ZERO;
+            }
             status.state = Some(RequestState::Purging);
         }
     }
@@ -111,8 +122,8 @@ pub(super) fn decide(
     match remaining.filter_map(|site| Some(site.order.as_ref()?.time)).max() {
         Some(since) if input.now.seconds_since(since) > STALL_SECONDS => {
             message = format!(
-                "the backup store still has {}; object lock or a running Restore delays the erasure, \
-                 which is retried every six hours",
+                "the backup store still has {}; a Restore of the Site, a freeze or a bucket that refuses \
+                 deletions delays the erasure, which is retried every six hours",
                 counted(files, "file")
             );
             (stalled, requeue) = (Some(message.clone()), REQUEUE_STALLED);

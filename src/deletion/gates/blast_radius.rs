@@ -90,10 +90,15 @@ pub(super) fn within_blast_radius(input: &GateInput<'_>) -> Verdict {
             ),
         );
     }
-    // Check the rolling limit only before a purge, because it frees up over time.
-    let purges = input.state == RequestState::Purging && spec.deletes();
-    let next = next_entity(&input.plan.entities).filter(|_| purges);
-    if let Some(entity) = next.filter(|e| pending_entities(input).any(|(u, _)| u.uid == e.uid))
+    // Check the rolling limit only before a purge or an erasure, because it frees up over time.
+    let next = match spec.action() {
+        _ if input.state != RequestState::Purging => None,
+        RequestAction::Delete => next_entity(&input.plan.entities)
+            .filter(|e| pending_entities(input).any(|(u, _)| u.uid == e.uid)),
+        RequestAction::Erase => pending_entities(input).next().map(|(entity, _)| entity),
+        RequestAction::Release => None,
+    };
+    if let Some(entity) = next
         && let Some((reason, message)) = rate_limit::blocker(input, entity)
     {
         return Verdict::closed(reason, message);

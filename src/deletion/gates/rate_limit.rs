@@ -11,6 +11,7 @@ use crate::cluster::ObjectVersion;
 use crate::deletion::facts::count;
 use crate::deletion::facts::purge_ledger::{Entry, KEPT_SECONDS, Ledger, Trace, write};
 use crate::deletion::plan::NAMES_SHOWN;
+use crate::kinds::RequestAction;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{PlanEntity, Reason, Rolling, Time};
 
@@ -20,6 +21,13 @@ use crate::kinds::{PlanEntity, Reason, Rolling, Time};
 const FRESH_SECONDS: i64 = 120;
 /// The ledger size above which entries outside the windows of this request's policies are dropped.
 const MAX_ENTRIES: usize = 5000;
+
+/// Precedes the UID in the entry of an erasure. Erasures are counted apart from purges.
+const ERASURE: &str = "erase:";
+
+fn erases(input: &GateInput<'_>) -> bool {
+    input.facts.request.spec.action() == RequestAction::Erase
+}
 
 enum Slot {
     Taken,
@@ -64,7 +72,8 @@ fn slot(input: &GateInput<'_>, entity: &PlanEntity) -> Result<Slot, (Reason, Str
 }
 
 fn is_for(entry: &Entry, input: &GateInput<'_>, entity: &PlanEntity) -> bool {
-    entry.entity_uid == entity.uid && entry.request_uid == input.facts.request_uid()
+    entry.entity_uid.trim_start_matches(ERASURE) == entity.uid
+        && entry.request_uid == input.facts.request_uid()
 }
 
 fn missing_ledger_message(trace: &Trace) -> String {
@@ -98,7 +107,7 @@ fn used<'a>(
     let kind = input.facts.request.spec.target.kind;
     let entries = entries
         .iter()
-        .filter(|e| e.kind == kind)
+        .filter(|e| e.kind == kind && e.entity_uid.starts_with(ERASURE) == erases(input))
         .filter(|e| excluded.is_none_or(|entity| !is_for(e, input, entity)))
         .filter(|e| now < expiry_time(e, rolling))
         .collect::<Vec<_>>();
@@ -107,7 +116,9 @@ fn used<'a>(
     let fleet = input.facts.rolling.fleet.saturating_add(count(entries.len()));
     // Round up.
     let share = fleet.saturating_mul(rolling.max_percent).saturating_add(99) / 100;
-    Used { entries, limit: rolling.max_entities.min(share), rolling: rolling.clone(), fleet }
+    // Purged Sites are no part of the fleet.
+    let limit = if erases(input) { rolling.max_entities } else { rolling.max_entities.min(share) };
+    Used { entries, limit, rolling: rolling.clone(), fleet }
 }
 
 /// Returns when an entry stops counting.
@@ -123,13 +134,16 @@ impl Used<'_> {
     fn describe(&self, input: &GateInput<'_>) -> String {
         let kind = input.facts.request.spec.target.kind;
         let Rolling { window_seconds, max_entities, max_percent } = &self.rolling;
+        let (done, action, share) = match erases(input) {
+            true => ("erased", "erasure", String::new()),
+            false => ("purged", "purge", format!(", and at most {max_percent}% of {}", self.fleet)),
+        };
         let mut text = format!(
-            "{} of {} purged in {window_seconds} s across all requests (DeletionPolicy {}: at \
-             most {max_entities}, and at most {max_percent}% of {})",
+            "{} of {} {done} in {window_seconds} s across all requests (DeletionPolicy {}: at \
+             most {max_entities}{share})",
             self.count(),
             counted(self.limit, kind),
-            input.head.policy_name,
-            self.fleet,
+            input.head.policy_name
         );
         let mut requests: Vec<&str> = self.entries.iter().map(|e| e.request.as_str()).collect();
         requests.sort_unstable();
@@ -145,7 +159,7 @@ impl Used<'_> {
         let over = usize::try_from(self.count() - self.limit).unwrap_or(0);
         match times.get(over) {
             Some(time) => {
-                let _ = write!(text, "; the next purge can start at {time}");
+                let _ = write!(text, "; the next {action} can start at {time}");
             }
             None => {
                 text.push_str("; the limit allows no purge at all, so raise blastRadius.rolling")
@@ -201,7 +215,7 @@ pub(super) fn reserve(input: &GateInput<'_>, entity: &PlanEntity) -> Option<Rese
     kept.push(Entry {
         time: now,
         kind: entity.kind,
-        entity_uid: entity.uid.clone(),
+        entity_uid: format!("{}{}", if erases(input) { ERASURE } else { "" }, entity.uid),
         request_uid: input.facts.request_uid(),
         request: input.facts.request.metadata.name.clone().unwrap_or_default(),
     });

@@ -29,7 +29,9 @@ pub fn permit(input: &GateInput<'_>, entity: &PlanEntity) -> Option<PurgeToken> 
 /// Returns the ledger update for an entity that meets all other requirements. [`permit`] succeeds
 /// only after the update is written.
 pub(crate) fn reserve(input: &GateInput<'_>, entity: &PlanEntity) -> Option<Reservation> {
-    may_begin(input, entity).then(|| rate_limit::reserve(input, entity)).flatten()
+    (may_begin(input, entity) || may_erase(input))
+        .then(|| rate_limit::reserve(input, entity))
+        .flatten()
 }
 
 fn may_begin(input: &GateInput<'_>, entity: &PlanEntity) -> bool {
@@ -71,9 +73,13 @@ pub(crate) fn permit_release(input: &GateInput<'_>, entity: &PlanEntity) -> Opti
     (releases && is_free && entity.phase == EntityPhase::Held).then_some(ReleaseToken(()))
 }
 
-pub(crate) fn permit_erasure(input: &GateInput<'_>) -> Option<EraseToken> {
+pub(crate) fn permit_erasure(input: &GateInput<'_>, entity: &PlanEntity) -> Option<EraseToken> {
+    (may_erase(input) && rate_limit::is_reserved(input, entity)).then_some(EraseToken(()))
+}
+
+fn may_erase(input: &GateInput<'_>) -> bool {
     let action = input.facts.request.spec.action();
-    let open = gates_of(action).all(|(_, gate)| gate(input).is_open());
-    let erases = action == RequestAction::Erase && input.state == RequestState::Purging;
-    (erases && open).then_some(EraseToken(()))
+    action == RequestAction::Erase
+        && input.state == RequestState::Purging
+        && gates_of(action).all(|(_, gate)| gate(input).is_open())
 }

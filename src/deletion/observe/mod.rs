@@ -184,6 +184,10 @@ async fn observe_erasure(
         facts.alerts = memory.sources.query_for_plan(ctx, plan, &facts.policies, is_due).await;
     }
     facts.api_time = api_server_time(&ctx.client).await?;
+    if status.state == Some(RequestState::Purging) {
+        facts.rolling =
+            rate_limit::observe(ctx, facts.request.spec.target.kind, facts.api_time).await?;
+    }
     Ok(facts)
 }
 

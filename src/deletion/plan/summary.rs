@@ -142,8 +142,8 @@ pub(crate) fn warnings(entities: &[PlanEntity]) -> Vec<String> {
     let finalizers: Vec<&String> = entities.iter().flat_map(|e| &e.finalizers).collect();
     if let Some(first) = finalizers.first() {
         warnings.push(format!(
-            "the purge waits for third-party finalizers, and the hold may stop the controller \
-             that removes them ({first}{})",
+            "the purge waits for third-party finalizers, which can delete data even on a retained volume, \
+             and the hold may stop the controller that removes them ({first}{})",
             more(finalizers.len())
         ));
     }

@@ -5,8 +5,10 @@ use serde_json::json;
 use super::fixtures::{
     add, approve, at, facts, plan_digest, policy, request_for, site, state, step,
 };
+use crate::cluster::ObjectVersion;
 use crate::deletion::decide::decision::Effect;
 use crate::deletion::facts::Facts;
+use crate::deletion::facts::purge_ledger::{Ledger, read};
 use crate::kinds::{LegalHold, RequestAction, RequestState, TargetKind};
 use crate::store::erasure::PurgedSite;
 use crate::store::fixtures::purge;
@@ -87,7 +89,18 @@ fn an_erasure_is_ordered_only_while_the_site_stays_purged() {
     fn purged(facts: &mut Facts) -> &mut PurgedSite {
         facts.purged.get_mut("site-a").unwrap()
     }
-    let changes: [(Change, bool); 7] = [
+    fn write_ledger(facts: &mut Facts, text: &str) {
+        facts.rolling.ledger = Ledger::Read(ObjectVersion::of(&facts.request), read(text).unwrap());
+    }
+    fn use_up_limit(facts: &mut Facts, uid: &str, time: i64) {
+        policy(facts).blast_radius.rolling.max_entities = 1;
+        write_ledger(facts, &format!("{} Site {uid} other other", at(time)));
+    }
+    let changes: [(Change, bool); 11] = [
+        (|it| use_up_limit(it, "erase:x", 0), false),
+        (|it| use_up_limit(it, "erase:x", -2 * DAY), true),
+        (|it| use_up_limit(it, "purged", 0), true),
+        (|it| it.rolling.ledger = Ledger::Unreadable("damaged".into()), false),
         (|_| {}, true),
         (|it| it.request.spec.cancel = true, false),
         (|it| policy(it).retention.minimum_seconds = 1000, false),
@@ -118,8 +131,15 @@ fn an_erasure_is_ordered_only_while_the_site_stays_purged() {
         for time in [2, 3, 61] {
             assert_eq!(step(&mut facts, at(time)).effects, [], "the window has not passed");
         }
+        write_ledger(&mut facts, "");
         change(&mut facts);
-        let effects = [62, 63].map(|time| step(&mut facts, at(time)).effects).concat();
+        let mut effects = vec![];
+        for time in 62..65 {
+            effects.extend(step(&mut facts, at(time)).effects);
+            if let Some(Effect::Reserve { text, .. }) = effects.last() {
+                write_ledger(&mut facts, text);
+            }
+        }
         assert_eq!(
             effects.iter().any(|it| matches!(it, Effect::OrderErasure(..))),
             orders,

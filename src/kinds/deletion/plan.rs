@@ -182,6 +182,7 @@ pub struct PlanEntity {
     pub scratch: Vec<String>,
     /// Objects with third-party finalizers, as `Kind/namespace/name: finalizers`. The purge waits
     /// until these finalizers are removed, and the hold may stop the controller that removes them.
+    /// A finalizer can delete data, even on a retained volume.
     /// Truncated to fit the status. Not in the digest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub finalizers: Vec<String>,

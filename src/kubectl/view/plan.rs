@@ -43,6 +43,9 @@ pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
             if is_release { "NAMESPACES TO RELEASE" } else { "BACKUPS TO ERASE" },
         ];
         text += &reader.table(&head, plan.entities.iter().map(row).collect());
+        if is_release {
+            text += "Existing backups stay until they expire or are erased. One without keepUntilTime never expires.\n";
+        }
     } else if !plan.entities.is_empty() {
         let (entity, of) = match request.spec.target.kind {
             TargetKind::Site => ("SITE", "APPS"),
@@ -142,7 +145,7 @@ fn warnings(entities: &[PlanEntity]) -> Vec<String> {
         collect(|entity| &entity.scratch),
     );
     warn(
-        "The purge will wait until the finalizers of these objects are removed",
+        "The purge runs and waits for these finalizers, which can delete data even on a retained volume",
         collect(|entity| &entity.finalizers),
     );
     all

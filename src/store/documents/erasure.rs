@@ -1,6 +1,8 @@
 //! The end of a purged Site's data: the order to erase its backups early, and the record that they
 //! are gone.
 
+use object_store::ObjectStoreExt;
+use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
@@ -45,6 +47,14 @@ pub struct Erasure {
     pub signed_by: Option<String>,
 }
 
+/// A snapshot of an expired backup that this cluster could not delete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftSnapshot {
+    format: String,
+    pub driver: String,
+    pub handle: String,
+}
+
 /// What the store knows about the ID of a purged Site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PurgedSite {
@@ -66,15 +76,13 @@ pub struct PurgedSite {
 impl PurgedSite {
     /// Whether an erase order applies to what the store has of this Site.
     pub fn is_to_be_erased(&self) -> bool {
-        self.order.is_some() && self.doubt.is_none()
+        self.order.is_some() && self.doubt.is_none() && self.legal_hold.is_none()
     }
 }
 
 /// Explains why the backups of an ID may belong to a Site that is still wanted. `purge` is the last one of the ID.
 pub fn doubt(purge: &Purge, restored: &[Restored], listing: &Listing) -> Option<String> {
-    if purge.details.released {
-        Some(format!("DeletionRequest {} released the Site without deleting it", purge.request))
-    } else if let Some(it) = restored.iter().find(|it| it.time >= purge.time) {
+    if let Some(it) = restored.iter().find(|it| it.time >= purge.time) {
         Some(format!("Restore {} restored the Site at {}, after its purge", it.restore, it.time))
     } else if let Some(it) = listing.entries.iter().find(|it| it.time > purge.time) {
         Some(format!("backup {} is newer than the purge at {}", it.backup, purge.time))
@@ -118,7 +126,7 @@ impl Store {
         let earlier = EarlierOwners::of(&purge, &of_sites, &entries, &files);
         Ok(Some(PurgedSite {
             doubt,
-            legal_hold: self.legal_hold(id).await?,
+            legal_hold: self.legal_hold_after(&purge).await?,
             tenant: tenant.unwrap_or_else(|| purge.name.clone()),
             backups: listing.entries.len() - earlier.backups,
             files: files.iter().filter(|it| !earlier.have(&it.0)).count(),
@@ -127,6 +135,55 @@ impl Store {
             erasure: self.document(&of_purge(ERASURES, id, &purge.uid)).await?,
             purge,
         }))
+    }
+
+    /// A released Site can live on under another ID, so a hold on its name counts too.
+    async fn legal_hold_after(&self, purge: &Purge) -> Result<Option<String>, StoreError> {
+        let mut hold = self.legal_hold(&purge.id).await?;
+        if purge.details.released {
+            for record in self.legal_holds().await?.good.iter().filter(|it| it.site == purge.name) {
+                hold = hold.or(self.legal_hold(&record.id).await?);
+            }
+        }
+        Ok(hold)
+    }
+
+    pub async fn record_left_snapshot(
+        &self,
+        id: &str,
+        driver: &str,
+        handle: &str,
+    ) -> Result<(), StoreError> {
+        let record = LeftSnapshot {
+            format: "reprieve.dev/left-snapshot/v1".into(),
+            driver: driver.into(),
+            handle: handle.into(),
+        };
+        self.put_once(&of_purge(layout::LEFT_SNAPSHOTS, id, handle), &record).await.map(drop)
+    }
+
+    pub async fn left_snapshots(&self, id: &str) -> Result<Vec<LeftSnapshot>, StoreError> {
+        self.documents(&format!("{}/{}", layout::LEFT_SNAPSHOTS, layout::segment(id)))
+            .await?
+            .complete()
+    }
+
+    /// Describes what a bucket still holds of a purged Site, if it gave its files version IDs at the purge or does so now.
+    pub async fn old_versions(&self, purge: &Purge) -> Result<Option<String>, StoreError> {
+        for location in [&layout::purge(&purge.id, &purge.uid), layout::HEARTBEAT] {
+            let version = match self.objects.head(&Path::from(location)).await {
+                Err(object_store::Error::NotFound { .. }) => None,
+                found => found.map_err(|error| self.unreadable(error))?.version,
+            };
+            if version.is_some_and(|it| !["", "null"].contains(&&*it)) {
+                let id = layout::segment(&purge.id);
+                return Ok(Some(format!(
+                    "old versions of the archives, volume data and keys in sites/{id}/, data/{id}/ and keys/{id}/: \
+                 the bucket has version IDs, so they can stay readable until a lifecycle rule or you delete them"
+                )));
+            }
+        }
+        Ok(None)
     }
 
     /// Counts the files of the Site's restic repositories, including any whose key is gone.

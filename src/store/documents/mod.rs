@@ -37,6 +37,13 @@ pub struct Documents<T> {
     pub refused: Vec<StoreError>,
 }
 
+impl<T> Documents<T> {
+    /// Fails if a document is unreadable.
+    pub fn complete(mut self) -> Result<Vec<T>, StoreError> {
+        self.refused.pop().map_or(Ok(self.good), Err)
+    }
+}
+
 fn statement(location: &str, document: &Value) -> Vec<u8> {
     format!("reprieve.dev/document-signature/v1\n{location}\n{document}").into_bytes()
 }

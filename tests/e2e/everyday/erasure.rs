@@ -2,10 +2,13 @@
 
 use std::process::Command;
 
+use reprieve::store::{Purge, Store};
 use serde_json::{Value, json};
 
 use super::{Office, PUBLIC_KEY};
 use crate::support::audit::expect_invariants;
+use crate::support::files::paths_below;
+use crate::support::s3::S3;
 use crate::support::user::{REPRIEVE, condition, expect_condition};
 
 impl Office {
@@ -197,4 +200,84 @@ async fn an_erasure_keeps_the_backups_of_an_earlier_owner_of_the_id() {
     admin.wait_until("dreq request", "the record", |live| live["status"]["erased"][0].is_object());
     let (is_verified, record) = office.verify("site-7");
     assert!(is_verified && record.contains("Site first"), "{record}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_released_id_is_erasable_within_the_limit_and_is_named_until_then() {
+    let Some(office) = Office::start().await else { return };
+    let admin = &office.admin;
+    let set_policy = |spec: Value| {
+        admin
+            .kubectl(&format!("patch dpol default --type=merge -p {}", json!({"spec": spec})))
+            .expect_ok();
+    };
+    set_policy(json!({"retention": {"defaultSeconds": 10}, "quorum": {"overrideApprovals": 2}}));
+    let start = |verb: &str, id: u32| {
+        office.run(
+            "alice",
+            &format!("{verb} site site-{id} --reason=x --name={verb}-{id} --yes"),
+            0,
+            &[],
+        );
+        office.approve(&format!("{verb}-{id}"));
+        format!("{verb}-{id}")
+    };
+    office.site("twice", 1, false);
+    office.run("oncall", "backup site-1", 0, &[]);
+    admin.wait_for_state(&start("release", 1), "Completed");
+    admin.kubectl("annotate namespace twice reprieve.dev/adopt=twice").expect_ok();
+    office.site("twice", 2, false);
+    office.run("lawyer", "legal-hold twice --reason=audit", 0, &[]);
+    office.run("alice", "erase site site-1 --reason=x --dry-run", 3, &["legal hold"]);
+    office.run("lawyer", "legal-hold twice --lift", 0, &[]);
+    admin.wait_for_state(&start("request", 2), "Completed");
+
+    // A Restore that waits for another tenant's request delays nothing.
+    office.site("other", 3, false);
+    office.request_deletion("open", "Site", &["site-3"], 3600);
+    let spec = json!({"source": {"deletionRequestRef": {"name": "open"}}});
+    admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": "waits"}, "spec": spec})).expect_ok();
+    admin.wait_for_state(&start("erase", 2), "Completed");
+    expect_condition(&admin.get("restore waits"), "Succeeded", &["RequestStillOpen"]);
+    admin
+        .wait_until("dreq request-2", "the record", |live| live["status"]["erased"][0].is_object());
+    let (is_verified, record) = office.verify("site-2");
+    assert!(is_verified && record.contains("1 backup under the earlier ID site-1"), "{record}");
+
+    start("erase", 1);
+    set_policy(json!({"blastRadius": {"rolling": {"maxEntities": 1}}}));
+    admin.wait_until("dreq erase-1", "the limit", |it| {
+        condition(it, "WithinBlastRadius").contains("1 of 1 Site erased")
+    });
+    assert!(!office.stored("sites/site-1").is_empty());
+    set_policy(json!({"blastRadius": {"rolling": {"maxEntities": 2}}}));
+    admin.wait_for_state("erase-1", "Completed");
+    assert_eq!(office.stored("sites/site-1"), [""; 0]);
+    admin
+        .wait_until("dreq release-1", "the record", |live| live["status"]["erased"][0].is_object());
+    assert!(office.verify("site-1").1.contains("the released namespaces"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_says_what_a_versioned_bucket_still_holds() {
+    let Some(server) = S3::start() else { return };
+    let store = Store::open_with(server.options("s3://backups/a")).await.expect("open the store");
+    let old_versions = async |id: &str| {
+        let purge: Purge = serde_json::from_value(json!({
+            "format": "", "kind": "Site", "id": id, "name": "acme", "uid": "u", "time": "2026-12-01T00:00:00Z",
+            "request": "r", "requestUid": "r", "digest": "d", "requestedBy": "alice", "approvedBy": [],
+        })).expect("a purge");
+        store.record_purge(&purge).await.expect("record it");
+        store.old_versions(&purge).await.expect("ask the bucket")
+    };
+    assert_eq!(old_versions("s-1").await, None);
+    let versions = server.enable_versioning();
+    assert!(old_versions("s-2").await.is_some_and(|it| it.contains("sites/s-2/")));
+    store.delete_archive("sites/s-2/b.u.jsonl.zst").await.expect("write and delete a mark");
+    assert!(store.site_archives("sites/s-2").await.expect("list the files").is_empty());
+    assert!(
+        paths_below(&versions).iter().any(|it| it.is_file()),
+        "the bucket keeps what was deleted"
+    );
 }

@@ -84,7 +84,7 @@ async fn a_release_deletes_nothing_of_the_tenant() {
     assert!(admin.try_get("site globex").is_err() && admin.try_get("app shop -n globex").is_err());
     assert_eq!(admin.get("deploy web -n globex")["spec"]["replicas"], 2);
     office.run("auditor", "explain site-2", 0, &["released by dreq/moved"]);
-    office.run("alice", "erase site site-2 --reason=x --dry-run", 3, &["released the Site"]);
+    office.run("alice", "erase site site-2 --reason=x --dry-run", 0, &["BACKUPS TO ERASE"]);
     office.run("platform", "adopt -l kubernetes.io/metadata.name=globex --yes", 0, &["created"]);
     admin.kubectl("wait --for=condition=Ready site/globex --timeout=60s").expect_ok();
     assert_eq!(uids(&office, "globex"), kept);

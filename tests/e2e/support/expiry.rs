@@ -17,11 +17,14 @@ pub struct Housekeeper {
 
 impl Housekeeper {
     pub async fn new(sandbox: &Sandbox) -> Self {
-        let proxy = sandbox.start_proxy().expect("start a proxy");
-        let kubeconfig =
-            proxy.kubeconfig(&sandbox.operator_kubeconfig()).expect("write the kubeconfig");
-        let client = sandbox.client_for(&kubeconfig).await.expect("create a client");
         let store = Store::open(&sandbox.store_url()).await.expect("open the store");
+        Self::with(sandbox, &sandbox.operator_kubeconfig(), store).await
+    }
+
+    pub async fn with(sandbox: &Sandbox, operator: &std::path::Path, store: Store) -> Self {
+        let proxy = sandbox.start_proxy().expect("start a proxy");
+        let kubeconfig = proxy.kubeconfig(operator).expect("write the kubeconfig");
+        let client = sandbox.client_for(&kubeconfig).await.expect("create a client");
         Self { ctx: Context::new(client), store, proxy }
     }
 

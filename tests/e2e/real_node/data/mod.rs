@@ -5,6 +5,7 @@ mod crashes;
 mod damage;
 mod deletion;
 mod drills;
+mod erasure;
 mod no_harm;
 mod repairs;
 mod sources;

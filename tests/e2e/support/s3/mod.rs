@@ -62,7 +62,7 @@ impl S3 {
     pub fn start() -> Option<Self> {
         let program = binary()?;
         let dir = tempfile::tempdir().expect("create a temporary directory");
-        for sub in ["data/backups", "meta"] {
+        for sub in ["data/backups", "meta", "versions"] {
             fs::create_dir_all(dir.path().join(sub)).expect("create a data directory");
         }
         let address = free_address().expect("find a free port");
@@ -107,6 +107,14 @@ impl S3 {
         fs::write(settings.join("bucket-lock"), lock.to_string()).expect("write the lock");
     }
 
+    /// Turns versioning on, and returns the directory of the old versions.
+    pub fn enable_versioning(&self) -> PathBuf {
+        let settings = self.dir.path().join("meta/backups/meta");
+        fs::create_dir_all(&settings).expect("create the directory");
+        fs::write(settings.join("versioning"), [1]).expect("write the setting");
+        self.dir.path().join("versions")
+    }
+
     /// Kills the server to simulate a crash.
     pub fn kill(&mut self) {
         let _ = self.process.kill();
@@ -132,6 +140,8 @@ fn spawn(program: &Path, dir: &Path, address: SocketAddr) -> Child {
         .args(["--access", ACCESS, "--secret", SECRET, "--quiet"])
         .args(["--port", &address.to_string()])
         .arg("posix")
+        .arg("--versioning-dir")
+        .arg(dir.join("versions"))
         .arg("--sidecar")
         .arg(dir.join("meta"))
         .arg(dir.join("data"))
