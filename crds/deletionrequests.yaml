@@ -677,7 +677,9 @@ spec:
                           format: int32
                           type: integer
                         purgedTime:
-                          description: When the entity was purged. Not in the digest.
+                          description: |-
+                            When the entity was purged. In another phase than `Purged`, it is partly deleted, because its purge was
+                            cancelled under a legal hold. Not in the digest.
                           format: date-time
                           nullable: true
                           type: string

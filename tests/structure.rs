@@ -56,6 +56,8 @@ const PURE: &[&str] = &[
     "cluster/objects/disks/volume",
     "cluster/objects/gaps",
     "cluster/objects/holder",
+    "cluster/objects/activity",
+    "cluster/objects/legal_holds",
     "data/gateway/request",
     "data/queue",
     "data/supply",

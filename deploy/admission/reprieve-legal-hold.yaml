@@ -25,9 +25,7 @@ spec:
       - sites
       scope: "*"
   validations:
-  - expression: >-
-      variables.reason == '' || variables.reason ==
-      variables.after.?legalHold.?reason.orValue('') || variables.mayLift
+  - expression: "(variables.reason == '' || variables.reason.split('; also: ').all(it, it in variables.holds)) && (!('reprieve.dev/lift-hold' in variables.notes) || variables.notesBefore[?'reprieve.dev/lift-hold'] == variables.notes[?'reprieve.dev/lift-hold']) || variables.mayLift"
     message: lifting a legal hold needs the RBAC verb lift-hold on the Site
     messageExpression: "request.userInfo.username + ' cannot lift or change the legal hold of Site ' + request.name + '. This needs the RBAC verb lift-hold on sites.reprieve.dev. Keep spec.legalHold as it is, or ask an administrator to run: kubectl create clusterrolebinding <name> --clusterrole=reprieve-legal --user=' + request.userInfo.username"
     reason: Forbidden
@@ -46,6 +44,12 @@ spec:
     name: after
   - expression: variables.before.?legalHold.?reason.orValue('')
     name: reason
+  - expression: "variables.after.?legalHold.?reason.orValue('').split('; also: ')"
+    name: holds
+  - expression: oldObject.metadata.?annotations.orValue({})
+    name: notesBefore
+  - expression: object.metadata.?annotations.orValue({})
+    name: notes
   - expression: authorizer.group('reprieve.dev').resource('sites').name(request.name)
     name: site
   - expression: variables.site.check('lift-hold').allowed()
@@ -54,8 +58,10 @@ spec:
       variables.before.all(k, k == 'legalHold' || k in variables.after) &&
       variables.after.all(k, k == 'legalHold' || (k in variables.before && variables.before[k] ==
       variables.after[k])) && object.metadata.?labels == oldObject.metadata.?labels &&
-      object.metadata.?annotations == oldObject.metadata.?annotations &&
-      object.metadata.?finalizers == oldObject.metadata.?finalizers
+      variables.notesBefore.all(k, k == 'reprieve.dev/lift-hold' || k in
+      variables.notes) && variables.notes.all(k, k == 'reprieve.dev/lift-hold' ||
+      variables.notesBefore[?k] == variables.notes[?k]) && object.metadata.?finalizers ==
+      oldObject.metadata.?finalizers
     name: onlyHoldChanges
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -230,6 +230,17 @@ spec:
         (reprieve_warnings_total{kind="Backup"} offset 1h)) > 0
       labels:
         severity: warning
+    - alert: ReprieveLegalHoldOmitted
+      annotations:
+        description: >-
+          Their backups and volumes stay for seven days. Place each hold again, or
+          confirm the lift.
+        runbook: docs/runbooks/legal-hold-omitted.md
+        runbook_url: docs/runbooks/legal-hold-omitted.md
+        summary: "{{ $value }} Sites lost a legal hold that nobody lifted"
+      expr: max(reprieve_sites_with_omitted_legal_hold) > 0
+      labels:
+        severity: warning
     - alert: ReprieveDisksToBeReleased
       annotations:
         description: >-

@@ -241,6 +241,15 @@ pub fn rules() -> Vec<Rule> {
             runbook: "backups-failing",
         },
         Rule {
+            alert: "ReprieveLegalHoldOmitted",
+            expr: "max(reprieve_sites_with_omitted_legal_hold) > 0".to_owned(),
+            pending: "",
+            severity: "warning",
+            summary: "{{ $value }} Sites lost a legal hold that nobody lifted",
+            description: "Their backups and volumes stay for seven days. Place each hold again, or confirm the lift.",
+            runbook: "legal-hold-omitted",
+        },
+        Rule {
             alert: "ReprieveDisksToBeReleased",
             expr: r#"max(reprieve_kept_disks{state="announced"}) > 0"#.to_owned(),
             pending: "",

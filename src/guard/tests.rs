@@ -118,7 +118,7 @@ fn only_approvers_can_approve_and_no_role_can_delete_sites() {
                     &["backups", "restores", "restoredrills", "deletionrequests"]
                 }
                 "reprieve-site-admin" => &["sites", "namespaces"],
-                "reprieve-legal" => &["sites"],
+                "reprieve-legal" => &["sites", "configmaps"],
                 _ => &["deletionrequests"],
             };
             assert!(!writes || resources.iter().all(|r| written.contains(&&**r)), "{name}");

@@ -113,6 +113,8 @@ condition_types! {
     Tripped,
     /// A dry run has shown that a freeze refuses deletions. It is present in the mode `Freeze` and during a freeze.
     FreezeWorks,
+    /// A Site under a legal hold is backed up, and its volumes are retained. The message names what is not preserved.
+    LegalHoldInForce,
 }
 
 /// One aspect of the observed state of an object.

@@ -53,7 +53,7 @@ conditions! {
         Reconciling: Progressing StoreUnavailable;
         Stalled: DiskMissing DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
             NamespaceLost [ClaimTerminating];
-        [VolumesInBin: VolumeInBin;]
+        [VolumesInBin: VolumeInBin; LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;]
     }
     "App" {
         Ready: Ready Progressing ObjectsNotReady InvalidManifest ApplyFailed Forbidden NotOwned

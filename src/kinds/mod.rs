@@ -18,7 +18,7 @@ mod data;
 mod deletion;
 pub mod format;
 mod hook;
-mod legal_hold;
+pub(crate) mod legal_hold;
 pub mod names;
 pub(crate) mod notifier;
 pub(crate) mod nullable;

@@ -35,6 +35,10 @@ pub const LABEL_SNAPSHOT_FOR: &str = "reprieve.dev/snapshot-for";
 pub const LABEL_EXPIRED: &str = "reprieve.dev/expired";
 /// Annotation on the VolumeSnapshotContent of an expired backup: the Site's ID. A legal hold on that ID keeps the snapshot.
 pub const ANNOTATION_EXPIRED_FOR: &str = "reprieve.dev/expired-for";
+/// Annotation on a Site that says that the removal of a legal hold is intended: the time at which that hold was recorded.
+pub const ANNOTATION_LIFT_HOLD: &str = "reprieve.dev/lift-hold";
+/// The ConfigMap in the operator's namespace for the legal holds of IDs that have no Site.
+pub const LEGAL_HOLDS: &str = "reprieve-legal-holds";
 /// Prefix of the names of the operator's VolumeSnapshots. It is followed by 32 hexadecimal digits.
 pub const SNAPSHOT_PREFIX: &str = "reprieve-snapshot-";
 /// Label on the temporary objects that move volume data: the UID of the Backup or Restore. The

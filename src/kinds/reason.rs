@@ -930,6 +930,8 @@ reasons! {
         "To get the data back, run the command in the message. If the deletion was intended, let the \
          volume expire, or run `kubectl reprieve bin empty`."
     ),
+    /// An update has removed a legal hold without saying that it lifts it. Backups and volumes stay for seven more days.
+    LegalHoldOmitted: Some("Place the hold again, or confirm with `kubectl reprieve legal-hold SITE --lift`."),
     /// The circuit breaker is counting deletions, and has not tripped.
     Armed: None,
     /// The circuit breaker refuses deletions in all Sites, and pauses purges.

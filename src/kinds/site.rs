@@ -126,7 +126,8 @@ pub struct SiteSpec {
     )]
     pub data: Option<SiteData>,
     /// Preserves the Site. No DeletionRequest for it or its Apps proceeds, and none of its backups
-    /// expires. Removing or changing the hold requires the RBAC verb `lift-hold`. Example:
+    /// expires. Removing a hold requires the RBAC verb `lift-hold`. Use `kubectl reprieve legal-hold`, because
+    /// a hold that is only omitted raises an alert, and one that is replaced is kept. Example:
     /// `{"reason": "case 2026-117"}`.
     #[serde(
         default,

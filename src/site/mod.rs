@@ -58,8 +58,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let (fleet, controllers) = Fleet::start(&ctx, &down);
     let inventories = Inventories::default();
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
-    let holds =
-        legal_hold::run(ctx.clone(), store.clone(), controllers.sites.store(), down.clone());
+    let holds = legal_hold::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
     let suspects = Arc::<breaker::Suspects>::default();
     let breaker = breaker::run(ctx.clone(), fleet.clone(), suspects.clone(), down.clone());
     let journal = journal::run(

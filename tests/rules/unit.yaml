@@ -469,3 +469,20 @@ tests:
               description: The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl reprieve undo --since 2026-11-20T07:00:00Z`.
               runbook: docs/runbooks/breaker.md
               runbook_url: docs/runbooks/breaker.md
+
+  - name: A sync omits a legal hold
+    interval: 1m
+    input_series:
+      - series: 'reprieve_sites_with_omitted_legal_hold{instance="a"}'
+        values: '0 0 2 2'
+    alert_rule_test:
+      - {alertname: ReprieveLegalHoldOmitted, eval_time: 1m, exp_alerts: []}
+      - alertname: ReprieveLegalHoldOmitted
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 2 Sites lost a legal hold that nobody lifted
+              description: Their backups and volumes stay for seven days. Place each hold again, or confirm the lift.
+              runbook: docs/runbooks/legal-hold-omitted.md
+              runbook_url: docs/runbooks/legal-hold-omitted.md

@@ -576,13 +576,16 @@ spec:
               legalHold:
                 description: |-
                   Preserves the Site. No DeletionRequest for it or its Apps proceeds, and none of its backups
-                  expires. Removing or changing the hold requires the RBAC verb `lift-hold`. Example:
+                  expires. Removing a hold requires the RBAC verb `lift-hold`. Use `kubectl reprieve legal-hold`, because
+                  a hold that is only omitted raises an alert, and one that is replaced is kept. Example:
                   `{"reason": "case 2026-117"}`.
                 nullable: true
                 properties:
                   reason:
-                    description: "Why the data must be preserved. It is never sent to tenants. Example: `case 2026-117`."
-                    maxLength: 1024
+                    description: |-
+                      Why the data must be preserved. It is never sent to tenants. Several holds are separated by
+                      `; also: `. Example: `case 2026-117`.
+                    maxLength: 8192
                     minLength: 1
                     pattern: \S
                     type: string
@@ -2454,7 +2457,9 @@ spec:
                           format: int32
                           type: integer
                         purgedTime:
-                          description: When the entity was purged. Not in the digest.
+                          description: |-
+                            When the entity was purged. In another phase than `Purged`, it is partly deleted, because its purge was
+                            cancelled under a legal hold. Not in the digest.
                           format: date-time
                           nullable: true
                           type: string

@@ -215,8 +215,10 @@ pub async fn site(
     let needs = Needs {
         owner: Owner::of(entries, live_site, purges),
         archives: needed,
-        has_legal_hold: site.as_ref().is_some_and(|it| it.spec.legal_hold.is_some())
-            || store.is_under_legal_hold(directory).await.map_err(expiry_error)?,
+        has_legal_hold: store
+            .is_preserved(directory, site.as_ref(), now)
+            .await
+            .map_err(expiry_error)?,
         is_frozen: open.is_frozen,
         is_pinned: open.pins.on(directory).is_some(),
         written: fleet.written.clone(),

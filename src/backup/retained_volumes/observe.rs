@@ -274,10 +274,18 @@ pub async fn in_store(
     let pins = Pins::read(ctx, store).await?;
     // An older record has no ID, so any Restore may want its volume.
     facts.restore = pins.any().cloned();
-    if let Some(id) = facts.volumes.first().and_then(|it| it.summary().site_id) {
+    if let Some(id) = facts
+        .volumes
+        .first()
+        .and_then(|it| it.summary().site_id)
+        .or_else(|| Some(own?.spec.id.clone()))
+    {
         own = own.filter(|site| site.spec.id == id);
         facts.restore = pins.on(&layout::site_directory(&id)).cloned();
-        facts.has_legal_hold = store.legal_hold(&id).await.map_err(release_error)?.is_some();
+        facts.has_legal_hold = store
+            .is_preserved(&layout::site_directory(&id), own, facts.now)
+            .await
+            .map_err(release_error)?;
         let purged =
             if own.is_none() { store.purged_site(&id).await.map_err(release_error)? } else { None };
         facts.is_erased =

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::kinds::names;
 
 fn time(text: &str) -> Time {
     serde_json::from_value(json!(text)).unwrap()

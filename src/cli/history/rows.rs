@@ -85,7 +85,9 @@ impl Records {
             let outcome = if it.reason.is_some() { "Placed" } else { "Lifted" };
             Row {
                 name: Some(it.site),
-                reason: it.reason,
+                reason: it.reason.or(it
+                    .keep_until
+                    .map(|until| format!("only omitted, so the data stays until {until}"))),
                 ..Row::new("LegalHold", &it.id, outcome, Some(it.time))
             }
         }));

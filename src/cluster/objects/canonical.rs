@@ -27,7 +27,8 @@ const CLUSTER_METADATA: [&str; 8] = [
 ];
 
 /// Annotations that the operator or a Kubernetes controller regenerates.
-const DERIVED_ANNOTATIONS: [&str; 14] = [
+const DERIVED_ANNOTATIONS: [&str; 15] = [
+    names::ANNOTATION_LIFT_HOLD,
     names::ANNOTATION_RESTORED_FROM,
     names::ANNOTATION_LEGAL_HOLD,
     names::ANNOTATION_REPLACES_VOLUME,
@@ -149,6 +150,8 @@ fn remove_cluster_assigned(object: &mut Value) {
                 remove_if_empty(metadata, "labels");
             }
         }
+        // The ledger says whether a Site is held, and the operator puts the field back.
+        (names::GROUP, "Site") => remove_at(object, &["spec"], "legalHold"),
         // The scheduler assigns the node.
         ("", "Pod") => remove_at(object, &["spec"], "nodeName"),
         // The StatefulSet controller sets this owner according to

@@ -1,6 +1,7 @@
 //! Handling of objects of any kind: keys, the archived form, readiness, and listing a site's
 //! objects.
 
+pub mod activity;
 pub mod apply_order;
 pub mod bindings;
 pub mod breaker;
@@ -16,6 +17,7 @@ pub mod hold_record;
 pub mod holder;
 pub mod json_text;
 pub mod key;
+pub mod legal_holds;
 pub mod pages;
 pub mod pause;
 pub mod readiness;

@@ -122,7 +122,7 @@ pub(super) fn decide(
     match remaining.filter_map(|site| Some(site.order.as_ref()?.time)).max() {
         Some(since) if input.now.seconds_since(since) > STALL_SECONDS => {
             message = format!(
-                "the backup store still has {}; a Restore of the Site, a freeze or a bucket that refuses \
+                "the backup store still has {}; a Restore of the Site, an omitted legal hold, a freeze or a bucket that refuses \
                  deletions delays the erasure, which is retried every six hours",
                 counted(files, "file")
             );

@@ -284,9 +284,10 @@ pub(super) fn resume(
     entity: &PlanEntity,
     live: LiveEntity<'_>,
 ) -> Progressed {
-    if let Some(hold) = live.legal_hold() {
+    if let Some(hold) = live.hold_on_purge() {
         let why = format!(
-            "{entity} {hold}, so nothing more is deleted; the purge resumes when it is lifted"
+            "{entity} {hold}, so nothing more is deleted; the purge resumes when it is lifted; to \
+             restore the Site instead, cancel this request"
         );
         return (vec![], None, Some(why));
     }

@@ -67,7 +67,22 @@ pub(super) fn release(
             effects.extend(edits);
             continue;
         };
-        if entity.phase == EntityPhase::Purging && live.has_started(entity) {
+        let is_purging = entity.phase == EntityPhase::Purging && live.has_started(entity);
+        // A legal hold would keep the request open, and that blocks a restore. Give up the purge instead.
+        if is_purging && live.hold_on_purge().is_some() && live.meta().deletion_timestamp.is_none()
+        {
+            for own in status
+                .plan
+                .iter_mut()
+                .flat_map(|it| &mut it.entities)
+                .filter(|it| it.uid == entity.uid)
+            {
+                (own.phase, own.purged_time) = (EntityPhase::Held, Some(input.now));
+            }
+            remaining += 1;
+            continue;
+        }
+        if is_purging {
             let (more, wait, held) = resume(input, entity, live);
             finish.extend(more);
             waits = waits.or(wait.map(|why| format!("{entity}: {why}")));
@@ -89,10 +104,14 @@ pub(super) fn release(
         }
         // Revert the objects first and remove the markers last. The markers keep the controllers
         // paused, and show after a crash that the release is incomplete.
-        let held =
-            live.workloads().chain(live.disks_to_release(purged(entity))).chain(live.copies());
-        let mut edits = restore_original(held, &uid, &mut events);
-        edits.extend(unmark_external(&live.external_to_release(purged(entity)), &uid, &mut events));
+        // Kubernetes may still be deleting the objects of a partly deleted Site, so its data stays retained.
+        let is_whole = entity.purged_time.is_none();
+        let disks = live.disks_to_release(purged(entity)).filter(|_| is_whole);
+        let mut edits =
+            restore_original(live.workloads().chain(disks).chain(live.copies()), &uid, &mut events);
+        let mut external = live.external_to_release(purged(entity));
+        external.retain(|it| is_whole || it.mechanisms.is_empty());
+        edits.extend(unmark_external(&external, &uid, &mut events));
         let unread = live
             .site()
             .external_read_error
@@ -126,7 +145,17 @@ pub(super) fn release(
     if remaining == 0 {
         status.progress = status.plan.as_ref().map(progress);
         let p = status.progress.clone().unwrap_or_default();
-        let tail = if p.purged == 0 {
+        let partly = input
+            .plan
+            .entities
+            .iter()
+            .find(|it| it.purged_time.is_some() && it.phase != EntityPhase::Purged);
+        let tail = if let Some(entity) = partly {
+            format!(
+                "{entity} is partly deleted, and {} completely (use a Restore for recovery)",
+                counted(p.purged, kind)
+            )
+        } else if p.purged == 0 {
             "nothing was deleted".to_owned()
         } else {
             format!("{} already deleted (use a Restore for recovery)", counted(p.purged, kind))
@@ -134,7 +163,8 @@ pub(super) fn release(
         let released = counted(p.released, kind);
         let message = format!("{}; {released} released, {tail}", ending.message);
         // `Refused` implies that nothing was deleted.
-        let state = if p.purged == 0 { ending.state } else { RequestState::Cancelled };
+        let state =
+            if p.purged == 0 && partly.is_none() { ending.state } else { RequestState::Cancelled };
         let mut decision = end(input.facts, status, Ending { state, message, ..ending }, input.now);
         events.append(&mut decision.events);
         return Decision { events, ..decision };

@@ -81,6 +81,12 @@ impl<'a> LiveEntity<'a> {
         Some(format!("is under a legal hold ({})", quoted(reason, 200)))
     }
 
+    /// Returns the legal hold that stops a started purge. Only the finalizer is left of an entity that is empty and
+    /// terminating, and it would block a restore.
+    pub(crate) fn hold_on_purge(self) -> Option<String> {
+        self.legal_hold().filter(|_| !(self.is_empty() && self.meta().deletion_timestamp.is_some()))
+    }
+
     /// Returns why the request cannot proceed with this entity, as a predicate to follow its name.
     pub(crate) fn blocker(self, request: &DeletionRequest) -> Option<(Reason, String)> {
         let hold = self.legal_hold().map(|why| (Reason::LegalHold, why));

@@ -52,7 +52,7 @@ pub fn finish(input: &GateInput<'_>, entity: &PlanEntity) -> Option<PurgeToken> 
     let live = input.facts.live(entity)?;
     let deletion = live.deletion_by(&input.facts.request_uid())?;
     let started = deletion.phase == DeletionPhase::Purging && entity.phase == EntityPhase::Purging;
-    let may_continue = input.state == RequestState::Purging && live.legal_hold().is_none();
+    let may_continue = input.state == RequestState::Purging && live.hold_on_purge().is_none();
     (started && may_continue && live.has_started(entity))
         .then(|| PurgeToken { entity_uid: entity.uid.clone() })
 }

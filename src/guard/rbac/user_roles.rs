@@ -51,13 +51,24 @@ pub fn user_roles() -> Vec<ClusterRole> {
             ],
         ),
         site_admin(),
-        role(
-            "reprieve-legal",
-            "Place and lift legal holds. The guard denies other changes to Sites.",
-            &[("sites", &["patch", names::VERB_LIFT_HOLD])],
-        ),
+        legal(),
         policy_admin(),
     ]
+}
+
+fn legal() -> ClusterRole {
+    let description = "Place and lift legal holds. The guard denies other changes to Sites.";
+    let mut role =
+        role("reprieve-legal", description, &[("sites", &["patch", names::VERB_LIFT_HOLD])]);
+    role.rules.get_or_insert_default().push(holds_without_site("patch"));
+    role
+}
+
+fn holds_without_site(verb: &str) -> PolicyRule {
+    PolicyRule {
+        resource_names: Some(vec![names::LEGAL_HOLDS.to_owned()]),
+        ..rule("", &["configmaps"], &[verb])
+    }
 }
 
 /// `adopt` annotates namespaces, and lists the labels of their objects to find other tenants.
@@ -134,6 +145,7 @@ fn role(name: &str, description: &str, more: &[(&str, &[&str])]) -> ClusterRole 
             rules
                 .map(|(resource, verbs)| rule(names::GROUP, &[resource], verbs))
                 .chain(health())
+                .chain([holds_without_site("get")])
                 .collect(),
         ),
         ..ClusterRole::default()

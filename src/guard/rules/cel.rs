@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 45] {
+fn constants() -> [(&'static str, String); 47] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -37,6 +37,8 @@ fn constants() -> [(&'static str, String); 45] {
         text("$ANNOTATION_RESTORE", names::ANNOTATION_RESTORE),
         text("$ANNOTATION_REQUESTED_BY", names::ANNOTATION_REQUESTED_BY),
         text("$ANNOTATION_CANCELLED_BY", names::ANNOTATION_CANCELLED_BY),
+        text("$ANNOTATION_LIFT_HOLD", names::ANNOTATION_LIFT_HOLD),
+        text("$HOLD_SEPARATOR", crate::kinds::legal_hold::SEPARATOR),
         text("$ANNOTATION_LEGAL_HOLD", names::ANNOTATION_LEGAL_HOLD),
         text("$VERB_LIFT_HOLD", names::VERB_LIFT_HOLD),
         text("$VERB_DELETE_TOMBSTONE", names::VERB_DELETE_TOMBSTONE),

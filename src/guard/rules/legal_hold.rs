@@ -16,6 +16,9 @@ pub(super) fn legal_hold() -> GuardPolicy {
             ("before", "dyn(oldObject.spec)"),
             ("after", "dyn(object.spec)"),
             ("reason", "variables.before.?legalHold.?reason.orValue('')"),
+            ("holds", "variables.after.?legalHold.?reason.orValue('').split('$HOLD_SEPARATOR')"),
+            ("notesBefore", "oldObject.metadata.?annotations.orValue({})"),
+            ("notes", "object.metadata.?annotations.orValue({})"),
             ("site", "authorizer.group('$GROUP').resource('sites').name(request.name)"),
             ("mayLift", "variables.site.check('$VERB_LIFT_HOLD').allowed()"),
             (
@@ -24,16 +27,20 @@ pub(super) fn legal_hold() -> GuardPolicy {
                     && variables.after.all(k, k == 'legalHold'
                         || (k in variables.before && variables.before[k] == variables.after[k]))
                     && object.metadata.?labels == oldObject.metadata.?labels
-                    && object.metadata.?annotations == oldObject.metadata.?annotations
+                    && variables.notesBefore.all(k, k == '$ANNOTATION_LIFT_HOLD' || k in variables.notes)
+                    && variables.notes.all(k, k == '$ANNOTATION_LIFT_HOLD'
+                        || variables.notesBefore[?k] == variables.notes[?k])
                     && object.metadata.?finalizers == oldObject.metadata.?finalizers",
             ),
         ],
         checks: &[
             Check {
-                what: "Removing or changing `spec.legalHold` of a Site",
+                what: "Removing a hold from `spec.legalHold` of a Site, or setting `reprieve.dev/lift-hold`",
                 who: "users with the RBAC verb `lift-hold` on the Site",
-                allow: "variables.reason == ''
-                    || variables.reason == variables.after.?legalHold.?reason.orValue('')
+                allow: "(variables.reason == ''
+                        || variables.reason.split('$HOLD_SEPARATOR').all(it, it in variables.holds))
+                    && (!('$ANNOTATION_LIFT_HOLD' in variables.notes)
+                        || variables.notesBefore[?'$ANNOTATION_LIFT_HOLD'] == variables.notes[?'$ANNOTATION_LIFT_HOLD'])
                     || variables.mayLift",
                 message: "lifting a legal hold needs the RBAC verb lift-hold on the Site",
                 explain: "request.userInfo.username + ' cannot lift or change the legal hold of Site ' \

@@ -216,7 +216,8 @@ pub struct PlanEntity {
     /// objects that were deleted during the hold. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initial_backup: Option<PlanBackup>,
-    /// When the entity was purged. Not in the digest.
+    /// When the entity was purged. In another phase than `Purged`, it is partly deleted, because its purge was
+    /// cancelled under a legal hold. Not in the digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purged_time: Option<Time>,
     /// The digest under which the purge of this entity was approved. Set only if the guard changed

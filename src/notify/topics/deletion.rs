@@ -116,6 +116,8 @@ fn stage(request: &DeletionRequest, entity: &PlanEntity) -> Option<Stage> {
             time: entity.purged_time,
             kept_until: entity.backup.as_ref().and_then(|backup| backup.keep_until_time),
         }),
+        // A partly deleted Site is not back in service.
+        _ if entity.purged_time.is_some() => None,
         EntityPhase::Purging => None,
         EntityPhase::Released => Some(Stage::Cancelled { suspended }),
         EntityPhase::Planned | EntityPhase::Held if status.has_ended() => {

@@ -33,7 +33,7 @@ fn plan(phase: &str) -> Value {
         },
         "entities": [{
             "kind": "Site", "id": "site-1", "name": "acme", "uid": "s", "tenant": "Acme\nCorp", "phase": phase,
-            "wave": 1, "purgedTime": at(70),
+            "wave": 1, "purgedTime": (phase == "Purged").then(|| at(70)),
             "backup": { "name": "b", "location": "l", "digest": "d", "objects": 3, "keepUntilTime": at(99) },
         }],
     })

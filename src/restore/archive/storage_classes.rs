@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::cluster::objects::digest::object_digest;
 use crate::store::RawEntry;
 
 /// The field, and the older annotation that takes precedence over it.
@@ -17,10 +16,7 @@ pub fn map_entry(entry: RawEntry, classes: &BTreeMap<String, String>) -> RawEntr
     if classes.is_empty() || !(entry.key.is_pvc() || KEYS.iter().any(|key| text.contains(key))) {
         return entry;
     }
-    let mut object = entry.object();
-    map(&mut object, classes);
-    let text = serde_json::value::to_raw_value(&object).expect("a JSON value is serializable");
-    RawEntry { digest: object_digest(&object), object: text, ..entry }
+    entry.edited(|object| map(object, classes))
 }
 
 /// Maps the names at any depth, so that it covers templates, Apps and custom resources. The empty

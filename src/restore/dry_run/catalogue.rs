@@ -50,7 +50,10 @@ pub async fn list(
     let mut all = entries(store, id).await?;
     let id = all[0].site.id.clone();
     let extra = store.extra_retention(&layout::site_directory(&id)).await.map_err(failed)?;
-    let has_legal_hold = store.legal_hold(&id).await.map_err(failed)?.is_some();
+    let has_legal_hold = store
+        .is_preserved(&layout::site_directory(&id), None, chrono::Utc::now().into())
+        .await
+        .map_err(failed)?;
     all.retain(|entry| until.is_none_or(|until| entry.time <= until));
     let mut first = all.len().saturating_sub(PAGE);
     // The next page is selected by time, so backups of the same second must not be split.

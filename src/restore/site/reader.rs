@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use super::attempt::Interrupted;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::names;
 use crate::kinds::{DataSource, NotProved, PlanBackup, RestoreData, Time};
 use crate::restore::archive::drill_pods::DrillPod;
 use crate::restore::archive::drill_transform::DrillTransform;
@@ -51,6 +52,14 @@ pub async fn stored_data(store: &Store, job: &Job) -> Result<Vec<CataloguedData>
         .unwrap_or_default())
 }
 
+/// Older archives have the Site's legal hold, which may have been lifted since.
+fn without_hold(entry: RawEntry) -> RawEntry {
+    if !entry.key.is(names::GROUP, "Site") {
+        return entry;
+    }
+    entry.edited(|site| _ = site["spec"].as_object_mut().map(|spec| spec.remove("legalHold")))
+}
+
 impl<'a> JobReader<'a> {
     pub async fn open(
         store: &'a Store,
@@ -95,7 +104,7 @@ impl<'a> JobReader<'a> {
             if !self.earlier.is_empty() {
                 self.seen.insert(entry.key.clone());
             }
-            let entry = storage_classes::map_entry(entry, self.classes);
+            let entry = storage_classes::map_entry(without_hold(entry), self.classes);
             let Some(drill) = &mut self.drill else { return Ok(Some(entry)) };
             if let Some(entry) = drill.apply(entry) {
                 return Ok(Some(entry));

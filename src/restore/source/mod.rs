@@ -117,7 +117,10 @@ fn scope_of_request(facts: &Facts, name: &str) -> Result<RestoreScope, SourceErr
         return Err(SourceError::Waiting(Reason::RequestStillOpen, message));
     }
     let entities = status.plan.unwrap_or_default().entities;
-    let purged: Vec<_> = entities.into_iter().filter(|e| e.phase == EntityPhase::Purged).collect();
+    let purged: Vec<_> = entities
+        .into_iter()
+        .filter(|e| e.phase == EntityPhase::Purged || e.purged_time.is_some())
+        .collect();
     if purged.is_empty() || !request.spec.deletes() {
         return Err(nothing_to_restore(format!("DeletionRequest {name} did not purge anything")));
     }

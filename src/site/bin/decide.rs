@@ -3,6 +3,8 @@
 use kube::ResourceExt as _;
 
 use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::legal_holds::shows_hold;
+use crate::kinds::legal_hold::GRACE_SECONDS;
 use crate::kinds::{DeletionPolicySpec, Site};
 use crate::site::watch::rows::{ClaimRow, NamespaceRow};
 
@@ -37,13 +39,18 @@ pub fn decide(facts: Facts<'_>) -> Option<Step> {
         return unmark;
     }
     let site = facts.site?;
+    let is_held = shows_hold(site);
     // A StatefulSet with `whenScaled: Delete` also makes a Pod the owner, just before the PVC is deleted.
     let is_left_out = claim.is_some_and(|it| it.is_ephemeral) && marked.is_none()
         || site.spec.is_scratch(name)
-        || site.spec.excludes(name);
+        || site.spec.excludes(name) && !is_held;
     let has_moved = marked.is_some() && volume.site_id.as_ref() != Some(&site.spec.id);
-    let bin = facts.policy?.bin().filter(|it| !it.exclude_storage_classes.contains(&volume.class));
-    let Some(seconds) = bin.filter(|_| !is_left_out && !has_moved).map(|it| it.keep_seconds) else {
+    let policy = if is_held { facts.policy } else { Some(facts.policy?) };
+    let bin = policy
+        .and_then(|it| it.bin())
+        .filter(|it| !it.exclude_storage_classes.contains(&volume.class));
+    let seconds = bin.map(|it| it.keep_seconds).or(is_held.then_some(GRACE_SECONDS));
+    let Some(seconds) = seconds.filter(|_| !is_left_out && !has_moved) else {
         return unmark;
     };
     let is_outdated = match claim {

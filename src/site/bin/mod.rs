@@ -57,7 +57,7 @@ pub(super) async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
 }
 
 /// Returns the volumes that need a write, according to the caches.
-fn outdated(fleet: &Fleet) -> Vec<String> {
+pub(super) fn outdated(fleet: &Fleet) -> Vec<String> {
     let rows = fleet.rows();
     let step = |volume: &Volume| {
         let claim = volume.claim.as_ref()?;

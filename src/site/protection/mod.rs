@@ -26,6 +26,8 @@ metrics! {
         loss_detected: Gauge = "sites_with_held_backups",
         /// Sites with a PVC whose data was not restored
         missing_data: Gauge = "sites_missing_data",
+        /// Sites whose legal hold was removed without an explicit lift
+        omitted_holds: Gauge = "sites_with_omitted_legal_hold",
     } {
         sites: Mutex<Option<Store<DeserializeGuard<Site>>>>,
     }
@@ -54,6 +56,8 @@ impl ControllerMetrics for ProtectionMetrics {
             let sites = count(ConditionType::BackupCurrent, Some(reason));
             self.not_current.get_or_create(&ByReason { reason: reason.as_str() }).set(sites);
         }
+        self.omitted_holds
+            .set(count(ConditionType::LegalHoldInForce, Some(Reason::LegalHoldOmitted)));
         self.loss_detected.set(count(ConditionType::LossDetected, None));
         self.missing_data.set(count(ConditionType::DataRestored, None));
     }

@@ -168,6 +168,14 @@ impl RawEntry {
         serde_json::from_str(self.object.get()).unwrap_or_default()
     }
 
+    /// Changes the object, and updates its digest.
+    pub fn edited(self, edit: impl FnOnce(&mut Value)) -> Self {
+        let mut object = self.object();
+        edit(&mut object);
+        let text = serde_json::value::to_raw_value(&object).expect("a JSON value is serializable");
+        Self { digest: object_digest(&object), object: text, ..self }
+    }
+
     pub fn api_version(&self) -> String {
         serde_json::from_str::<Head>(self.object.get()).map(|h| h.api_version).unwrap_or_default()
     }

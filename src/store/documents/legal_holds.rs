@@ -6,8 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::kinds::Time;
 use crate::kinds::format::quoted;
+use crate::kinds::{Site, Time};
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
 use crate::store::layout;
@@ -25,6 +25,9 @@ pub struct HoldRecord {
     /// The reason for the hold. `None` if this record lifts it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Until when the data stays preserved, if the hold was omitted and not lifted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_until: Option<Time>,
 }
 
 impl HoldRecord {
@@ -41,9 +44,15 @@ impl HoldRecord {
             id: id.to_owned(),
             site: site.to_owned(),
             number: last.map_or(1, |last| last.number.saturating_add(1)),
-            time,
+            // A lift names its record by this time.
+            time: last.map_or(time, |last| time.max(last.time.plus_seconds(1))),
             reason: reason.map(str::to_owned),
+            keep_until: None,
         }
+    }
+
+    pub fn preserves(&self, now: Time) -> bool {
+        self.reason.is_some() || self.keep_until > Some(now)
     }
 }
 
@@ -64,16 +73,21 @@ impl Store {
         self.last_hold_in(&layout::legal_holds_of(id)).await
     }
 
-    /// Whether the ID of a Site's directory has a legal hold.
-    pub async fn is_under_legal_hold(&self, directory: &str) -> Result<bool, StoreError> {
+    /// Whether a legal hold keeps the data of the ID with this directory. `site` has that ID, and its hold may not be recorded yet.
+    pub async fn is_preserved(
+        &self,
+        directory: &str,
+        site: Option<&Site>,
+        now: Time,
+    ) -> Result<bool, StoreError> {
         let last =
             self.last_hold_in(&directory.replacen(layout::SITES, layout::LEGAL_HOLDS, 1)).await?;
-        Ok(last.is_some_and(|it| it.reason.is_some()))
+        Ok(last.is_some_and(|it| it.preserves(now))
+            || site.is_some_and(|it| it.spec.legal_hold.is_some()))
     }
 
     async fn last_hold_in(&self, directory: &str) -> Result<Option<HoldRecord>, StoreError> {
-        let mut found = self.documents(directory).await?;
-        found.refused.pop().map_or_else(|| Ok(found.good.pop()), Err)
+        Ok(self.documents(directory).await?.complete()?.pop())
     }
 
     /// Describes the legal hold on an ID, if there is one.

@@ -112,6 +112,159 @@ async fn nothing_is_deleted_or_expires_under_a_hold() {
     office.0.sandbox.stop().expect("the sandbox stops");
 }
 
+/// Creates a PVC with a volume whose reclaim policy is `Delete`.
+fn add_volume(admin: &User) {
+    let (size, modes) = (json!({"storage": "1Gi"}), ["ReadWriteOnce"]);
+    let volume = json!({
+        "capacity": size, "accessModes": modes, "persistentVolumeReclaimPolicy": "Delete",
+        "csi": {"driver": "disk.example.com", "volumeHandle": "1"},
+    });
+    let claim = json!({"resources": {"requests": size}, "accessModes": modes, "volumeName": "files", "storageClassName": ""});
+    for (kind, spec) in [("PersistentVolume", volume), ("PersistentVolumeClaim", claim)] {
+        admin.create(&json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "files", "namespace": "acme"}, "spec": spec})).expect_ok();
+    }
+    admin.wait_until("pvc files -n acme", "bound", |it| it["status"]["phase"] == "Bound");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_hold_preserves_the_site_until_each_hold_is_lifted_on_purpose() {
+    let Some(office) = Office::start().await else { return };
+    let admin = &office.admin;
+    office.site("acme", 4711, false);
+    add_volume(admin);
+    let policy = || admin.get("pv files")["spec"]["persistentVolumeReclaimPolicy"].take();
+    admin.kubectl("create secret generic evidence -n acme --from-literal=a=b").expect_ok();
+    office.run(
+        "lawyer",
+        "legal-hold acme --reason=tax",
+        0,
+        &["In force", "Not preserved", "acme/files"],
+    );
+    assert_eq!(policy(), "Retain");
+    admin.kubectl("delete secret evidence -n acme").expect_ok();
+    office.run("oncall", "restore site site-4711", 0, &[]);
+    assert_eq!(admin.get("secret evidence -n acme")["data"]["a"], "Yg==");
+
+    // Neither the plugin nor a patch replaces a hold.
+    office.run("lawyer", "legal-hold acme --reason=patent", 0, &["tax; also: patent"]);
+    office.run("lawyer", "legal-hold acme --lift", 1, &["--reason", "patent"]);
+    office.run("lawyer", "legal-hold acme --lift --reason=patent", 0, &["(tax)"]);
+    office.run("alice", "plan site/acme", 3, &["legal hold"]);
+    admin.kubectl(&LIFT.replace("null", r#"{"reason":"suit"}"#)).expect_ok();
+    admin.wait_until("site acme", "both holds", |it| {
+        it["status"]["legalHold"]["reason"] == "tax; also: suit"
+    });
+    office
+        .user("platform")
+        .kubectl("annotate --overwrite site acme reprieve.dev/lift-hold=x")
+        .expect_error(&["lift-hold"]);
+    office
+        .user("lawyer")
+        .kubectl("annotate site acme other=x")
+        .expect_error(&["only spec.legalHold"]);
+
+    // An omission keeps everything for seven days.
+    let spec =
+        json!({"siteRef": {"name": "acme"}, "keepUntilTime": Utc::now() + TimeDelta::days(1)});
+    admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "short"}, "spec": spec})).expect_ok();
+    admin.kubectl("wait --for=condition=Verified backup/short --timeout=60s").expect_ok();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    office.run("oncall", "backup acme", 0, &[]);
+    admin.kubectl(LIFT).expect_ok();
+    admin.wait_until("site acme", "the warning", |it| {
+        condition(it, "LegalHoldInForce").contains("LegalHoldOmitted")
+    });
+    office.run("auditor", "legal-hold", 0, &["LegalHoldOmitted"]);
+    let housekeeper = Housekeeper::new(&office.sandbox).await;
+    for (days, is_kept) in [(6, true), (8, false)] {
+        housekeeper.run_after_days(days).await;
+        assert_eq!(
+            office.stored("sites").iter().any(|it| it.contains("/short.")),
+            is_kept,
+            "day {days}"
+        );
+    }
+    assert_eq!(policy(), "Retain");
+    office.run("lawyer", "legal-hold acme --lift", 0, &["is lifted"]);
+    admin.wait_until("pv files", "its old policy", |it| {
+        it["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_hold_allows_a_recovery_stops_an_erasure_and_stays_lifted() {
+    let Some(office) = Office::start().await else { return };
+    let admin = &office.admin;
+    admin
+        .kubectl(
+            r#"patch dpol default --type=merge -p {"spec":{"quorum":{"overrideApprovals":2}}}"#,
+        )
+        .expect_ok();
+    office.site("acme", 4711, true);
+    add_volume(admin);
+    admin.kubectl("create secret generic evidence -n acme").expect_ok();
+    let finalize = |with: &str| {
+        admin.kubectl(&format!(r#"patch secret evidence -n acme --type=merge -p {{"metadata":{{"finalizers":{with}}}}}"#)).expect_ok();
+    };
+    finalize(r#"["example.com/slow"]"#);
+    office.hold("late", "Site", &["site-4711"], 10);
+    admin.wait_until("namespace acme", "terminating", |it| it["status"]["phase"] == "Terminating");
+    office.run("lawyer", "legal-hold acme --reason=subpoena", 0, &["Not in force yet"]);
+    office.cancel("late");
+    expect_condition(&admin.wait_for_state("late", "Cancelled"), "Succeeded", &["partly deleted"]);
+    finalize("null");
+    admin.wait_until("namespace acme", "gone", Value::is_null);
+    assert_eq!(admin.get("pv files")["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+    office.run("oncall", "restore request late", 0, &[]);
+    assert_eq!(admin.get("pvc files -n acme")["spec"]["volumeName"], "files");
+    assert_eq!(admin.get("deploy web -n acme")["spec"]["replicas"], 2);
+    admin.kubectl("wait site/acme --for=condition=LegalHoldInForce --timeout=60s").expect_ok();
+    let while_held = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
+
+    office.run("lawyer", "legal-hold acme --lift", 0, &[]);
+    finalize("null");
+    office.hold("leaving", "Site", &["site-4711"], 10);
+    admin.wait_for_state("leaving", "Completed");
+    let archives = office.stored("sites");
+    office.run(
+        "alice",
+        "erase site site-4711 --reason=x --name=erase --retention=20s --yes",
+        0,
+        &[],
+    );
+    office.approve("erase");
+    office.run("lawyer", "legal-hold site-4711 --reason=dispute", 0, &["under a legal hold"]);
+    office.run("lawyer", "legal-hold site-0 --reason=dispute", 1, &["knows no Site"]);
+    office.run("platform", "legal-hold site-4711 --lift", 1, &["reprieve-legal"]);
+    admin.kubectl("delete configmap reprieve-legal-holds -n reprieve-system").expect_ok();
+    admin.wait_until(
+        "configmap reprieve-legal-holds -n reprieve-system",
+        "its return",
+        Value::is_object,
+    );
+    let ended =
+        admin.wait_until("dreq erase", "its end", |it| it["status"]["completionTime"].is_string());
+    expect_condition(&ended, "Succeeded", &["LegalHold", "dispute"]);
+    Housekeeper::new(&office.sandbox).await.run_after_days(400).await;
+    assert_eq!(office.stored("sites"), archives);
+    office.run("auditor", "legal-hold", 0, &["site-4711", "dispute"]);
+
+    office.run("lawyer", "legal-hold site-4711 --lift", 0, &["no legal hold"]);
+    let records = office.stored("ledger/legal-holds");
+    office.run(
+        "oncall",
+        &format!("restore site site-4711 --include-purged --at={while_held}"),
+        0,
+        &[],
+    );
+    assert_eq!(
+        (admin.get("site acme")["spec"]["legalHold"].take(), office.stored("ledger/legal-holds")),
+        (Value::Null, records)
+    );
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
 async fn a_site_stays_in_service_until_its_date() {
