@@ -232,6 +232,15 @@ groups:
     expr: max(reprieve_sites_with_omitted_legal_hold) > 0
     labels:
       severity: warning
+  - alert: ReprieveScheduledRequestLost
+    annotations:
+      description: Their approved DeletionRequests are not in this cluster. Request them again.
+      runbook: docs/runbooks/scheduled-request-lost.md
+      runbook_url: docs/runbooks/scheduled-request-lost.md
+      summary: "{{ $value }} Sites will not be deleted as scheduled"
+    expr: max(reprieve_sites_with_lost_request) > 0
+    labels:
+      severity: warning
   - alert: ReprieveDisksToBeReleased
     annotations:
       description: >-

@@ -250,6 +250,15 @@ pub fn rules() -> Vec<Rule> {
             runbook: "legal-hold-omitted",
         },
         Rule {
+            alert: "ReprieveScheduledRequestLost",
+            expr: "max(reprieve_sites_with_lost_request) > 0".to_owned(),
+            pending: "",
+            severity: "warning",
+            summary: "{{ $value }} Sites will not be deleted as scheduled",
+            description: "Their approved DeletionRequests are not in this cluster. Request them again.",
+            runbook: "scheduled-request-lost",
+        },
+        Rule {
             alert: "ReprieveDisksToBeReleased",
             expr: r#"max(reprieve_kept_disks{state="announced"}) > 0"#.to_owned(),
             pending: "",

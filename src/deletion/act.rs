@@ -97,6 +97,15 @@ pub async fn act(ctx: &Context, store: &Store, facts: &Facts, effects: &[Effect]
                 if matches!(step, UnmanageStep::Orphan(None, _)) {
                     purged::record_purge(ctx, store, facts, uid).await?;
                 }
+                let spec = &facts.request.spec;
+                if let (UnmanageStep::SetListed(..), Some(namespaces), [id]) =
+                    (step, &spec.namespaces, &spec.target.ids[..])
+                {
+                    let recorded = store
+                        .record_released(id, &facts.request_uid(), namespaces, ctx.now())
+                        .await;
+                    recorded.map_err(|error| Error::other("record the release", error))?;
+                }
                 unmanage::apply(ctx, token, step).await?;
             }
             Effect::OrderErasure(_, order) => {

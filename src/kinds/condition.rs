@@ -115,6 +115,8 @@ condition_types! {
     FreezeWorks,
     /// A Site under a legal hold is backed up, and its volumes are retained. The message names what is not preserved.
     LegalHoldInForce,
+    /// An approved request for the Site or one of its Apps waits for its date. It is `False` if that request was lost.
+    DeletionScheduled,
 }
 
 /// One aspect of the observed state of an object.

@@ -53,7 +53,8 @@ conditions! {
         Reconciling: Progressing StoreUnavailable;
         Stalled: DiskMissing DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
             NamespaceLost [ClaimTerminating];
-        [VolumesInBin: VolumeInBin; LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;]
+        [VolumesInBin: VolumeInBin; LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;
+            DeletionScheduled: Scheduled ScheduledRequestLost;]
     }
     "App" {
         Ready: Ready Progressing ObjectsNotReady InvalidManifest ApplyFailed Forbidden NotOwned

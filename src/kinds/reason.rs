@@ -551,7 +551,7 @@ reasons! {
          docs/runbooks/backups-failing.md. For a Restore, fix the object and field named in the \
          message, then create a new Restore."
     ),
-    /// The schedule is active.
+    /// The schedule is active, or an approved request waits for its date.
     Scheduled: None,
     /// The schedule or its time zone is invalid.
     InvalidSchedule: Some(
@@ -932,6 +932,8 @@ reasons! {
     ),
     /// An update has removed a legal hold without saying that it lifts it. Backups and volumes stay for seven more days.
     LegalHoldOmitted: Some("Place the hold again, or confirm with `kubectl reprieve legal-hold SITE --lift`."),
+    /// The backup store has an approved request with a date, and the cluster does not.
+    ScheduledRequestLost: Some("Request the deletion again. If it is no longer wanted, cancel the new request."),
     /// The circuit breaker is counting deletions, and has not tripped.
     Armed: None,
     /// The circuit breaker refuses deletions in all Sites, and pauses purges.

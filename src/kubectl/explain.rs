@@ -11,7 +11,9 @@ use super::view::terms::terms;
 use super::{Exit, history, kinds};
 use crate::cli::history::rows::Row;
 use crate::cli::history::table;
+use crate::cli::text::printable;
 use crate::cluster::find_by_id;
+use crate::kinds::ConditionType;
 use crate::kinds::format::quoted;
 use crate::kinds::{App, DeletionRequest, Site};
 
@@ -56,7 +58,8 @@ async fn explain_gone(session: &Session, id: &str) -> Result<Exit> {
         let id = quoted(id, 60);
         bail!(
             "no Site or App has the ID {id}. To select an object by name, use KIND/NAME, such as \
-             site/{id} or dreq/{id}"
+             site/{id} or dreq/{id}. {}",
+            history::PARTIAL
         );
     };
     if !print_value(&rows)? {
@@ -69,6 +72,7 @@ async fn explain_gone(session: &Session, id: &str) -> Result<Exit> {
             say!("To restore what that request purged: kubectl reprieve restore {by}");
         }
     }
+    eprintln!("{}", history::PARTIAL);
     Ok(Exit::Success)
 }
 
@@ -89,7 +93,20 @@ async fn print_object(session: &Session, resource: &ApiResource, name: &str) -> 
     }
     show!("{}", reasons(&resource.kind, name, &object.data, &session.reader));
     if let Some(reason) = object.data["spec"]["legalHold"]["reason"].as_str() {
-        say!("Under a legal hold: {}", quoted(reason, 1024));
+        say!("Under a legal hold: {}", quoted(reason, 8192));
+    }
+    let is_notable = |it: &&serde_json::Value| {
+        it["status"] == "True"
+            && [ConditionType::LegalHoldInForce, ConditionType::DeletionScheduled]
+                .iter()
+                .any(|type_| it["type"] == type_.as_str())
+    };
+    for condition in
+        object.data["status"]["conditions"].as_array().into_iter().flatten().filter(is_notable)
+    {
+        let [type_, message] =
+            ["type", "message"].map(|field| condition[field].as_str().unwrap_or_default());
+        say!("{type_}: {}", printable(message));
     }
     if let Some(request) =
         object.try_parse::<DeletionRequest>().ok().filter(|_| resource.kind == "DeletionRequest")

@@ -12,8 +12,12 @@ use crate::cli::history::rows::{Records, Row};
 use crate::kinds::{Backup, DeletionRequest, Restore, Site};
 use crate::store::history::{RequestRecord, RestoreRecord};
 
+pub const PARTIAL: &str = "This answer is partial: it lacks lifted holds, deleted requests and Restores, and what happened in \
+    earlier clusters. For the full history, run `reprieve history --store-url URL`.";
+
 pub async fn history(session: &Session, query: &Query) -> Result<Exit> {
     query.print(records(session).await?)?;
+    eprintln!("{PARTIAL}");
     Ok(Exit::Success)
 }
 
@@ -29,6 +33,9 @@ pub async fn records(session: &Session) -> Result<Records> {
     let all = session.list(|_: &Site| true).await?;
     let site_ids: HashMap<_, _> =
         all.iter().map(|it| (it.name_any(), it.spec.id.clone())).collect();
+    records.names = site_ids.iter().map(|(name, id)| (id.clone(), name.clone())).collect();
+    records.holds = super::legal_hold::without_site(session).await;
+    records.holds.retain(|it| !records.names.contains_key(&it.id));
     for site in all.into_iter().filter(|it| it.spec.legal_hold.is_some()) {
         let time = site.status.as_ref().and_then(|it| Some(it.legal_hold.as_ref()?.time));
         records.rows.push(Row {

@@ -53,6 +53,9 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         status.missing_volumes.clear();
     }
     protection::losses(&facts.site, &mut status, now);
+    if let Some(note) = &facts.scheduled {
+        protection::scheduled(&facts.site, note.as_ref(), &mut status, now);
+    }
     // The condition is set again below if the Site can be backed up.
     let current = status.conditions.clone();
     status.conditions.unset(ConditionType::BackupCurrent);

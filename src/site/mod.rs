@@ -23,6 +23,7 @@ mod observe;
 mod owners;
 pub(crate) mod protection;
 pub mod recreate;
+mod scheduled;
 mod terminating;
 mod used_crds;
 mod watch;
@@ -59,6 +60,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let inventories = Inventories::default();
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
     let holds = legal_hold::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
+    let scheduled = scheduled::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
     let suspects = Arc::<breaker::Suspects>::default();
     let breaker = breaker::run(ctx.clone(), fleet.clone(), suspects.clone(), down.clone());
     let journal = journal::run(
@@ -90,6 +92,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         apps.boxed(),
         counted.boxed(),
         holds.boxed(),
+        scheduled.boxed(),
         bin.boxed(),
         breaker.boxed(),
         crds.boxed(),

@@ -84,6 +84,10 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
         count,
         repaired: vec![],
         terminating: vec![],
+        scheduled: rows
+            .scheduled
+            .as_ref()
+            .map(|all| site.metadata.name.as_ref().and_then(|name| all.get(name)).cloned()),
         // A lost namespace has its own advice.
         binned: namespaces
             .iter()

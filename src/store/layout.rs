@@ -104,6 +104,8 @@ pub fn of_purge(directory: &str, id: &str, uid: &str) -> String {
     format!("{directory}/{}/{}.json", segment(id), segment(uid))
 }
 
+pub const RELEASED_NAMESPACES: &str = "ledger/released-namespaces";
+pub const SCHEDULED: &str = "ledger/scheduled";
 pub const ENDED_REQUESTS: &str = "ledger/requests";
 pub const ENDED_RESTORES: &str = "ledger/restores";
 

@@ -84,6 +84,7 @@ pub use documents::ledger::{Purge, Restored};
 pub use documents::messages::{DeliveredMessage, DeliveredSite, DeliveryRecord};
 pub use documents::policies::StoredPolicy;
 pub use documents::records::{Record, Records};
+pub use documents::scope::Released;
 pub use documents::timings::{CheckedEstimate, FillTiming, RunTimings, SiteTiming};
 pub use documents::{
     Documents, drills, erasure, history, ledger, legal_holds, messages, policies, records, timings,

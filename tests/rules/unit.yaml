@@ -486,3 +486,20 @@ tests:
               description: Their backups and volumes stay for seven days. Place each hold again, or confirm the lift.
               runbook: docs/runbooks/legal-hold-omitted.md
               runbook_url: docs/runbooks/legal-hold-omitted.md
+
+  - name: A scheduled request is lost with its cluster
+    interval: 1m
+    input_series:
+      - series: 'reprieve_sites_with_lost_request{instance="a"}'
+        values: '0 0 2 2'
+    alert_rule_test:
+      - {alertname: ReprieveScheduledRequestLost, eval_time: 1m, exp_alerts: []}
+      - alertname: ReprieveScheduledRequestLost
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 2 Sites will not be deleted as scheduled
+              description: Their approved DeletionRequests are not in this cluster. Request them again.
+              runbook: docs/runbooks/scheduled-request-lost.md
+              runbook_url: docs/runbooks/scheduled-request-lost.md

@@ -17,8 +17,9 @@ use crate::cluster::{
     Context, During, Error, Result, api_server_time, by_name, escape_selector_value, find_by_id,
 };
 use crate::data::generations::is_given_up;
-use crate::kinds::{Backup, DeletionRequest, EntityPhase, RequestState, Site, TargetKind, Time};
+use crate::kinds::{Backup, EntityPhase, Site, TargetKind, Time};
 use crate::snapshots::cleanup;
+use crate::store::history::ScheduledRecord;
 use crate::store::{CatalogueEntry, Generation, Identity, Restored, Store, layout};
 
 pub fn expiry_error(error: impl ToString) -> Error {
@@ -145,11 +146,7 @@ pub async fn open(ctx: &Context, store: &Store, has_snapshots: bool) -> Result<O
         Arc::new(if has_snapshots { cleanup::other_contents(ctx).await? } else { vec![] });
     let mut requests = BTreeSet::new();
     // A request can wait for its date for months. Its hold takes new backups.
-    let is_scheduled = |request: &DeletionRequest| {
-        let state = request.status.as_ref().and_then(|status| status.state);
-        request.spec.not_before_time.is_some() && state == Some(RequestState::Approved)
-    };
-    for request in all.into_iter().filter(|request| !is_scheduled(request)) {
+    for request in all.into_iter().filter(|request| ScheduledRecord::of(request).is_none()) {
         requests.extend(request.uid());
         needed.ids.extend(request.spec.target.ids);
         let plan = request.status.and_then(|status| status.plan);

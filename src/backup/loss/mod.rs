@@ -176,16 +176,21 @@ async fn predecessor(store: &Store, job: &Job) -> Result<Option<CatalogueEntry>,
     Ok(store.backups_of(id).await?.into_iter().rfind(is_other))
 }
 
-/// Returns the summary of an earlier backup, without the Apps that were purged before the `new`
-/// one. Reads the archive if there are such Apps, or if an older release wrote it without a
-/// summary.
+/// Returns the summary of an earlier backup, without the Apps that were purged and the namespaces that were released
+/// before the `new` one. Reads the archive if there are any, or if an older release wrote it without a summary.
 async fn summary_of(
     store: &Store,
     earlier: &CatalogueEntry,
     new: &CatalogueEntry,
 ) -> Result<Summary, StoreError> {
     let mut purged = purged_apps(store, earlier, new).await?;
-    if let Some(summary) = earlier.summary.as_ref().filter(|_| purged.is_empty()) {
+    // The only namespace of a Site cannot be released.
+    let had_one = earlier.summary.as_ref().is_some_and(|it| it.kinds.get("Namespace") == Some(&1));
+    let released =
+        if had_one { Default::default() } else { store.released(&earlier.site.id).await? };
+    if let Some(summary) =
+        earlier.summary.as_ref().filter(|_| purged.is_empty() && !released.any_since(earlier.time))
+    {
         return Ok(summary.clone());
     }
     let open = || {
@@ -203,7 +208,10 @@ async fn summary_of(
         }
         let (mut reader, mut tally) = (open().await?, Tally::default());
         while let Some(raw) = reader.next_raw().await? {
-            if !raw.derived && !purged.contains(&raw.key) {
+            if let Some(raw) = released.filter(raw, earlier.time)
+                && !raw.derived
+                && !purged.contains(&raw.key)
+            {
                 tally.add(&raw.key, raw.state, raw.live.as_ref(), || raw.object());
             }
         }

@@ -1,5 +1,5 @@
 //! `reprieve history`: lists deletions, restores and legal holds from the backup store alone. The plugin
-//! prints the same list from the cluster.
+//! prints the part that the cluster still has.
 
 pub(crate) mod rows;
 
@@ -58,6 +58,17 @@ pub fn main(args: &Args) -> Result<ExitCode> {
             holds: readable(store.legal_holds().await?, &mut refused),
             purges: readable(store.purges().await?, &mut refused),
             erasures: readable(store.erasures().await?, &mut refused),
+            scheduled: readable(store.scheduled_records().await?, &mut refused),
+            names: match args.query.id {
+                Some(_) => store
+                    .newest_backups()
+                    .await?
+                    .entries
+                    .into_iter()
+                    .map(|it| (it.site.id, it.site.name))
+                    .collect(),
+                None => Default::default(),
+            },
             rows: vec![],
         };
         args.query.print(records)?;

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::kinds::{RequestAction, Time};
 use crate::store::Purge;
 use crate::store::erasure::Erasure;
+use crate::store::history::ScheduledRecord;
 use crate::store::history::{ALL_IDS, RequestRecord, RestoreRecord, TargetRecord};
 use crate::store::legal_holds::HoldRecord;
 
@@ -18,6 +19,9 @@ pub struct Records {
     /// The ledger. It adds the purges of older versions, and of requests that were deleted unrecorded.
     pub purges: Vec<Purge>,
     pub erasures: Vec<Erasure>,
+    pub scheduled: Vec<ScheduledRecord>,
+    /// The names of Sites by ID, to find the rows that have no name.
+    pub names: HashMap<String, String>,
     /// Rows that need no conversion.
     pub rows: Vec<Row>,
 }
@@ -70,6 +74,14 @@ impl Records {
         for request in &self.requests {
             all.extend(request.targets.iter().map(|target| of_request(request, target)));
         }
+        for ScheduledRecord { request, .. } in &self.scheduled {
+            all.extend(
+                request
+                    .targets
+                    .iter()
+                    .map(|it| Row { outcome: "Scheduled".to_owned(), ..of_request(request, it) }),
+            );
+        }
         let known: HashSet<&str> = self.requests.iter().map(|it| it.uid.as_str()).collect();
         all.extend(
             self.purges.iter().filter(|it| !known.contains(it.request_uid.as_str())).map(of_purge),
@@ -98,13 +110,23 @@ impl Records {
         );
         add_names(&mut all);
         if let Some(subject) = subject {
-            let is_id = all.iter().any(|row| row.id == subject);
-            let is_subject = |row: &Row| {
-                if is_id { row.id == subject } else { row.name.as_deref() == Some(subject) }
+            let is_id = all.iter().any(|row| row.id == subject) || self.names.contains_key(subject);
+            let is_subject = |row: &Row| match is_id {
+                true => row.id == subject,
+                false => row.name.iter().chain(self.names.get(&row.id)).any(|it| it == subject),
             };
-            // A Restore of the whole store may have included any Site that is known.
-            let is_known = all.iter().any(is_subject);
-            all.retain(|row| is_subject(row) || is_known && row.id == ALL_IDS);
+            // A Restore of the whole store may have included any Site that is known, unless it was purged then.
+            let own: Vec<Row> = all.iter().filter(|it| is_subject(it)).cloned().collect();
+            let is_known = is_id || !own.is_empty() || self.names.values().any(|it| it == subject);
+            let was_purged = |time| {
+                let changes = own.iter().filter(|it| {
+                    it.time < time && (it.outcome == "Purged" || it.event == "Restore")
+                });
+                changes.max_by_key(|it| it.time).is_some_and(|it| it.outcome == "Purged")
+            };
+            all.retain(|row| {
+                is_subject(row) || is_known && row.id == ALL_IDS && !was_purged(row.time)
+            });
         }
         all.retain(|row| row.time >= since);
         all.sort_by(|a, b| (a.time, a.request_time, &a.id).cmp(&(b.time, b.request_time, &b.id)));
@@ -187,5 +209,33 @@ mod tests {
         }
         assert_eq!(records().rows(Some("other"), None), []);
         assert_eq!(records().rows(None, Some(old.time.plus_seconds(1))), []);
+    }
+}
+
+#[cfg(test)]
+mod subject_tests {
+    use super::*;
+    use crate::store::fixtures::{header, purge};
+
+    #[test]
+    fn a_restore_is_found_by_name_and_not_after_the_purge() {
+        let restore = |id, seconds| {
+            Row::new("Restore", id, "Verified", Some(header().time.plus_seconds(seconds)))
+        };
+        let ids = |subject| {
+            let records = Records {
+                rows: vec![restore(ALL_IDS, -1), restore(ALL_IDS, 1), restore("s-2", 2)],
+                purges: vec![purge("u", "leaving")],
+                names: [("s-2".to_owned(), "bolt".to_owned())].into(),
+                ..Records::default()
+            };
+            records
+                .rows(Some(subject), None)
+                .into_iter()
+                .map(|it| it.id)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        assert_eq!(["s-1", "bolt", "other"].map(ids), ["* s-1", "* * s-2", ""]);
     }
 }

@@ -25,7 +25,7 @@ use crate::restore::archive::plan::matches;
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::namespaces::belongs_to;
 use crate::restore::source::selection::{SourceError, store_error};
-use crate::store::{CatalogueEntry, Expected, Store};
+use crate::store::{CatalogueEntry, Expected};
 
 const FIELDS_SHOWN: usize = 8;
 
@@ -49,7 +49,7 @@ pub async fn compare(
     tally.backups = std::iter::once(&from).chain(&to).map(reported).collect();
     let is_selected = |key: &ObjectKey| is_selected(&context.selection, key);
     let mut digests = HashMap::new();
-    read_backup(&context.store, &from, &mut |key, digest, object| {
+    read_backup(context, &from, &mut |key, digest, object| {
         digests.extend(is_selected(key).then(|| (key.clone(), comparable(key, digest, object))));
     })
     .await?;
@@ -67,7 +67,7 @@ pub async fn compare(
         tally.add(key, outcome, "");
     };
     match &to {
-        Some(to) => read_backup(&context.store, to, visit).await?,
+        Some(to) => read_backup(context, to, visit).await?,
         None => read_site(context, &from, visit).await?,
     }
     let mut missing: Vec<ObjectKey> = digests.into_keys().collect();
@@ -76,7 +76,7 @@ pub async fn compare(
     if changed.is_empty() {
         return Ok(());
     }
-    read_backup(&context.store, &from, &mut |key, _, object| {
+    read_backup(context, &from, &mut |key, _, object| {
         if let Some(new) = changed.get(key) {
             tally.explain(key, &fields(&outline(&normalized(object()), &hasher), new));
         }
@@ -150,15 +150,19 @@ fn choose(
 }
 
 async fn read_backup(
-    store: &Store,
+    context: &RestoreContext,
     entry: &CatalogueEntry,
     visit: Visitor<'_>,
 ) -> Result<(), SourceError> {
     let expected = Expected { site: entry.site.clone(), digest: Some(entry.digest.clone()) };
     let failed = |error| store_error(&error);
-    let mut reader = store.read(&entry.location, expected).await.map_err(failed)?;
+    let released = context
+        .released(&entry.site)
+        .await
+        .map_err(|why| SourceError::Waiting(Reason::StoreUnavailable, why))?;
+    let mut reader = context.store.read(&entry.location, expected).await.map_err(failed)?;
     while let Some(it) = reader.next_raw().await.map_err(failed)? {
-        if !it.derived {
+        if let Some(it) = released.filter(it, entry.time).filter(|it| !it.derived) {
             visit(&it.key, &it.digest, &|| it.object());
         }
     }

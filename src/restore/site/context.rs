@@ -18,6 +18,7 @@ use crate::cluster::objects::disks::index::VolumeIndex;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result, request_verification};
 use crate::data::Movers;
+use crate::kinds::format::listed;
 use crate::kinds::{OnConflict, Reason, Restore, RestoreData, Site, Time, names};
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
@@ -28,6 +29,7 @@ use crate::restore::volume::facts::Options;
 use crate::restore::volume::fills::Fills;
 use crate::snapshots::objects::Owner;
 use crate::store::{CataloguedData, RawEntry, Store};
+use crate::store::{Identity, Released};
 use tokio::sync::OnceCell;
 
 /// How long API discovery results are reused within a Restore.
@@ -78,7 +80,28 @@ impl RestoreContext {
         job: &'a Job,
         earlier: &[Earlier],
     ) -> Result<JobReader<'a>, Interrupted> {
-        JobReader::open(&self.store, job, earlier, &self.uid, &self.data).await
+        // An inspection is the way to the old objects of a released namespace.
+        let released = match job.is_site() {
+            true => self
+                .released(&job.site)
+                .await
+                .map_err(|why| Interrupted::waiting(Reason::StoreUnavailable, why))?,
+            false => Released::default(),
+        };
+        JobReader::open(&self.store, job, earlier, &self.uid, &self.data, released).await
+    }
+
+    /// Returns the namespaces to leave out of a Site's earlier backups.
+    pub async fn released(&self, site: &Identity) -> Result<Released, String> {
+        let mut released =
+            self.store.released(&site.id).await.map_err(|error| error.to_string())?;
+        if !released.is_empty()
+            && let Some(live) =
+                self.sites().get_opt(&site.name).await.map_err(|error| error.to_string())?
+        {
+            released.except_those_of(&live);
+        }
+        Ok(released)
     }
 
     /// Whether the Restore selects single objects. The Site then stays in service and is not
@@ -162,6 +185,7 @@ impl RestoreContext {
                 found = Some(entry);
             }
         }
+        count += reader.skipped.len() as i64;
         // A drill skips objects, so its count differs.
         let expected = job.backup.objects;
         let drill = matches!(job.scope, JobScope::Drill { .. });
@@ -173,6 +197,13 @@ impl RestoreContext {
             let why = "the archive does not contain its Site";
             return Err(Interrupted::failed(job, Reason::ArchiveInvalid, why));
         };
+        if !reader.skipped.is_empty() && !self.is_partial() {
+            let why = format!(
+                "not restored, because their namespace was released from the Site: {}",
+                listed(&reader.skipped, 50)
+            );
+            index.notices.push(failure(&job.name, None, Reason::ReleasedFromReprieve, why));
+        }
         index.not_proved = reader.not_proved();
         index.drill_hooks = reader.drill_hooks();
         index.drill_pods = reader.drill_pods();

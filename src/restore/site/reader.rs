@@ -12,6 +12,7 @@ use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::storage_classes;
 use crate::restore::job::{DrillHooks, Earlier, Job};
 use crate::store::CatalogueEntry;
+use crate::store::Released;
 use crate::store::{
     ArchiveReader, CataloguedData, Expected, Identity, RawEntry, Store, StoreError,
 };
@@ -26,6 +27,9 @@ pub struct JobReader<'a> {
     earlier: Vec<Earlier>,
     /// The objects read so far. Filled only while an earlier backup follows.
     seen: HashSet<ObjectKey>,
+    released: Released,
+    /// The objects of the job's own backup that were skipped because their namespace was released.
+    pub skipped: Vec<String>,
 }
 
 async fn open(
@@ -67,6 +71,7 @@ impl<'a> JobReader<'a> {
         earlier: &[Earlier],
         restore_uid: &str,
         data: &'a RestoreData,
+        released: Released,
     ) -> Result<Self, Interrupted> {
         let mut drill = DrillTransform::of(job, restore_uid);
         if let Some(drill) = drill.as_mut().filter(|_| data.from == Some(DataSource::Store)) {
@@ -85,6 +90,8 @@ impl<'a> JobReader<'a> {
             classes: &data.storage_classes,
             earlier: earlier.iter().rev().cloned().collect(),
             seen: HashSet::new(),
+            released,
+            skipped: vec![],
         })
     }
 
@@ -96,6 +103,13 @@ impl<'a> JobReader<'a> {
             let Some(entry) = self.archive.next_raw().await.map_err(unreadable)? else {
                 let Some(Earlier { site, backup }) = self.earlier.pop() else { return Ok(None) };
                 self.archive = open(self.store, &site, &backup).await.map_err(unreadable)?;
+                continue;
+            };
+            let counts =
+                !self.released.is_empty() && !entry.derived && self.backup().0 == job.backup.name;
+            let label = counts.then(|| format!("{} {}", entry.key.kind, entry.key.name));
+            let Some(entry) = self.released.filter(entry, self.backup().1) else {
+                self.skipped.extend(label);
                 continue;
             };
             if self.seen.contains(&entry.key) {

@@ -132,6 +132,22 @@ fn describe_binned(id: &str, volumes: &[&Volume]) -> Option<String> {
     ))
 }
 
+pub fn scheduled(site: &Site, note: Option<&(Reason, String)>, status: &mut SiteStatus, now: Time) {
+    let Some((reason, message)) = note else {
+        return status.conditions.unset(ConditionType::DeletionScheduled);
+    };
+    let value =
+        if *reason == Reason::Scheduled { ConditionStatus::True } else { ConditionStatus::False };
+    status.conditions.set(
+        ConditionType::DeletionScheduled,
+        value,
+        *reason,
+        message,
+        site.metadata.generation,
+        now,
+    );
+}
+
 /// Sets `DataRestored` and `LossDetected` from the status fields that other controllers write.
 pub fn losses(site: &Site, status: &mut SiteStatus, now: Time) {
     let generation = site.metadata.generation;

@@ -26,6 +26,8 @@ metrics! {
         loss_detected: Gauge = "sites_with_held_backups",
         /// Sites with a PVC whose data was not restored
         missing_data: Gauge = "sites_missing_data",
+        /// Sites whose scheduled DeletionRequest was lost with an earlier cluster
+        lost_requests: Gauge = "sites_with_lost_request",
         /// Sites whose legal hold was removed without an explicit lift
         omitted_holds: Gauge = "sites_with_omitted_legal_hold",
     } {
@@ -58,6 +60,8 @@ impl ControllerMetrics for ProtectionMetrics {
         }
         self.omitted_holds
             .set(count(ConditionType::LegalHoldInForce, Some(Reason::LegalHoldOmitted)));
+        self.lost_requests
+            .set(count(ConditionType::DeletionScheduled, Some(Reason::ScheduledRequestLost)));
         self.loss_detected.set(count(ConditionType::LossDetected, None));
         self.missing_data.set(count(ConditionType::DataRestored, None));
     }

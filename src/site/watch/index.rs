@@ -29,6 +29,8 @@ pub struct Rows {
     pub pvcs: Table<ClaimRow>,
     /// The PVCs that are being deleted, by `namespace/name`.
     pub terminating: Table<()>,
+    /// The condition `DeletionScheduled` by Site, once the requests have been read.
+    pub scheduled: Option<HashMap<String, (crate::kinds::Reason, String)>>,
     ids: HashMap<String, BTreeSet<EntityRef>>,
     claims: HashMap<String, BTreeSet<String>>,
     apps_in: HashMap<String, BTreeSet<String>>,

@@ -1,4 +1,6 @@
-//! The record of ended DeletionRequests and Restores, for auditors. No decision depends on it.
+//! The record of scheduled and ended DeletionRequests and of ended Restores, for auditors. No decision depends on it.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,7 @@ use crate::kinds::{
 };
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
+use crate::store::layout::SCHEDULED;
 use crate::store::layout::{ENDED_REQUESTS, ENDED_RESTORES, segment};
 
 /// Stands for the IDs of a Restore of the whole store.
@@ -139,7 +142,51 @@ impl RestoreRecord {
     }
 }
 
+/// An approved request that waits for its date.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ScheduledRecord {
+    format: String,
+    pub request: RequestRecord,
+    pub not_before_time: Time,
+    /// The name of the Site of each target, by the target's ID.
+    pub sites: BTreeMap<String, String>,
+}
+
+impl ScheduledRecord {
+    pub fn of(request: &DeletionRequest) -> Option<Self> {
+        let status =
+            request.status.as_ref().filter(|it| it.state == Some(RequestState::Approved))?;
+        let site = |it: &PlanEntity| {
+            (it.id.clone(), it.site.as_ref().map_or(&it.name, |site| &site.name).clone())
+        };
+        Some(Self {
+            not_before_time: request.spec.not_before_time?,
+            format: "reprieve.dev/scheduled-record/v1".to_owned(),
+            request: RequestRecord::of(request),
+            sites: status.plan.as_ref()?.entities.iter().map(site).collect(),
+        })
+    }
+}
+
 impl Store {
+    pub async fn record_scheduled(&self, record: &ScheduledRecord) -> Result<(), StoreError> {
+        self.put_once(&format!("{SCHEDULED}/{}.json", segment(&record.request.uid)), record)
+            .await
+            .map(drop)
+    }
+
+    /// Reads the scheduled requests whose end is not recorded.
+    pub async fn scheduled_records(&self) -> Result<Documents<ScheduledRecord>, StoreError> {
+        let mut open = self.document_locations(SCHEDULED).await?;
+        if !open.is_empty() {
+            let ended: BTreeSet<_> =
+                self.document_locations(ENDED_REQUESTS).await?.into_iter().collect();
+            open.retain(|it| !ended.contains(&it.replacen(SCHEDULED, ENDED_REQUESTS, 1)));
+        }
+        self.documents_at(open).await
+    }
+
     /// Records an ended request, unless it is recorded already.
     pub async fn record_request(&self, record: &RequestRecord) -> Result<(), StoreError> {
         let location = format!("{ENDED_REQUESTS}/{}.json", segment(&record.uid));

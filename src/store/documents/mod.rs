@@ -13,6 +13,7 @@ mod page_key;
 pub mod policies;
 pub mod records;
 mod restore_selection;
+pub mod scope;
 pub mod timings;
 
 use bytes::Bytes;

@@ -1,14 +1,17 @@
 //! A lawyer places and lifts legal holds, and a request waits for its date.
 
+use std::process::Command;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use super::{Office, SIGNING_KEY};
+use crate::plugin::PluginUser;
 use crate::support::audit::expect_invariants;
 use crate::support::expiry::Housekeeper;
-use crate::support::user::{User, condition, expect_condition, request};
+use crate::support::user::{REPRIEVE, User, condition, expect_condition, request};
 
 const PAGE: &str = "docs/legal-hold.md";
 const LIFT: &str = r#"patch site acme --type=merge -p {"spec":{"legalHold":null}}"#;
@@ -281,7 +284,48 @@ async fn a_site_stays_in_service_until_its_date() {
     office.follow("alice", PAGE, "kubectl reprieve request");
     office.approve("acme-ends");
     admin.wait_for_state("acme-ends", "Approved");
+    let shows = |text: &str| {
+        admin.wait_until("site acme", text, |it| condition(it, "DeletionScheduled").contains(text))
+    };
+    shows("acme-ends");
+    office.run("auditor", "explain site-4711", 0, &["acme-ends", "not before"]);
+
+    // Another cluster restores the Site from the same store.
+    office.run("oncall", "backup acme", 0, &[]);
+    let new = Sandbox::for_test(REPRIEVE).await.expect("a second cluster");
+    new.install().await.expect("install Reprieve");
+    std::fs::create_dir_all(new.store_dir()).expect("create its store");
+    let copy = Command::new("cp")
+        .arg("-r")
+        .args(["sites", "ledger"].map(|it| office.sandbox.store_dir().join(it)))
+        .arg(new.store_dir())
+        .status();
+    assert!(copy.is_ok_and(|it| it.success()));
+    let operator = new.start_operator(&[SIGNING_KEY]).await.expect("start its operator");
+    let (plugin, new_admin) = (PluginUser(new.admin_kubeconfig()), User::admin(&new));
+    plugin.expect_line("restore site site-4711", 0, &[]);
+    new_admin.wait_until("site acme", "the loss", |it| {
+        condition(it, "DeletionScheduled").contains("False ScheduledRequestLost")
+    });
+    plugin.expect_line("explain site-4711", 0, &["acme-ends", "request it again"]);
+    let history = Command::new(REPRIEVE)
+        .args(["history", "acme", "--store-url", &new.store_url()])
+        .output()
+        .expect("it runs");
+    assert!(String::from_utf8_lossy(&history.stdout).contains("Scheduled"), "{history:?}");
+    plugin.expect_line("request site/acme --reason=x --not-before=90d --name=again --yes", 0, &[]);
+    for name in ["bob", "carol"] {
+        let user = User::with_role(&new, name, "reprieve-approver");
+        user.wait_for_state("again", "AwaitingApproval");
+        user.approve("again", name).expect_ok();
+    }
+    new_admin.wait_until("site acme", "the new date", |it| {
+        condition(it, "DeletionScheduled").contains("True Scheduled")
+    });
+    drop((operator, new));
+
     office.cancel("acme-ends");
+    shows("absent");
 
     let mut manifest = request("soon", "Site", &["site-4711".to_owned()]);
     manifest["spec"]["notBeforeTime"] =

@@ -67,6 +67,21 @@ async fn a_release_deletes_nothing_of_the_tenant() {
     admin.kubectl("delete namespace acme-jobs --dry-run=server").expect_ok();
     admin.kubectl("delete namespace acme-web --dry-run=server").expect_error(&["DeletionRequest"]);
 
+    // The backup from before the release stays usable, and nothing counts as lost.
+    let diff = office.run("oncall", "diff 4711", 0, &[]);
+    assert!(!diff.contains("acme-jobs") && !diff.contains("spec.namespaces"), "{diff}");
+    for namespace in ["acme-web", "acme-jobs"] {
+        admin.kubectl(&format!("delete secret data -n {namespace}")).expect_ok();
+    }
+    office.run("oncall", "restore site 4711", 0, &[]);
+    assert_eq!(
+        ["acme-web", "acme-jobs"].map(|it| admin.try_get(&format!("secret data -n {it}")).is_ok()),
+        [true, false]
+    );
+    office.run("oncall", "backup 4711", 0, &[]);
+    assert!(office.stored("retention").iter().all(|it| !it.ends_with(".hold.json")));
+    office.run("auditor", "history acme", 0, &["Restore", "partial"]);
+
     // A whole Site with an App. A Site that a deletion holds cannot be released.
     office.site("globex", 2, true);
     office.hold("leaving", "Site", &["site-2"], 3600);
