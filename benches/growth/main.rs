@@ -46,6 +46,12 @@ struct Args {
     /// Stop after measuring the backups.
     #[arg(long)]
     backups_only: bool,
+    /// Stop before the restore.
+    #[arg(long)]
+    no_restore: bool,
+    /// Also measure the writes of a scheduled round alone, as dry runs without the operator.
+    #[arg(long)]
+    writes: bool,
     /// After the nightly backup, change every Site and back it up again.
     #[arg(long)]
     all_changed: bool,
@@ -82,6 +88,24 @@ async fn change(client: &Client, sites: impl Iterator<Item = usize>, text: &str)
     .await
 }
 
+/// Makes each Site due, creates its Backup, and writes both statuses. No round that has a Backup for each Site can be faster.
+async fn only_writes(client: &Client, sites: usize) -> Result<()> {
+    in_parallel((0..sites).map(name).map(async |name| {
+        let status = |kind: &str, field: &str| {
+            patch(client, format!("{REPRIEVE}/{kind}/{name}/status?dryRun=All"), json!({"status": {field: "2000-01-01T00:00:00Z"}}))
+        };
+        let backup = json!({
+            "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": format!("{name}-next")},
+            "spec": {"siteRef": {"name": name}},
+        });
+        status("sites", "lastScheduleTime").await?;
+        post(client, format!("{REPRIEVE}/backups?dryRun=All"), backup).await?;
+        status("backups", "completionTime").await?;
+        status("sites", "nextBackupTime").await
+    }))
+    .await
+}
+
 struct Bench {
     args: Args,
     costs: Vec<Cost>,
@@ -105,6 +129,7 @@ impl Bench {
     async fn cluster(&self) -> Result<Sandbox> {
         let sandbox = Sandbox::start(Options::new(&self.args.operator)).await?;
         sandbox.install().await?;
+        sandbox.turn_on_recycle_bin().await?;
         Ok(sandbox)
     }
 
@@ -124,6 +149,11 @@ impl Bench {
         back_up(&client, sites).await?;
         self.record(meter.stop("backup", sites, &operator)?)?;
         self.nightly_backup(&sandbox, &operator, sites).await?;
+        if self.args.writes {
+            let meter = Meter::start(&sandbox, Some(&operator))?;
+            only_writes(&sandbox.client_for(&sandbox.operator_kubeconfig()).await?, sites).await?;
+            self.record(meter.stop("writes", sites, &operator)?)?;
+        }
         if self.args.all_changed {
             self.all_changed(&sandbox, &operator, sites).await?;
         }
@@ -139,6 +169,9 @@ impl Bench {
         self.refusal(&sandbox, &operator, sites).await?;
         self.deletion(&sandbox, &operator, sites).await?;
         drop(operator);
+        if self.args.no_restore {
+            return Ok(());
+        }
 
         // Simulate a lost cluster by moving its store to an empty one.
         let empty = self.cluster().await?;

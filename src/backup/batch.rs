@@ -26,6 +26,8 @@ pub const MIN_BATCH_SIZE: usize = 8;
 const MAX_NAMESPACES_PER_BACKUP: usize = 20;
 /// A batch closes when no Backup has arrived for this long.
 const QUIET_PERIOD: Duration = Duration::from_millis(200);
+/// The scheduler creates Backups once a second. A batch that closes in between may be too small to share a list.
+const SCHEDULED_QUIET_PERIOD: Duration = Duration::from_millis(1200);
 /// A batch closes after this long at the latest.
 const MAX_GATHER_TIME: Duration = Duration::from_secs(60);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -69,13 +71,22 @@ impl Batches {
             if self.waiting().difference(&batch.members).count() < MIN_BATCH_SIZE {
                 return None;
             }
-            *batch = Batch { members: self.gather().await, survey: None };
+            let namespaces = count::<Namespace>(&ctx.client).await.ok()?;
+            let enough = usize::try_from(namespaces).ok()?.div_ceil(MAX_NAMESPACES_PER_BACKUP);
+            let is_scheduled = backup.spec.purpose == BackupPurpose::Scheduled;
+            *batch = Batch {
+                members: self.gather(if is_scheduled { enough } else { 0 }).await,
+                survey: None,
+            };
+            if batch.members.len() < enough {
+                return None;
+            }
             let surveyed = tokio::time::timeout(SURVEY_TIMEOUT, survey(ctx, batch.members.len()));
             match surveyed
                 .await
                 .unwrap_or(Err(Error::Timeout { seconds: SURVEY_TIMEOUT.as_secs() }))
             {
-                Ok(survey) => batch.survey = survey.map(Arc::new),
+                Ok(survey) => batch.survey = Some(Arc::new(survey)),
                 Err(error) => tracing::warn!(
                     "cannot share a metadata list, so each pending Backup reads its own Site: \
                      {error}"
@@ -91,11 +102,13 @@ impl Batches {
         sharing.filter_map(ResourceExt::uid).collect()
     }
 
-    async fn gather(&self) -> HashSet<String> {
+    /// Waits longer while there are fewer Backups than `wanted`.
+    async fn gather(&self, wanted: usize) -> HashSet<String> {
         let (started, mut before) = (Instant::now(), self.waiting());
         loop {
+            let quiet = if before.len() < wanted { SCHEDULED_QUIET_PERIOD } else { QUIET_PERIOD };
             // The longer Backups have been arriving, the longer a pause must be to close the batch.
-            tokio::time::sleep(QUIET_PERIOD + started.elapsed() / 10).await;
+            tokio::time::sleep(quiet + started.elapsed() / 10).await;
             let now = self.waiting();
             if now.is_subset(&before) || started.elapsed() > MAX_GATHER_TIME {
                 return now;
@@ -105,19 +118,14 @@ impl Batches {
     }
 }
 
-/// Lists the cluster's metadata. Returns `None` if that would cost more than it saves this many
-/// backups.
-async fn survey(ctx: &Context, backups: usize) -> Result<Option<SharedMetadata>> {
-    let namespaces = count::<Namespace>(&ctx.client).await?;
-    if usize::try_from(namespaces).ok() > Some(backups * MAX_NAMESPACES_PER_BACKUP) {
-        return Ok(None);
-    }
+/// Lists the cluster's metadata.
+async fn survey(ctx: &Context, backups: usize) -> Result<SharedMetadata> {
     let kinds = ctx.kinds(Duration::ZERO).await?;
     let survey = SharedMetadata::take(&ctx.client, &kinds).await;
     let survey =
         survey.map_err(|error| Error::other("list the cluster's object metadata", error))?;
     tracing::info!(backups, took = ?survey.started.elapsed(), "listed the cluster's object metadata for a batch of Backups");
-    Ok(Some(survey))
+    Ok(survey)
 }
 
 /// The cluster state that one backup works from.

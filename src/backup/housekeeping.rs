@@ -6,7 +6,9 @@ use std::time::Duration;
 use super::expiry::{Swept, sweep, sweep_ordered};
 use super::retention::verify;
 use super::{erasure, retained_volumes};
+use crate::cluster::count;
 use crate::cluster::{Context, Result, Shutdown};
+use crate::kinds::Backup;
 use crate::snapshots::cleanup;
 use crate::store::Store;
 
@@ -15,6 +17,8 @@ const INITIAL_DELAY: Duration = Duration::from_secs(600);
 
 /// Interval between sweeps. Each sweep reads every catalogue entry.
 const PERIOD: Duration = Duration::from_secs(6 * 3600);
+/// The first check of the Backups waits this long for each, so that it does not compete with the controllers' first lists.
+const CHECK_DELAY: Duration = Duration::from_millis(2);
 const ORDER_PAUSE: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(30);
 
@@ -22,6 +26,9 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let sweeps = async {
         // Keys change only with a restart, so this check comes first.
         let verified = async {
+            let backups =
+                count::<Backup>(&ctx.client).await.ok().and_then(|it| u32::try_from(it).ok());
+            tokio::time::sleep(CHECK_DELAY * backups.unwrap_or_default()).await;
             while let Err(error) = verify::all(&ctx, &store).await {
                 tracing::warn!("cannot check whether all Backups are still readable: {error}");
                 tokio::time::sleep(RETRY).await;

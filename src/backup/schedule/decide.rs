@@ -16,6 +16,9 @@ const MAX_PREFIX_LENGTH: usize = 200;
 const GROUPS: i64 = 5;
 /// How long the scheduler waits for a Backup to record its own slot.
 const DEFERRED_RECORD_SECONDS: i64 = 120;
+/// It waits one more second for this many Sites that are due together. Otherwise it would write to each Site of a large group
+/// again, which delays the others further.
+const SITES_PER_SECOND: usize = 10;
 
 /// The backup that is due for a Site, and the schedule fields of its status.
 #[derive(Clone, Debug, PartialEq)]
@@ -119,12 +122,19 @@ pub fn with_last(decision: Decision, site: &Site, last: Option<&Backup>) -> Deci
 /// Returns until when the scheduler may skip recording the due slot in the Site's status. The
 /// Backup records it together with `lastBackup`, which saves a write. Returns `None` if the
 /// condition has changed or the next slot is near.
-pub fn defer_recording(site: &Site, decision: &Decision, now: Time) -> Option<Time> {
+pub fn defer_recording(
+    site: &Site,
+    decision: &Decision,
+    together: usize,
+    now: Time,
+) -> Option<Time> {
     let condition = site.status.as_ref()?.conditions.get(ConditionType::BackupScheduled)?;
     let (_, reason, message) = decision.condition.as_ref()?;
     let is_unchanged = *reason == Reason::Scheduled && condition.message == *message;
-    let is_far = decision.next?.seconds_since(now) > 2 * DEFERRED_RECORD_SECONDS;
-    (is_unchanged && is_far).then(|| now.plus_seconds(DEFERRED_RECORD_SECONDS))
+    let longest = decision.next?.seconds_since(now) / 2;
+    let seconds = DEFERRED_RECORD_SECONDS + (together / SITES_PER_SECOND) as i64;
+    (is_unchanged && longest > DEFERRED_RECORD_SECONDS)
+        .then(|| now.plus_seconds(seconds.min(longest)))
 }
 
 /// Returns this backup's slot and the next start time, unless the Site has already recorded them.

@@ -274,7 +274,10 @@ fn defers_recording_a_slot_unless_the_condition_changed_or_the_next_is_near() {
         let (holds, reason, message) = decision.condition.clone().unwrap();
         let conditions = &mut site.status.as_mut().unwrap().conditions;
         conditions.set(ConditionType::BackupScheduled, holds, reason, message + suffix, None, now);
-        defer_recording(&site, &decision, now)
+        let [few, many] =
+            [8, 100_000].map(|together| defer_recording(&site, &decision, together, now));
+        assert!(few.is_none() && many.is_none() || few < many && many < decision.next);
+        few
     };
     assert_eq!(later("0 3 * * *", ""), Some(time("2026-06-02T04:02:00Z")));
     assert_eq!(later("0 3 * * *", ", but none has succeeded"), None);

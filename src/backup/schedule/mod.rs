@@ -83,10 +83,10 @@ async fn check_due_sites(ctx: &Context, checks: &mut NextChecks) {
     let due =
         |(name, at): (&String, &Option<Time>)| at.is_some_and(|at| at <= now).then(|| name.clone());
     let due: Vec<String> = checks.iter().filter_map(due).collect();
-    let among_many = due.len() >= MIN_BATCH_SIZE;
+    let together = due.len();
     let mut results = stream::iter(due)
         .map(|name| async move {
-            let next_check = match check_site(ctx, &name, among_many).await {
+            let next_check = match check_site(ctx, &name, together).await {
                 Ok(next_check) => next_check,
                 Err(error) => {
                     tracing::warn!(site = name, "{error}");
@@ -103,7 +103,7 @@ async fn check_due_sites(ctx: &Context, checks: &mut NextChecks) {
 
 /// Creates the Backup that is due, if any, and updates the Site's status. Returns the next check
 /// time.
-async fn check_site(ctx: &Context, name: &str, among_many: bool) -> Result<Option<Time>> {
+async fn check_site(ctx: &Context, name: &str, together: usize) -> Result<Option<Time>> {
     let sites: Api<Site> = Api::all(ctx.client.clone());
     let site = sites.get_opt(name).await.during(format!("read Site {name}"))?;
     let Some(site) = site else { return Ok(None) };
@@ -124,8 +124,8 @@ async fn check_site(ctx: &Context, name: &str, among_many: bool) -> Result<Optio
         let backups: Api<Backup> = Api::all(ctx.client.clone());
         let is_new = create_if_absent(&backups, backup).await?;
         if is_new
-            && among_many
-            && let Some(until) = defer_recording(&site, &decision, now)
+            && together >= MIN_BATCH_SIZE
+            && let Some(until) = defer_recording(&site, &decision, together, now)
         {
             return Ok(Some(until));
         }

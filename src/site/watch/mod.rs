@@ -37,6 +37,9 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 /// Debounce delay: a Site waits for more App changes, and an App for more rollout steps.
 const DEBOUNCE: Duration = Duration::from_secs(1);
+/// At startup, the Sites whose spec has changed get this much time before all others are queued.
+const HEAD_START: Duration = Duration::from_millis(100);
+
 /// How long to wait for the watch to deliver the controller's own write.
 pub(super) const OWN_WRITE_DELAY: Duration = Duration::from_secs(2);
 
@@ -94,14 +97,36 @@ impl Fleet {
                 };
                 on_app.apply(event, row, |rows| &mut rows.apps, Rows::app_changed);
             });
+        let starting = fleet.clone();
+        let changed_sites = site_events.applied_objects().try_filter(move |site| {
+            let is_current = |it: &Site| {
+                it.status
+                    .as_ref()
+                    .is_some_and(|status| status.observed_generation == it.metadata.generation)
+            };
+            std::future::ready(starting.is_synced() || !site.0.as_ref().is_ok_and(is_current))
+        });
+        let (later, stopped) = (fleet.clone(), down.clone());
+        tokio::spawn(async move {
+            tokio::select! { () = later.requeue_all_after_sync() => {}, () = stopped.wait() => {} }
+        });
         let controllers = Controllers {
-            sites: Controller::for_stream(site_events.applied_objects(), sites)
-                .reconcile_on(site_requeues),
+            sites: Controller::for_stream(changed_sites, sites).reconcile_on(site_requeues),
             apps: Controller::for_stream(app_events.applied_objects(), apps)
                 .reconcile_on(app_requeues),
         };
         fleet.watch_related(ctx, down);
         (fleet, controllers)
+    }
+
+    fn is_synced(&self) -> bool {
+        *self.0.complete.borrow()
+    }
+
+    async fn requeue_all_after_sync(&self) {
+        self.wait_for_sync().await;
+        tokio::time::sleep(HEAD_START).await;
+        self.sites().iter().for_each(|site| self.requeue_site(&site.name_any()));
     }
 
     fn watch_related(&self, ctx: &Context, down: &Shutdown) {
@@ -205,7 +230,11 @@ impl Fleet {
         let requeue: Vec<Requeue> = {
             let mut rows = self.rows();
             let changes = table(&mut rows).apply(update);
-            let requeue = changes.iter().map(|change| changed(&mut rows, change)).collect();
+            let mut requeue: Vec<_> =
+                changes.iter().map(|change| changed(&mut rows, change)).collect();
+            if !self.is_synced() {
+                requeue.iter_mut().for_each(|it| (it.sites, it.sites_later) = Default::default());
+            }
             if rows.is_complete() {
                 self.0.complete.send_if_modified(|complete| !std::mem::replace(complete, true));
             }
