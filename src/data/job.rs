@@ -18,6 +18,9 @@ use crate::store::{Placement, Repository};
 pub const PREFIX: &str = "reprieve-mover-";
 /// Says which PVC or dump an object is for.
 const SUBJECT: &str = "reprieve.dev/data-of";
+/// A copy ends after this long even if it makes progress, so that its ticket expires.
+const MAX_COPY_SECONDS: i64 = 7 * 86_400;
+const STALL_FLAG: &str = "--stall-seconds=";
 /// A mover gets this many further attempts after a transient failure.
 const RETRIES: u32 = 2;
 
@@ -72,6 +75,7 @@ pub struct Transfer {
     pub subject: String,
     pub repository: Repository,
     pub direction: Direction,
+    /// For a backup, only the time without progress counts.
     pub timeout_seconds: i64,
     pub rank: Rank,
 }
@@ -81,6 +85,10 @@ impl Transfer {
     pub fn name(&self) -> String {
         let digest = digest_of(format!("{}/{}", self.owner.uid, self.subject).as_bytes());
         format!("{PREFIX}{}", &digest["sha256:".len()..][..24])
+    }
+
+    pub(super) fn deadline_seconds(&self) -> i64 {
+        if self.direction == Direction::Backup { MAX_COPY_SECONDS } else { self.timeout_seconds }
     }
 
     /// Builds one of the transfer's objects, with these fields.
@@ -113,6 +121,8 @@ impl Transfer {
         shared: bool,
     ) -> Value {
         let name = self.name();
+        let stall = (self.direction == Direction::Backup)
+            .then(|| format!("{STALL_FLAG}{}", self.timeout_seconds));
         let capabilities: &[&str] = match self.direction {
             Direction::Backup | Direction::Mount => &["DAC_OVERRIDE"],
             Direction::Restore => &["DAC_OVERRIDE", "CHOWN", "FOWNER", "FSETID", "MKNOD"],
@@ -142,7 +152,7 @@ impl Transfer {
         let labels = json!({ "app.kubernetes.io/name": "reprieve-mover" });
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
-            "args": (["move".to_owned()].iter().chain(args).collect::<Vec<_>>()),
+            "args": (["move".to_owned()].iter().chain(args).chain(&stall).collect::<Vec<_>>()),
             "envFrom": [{ "secretRef": { "name": name, "optional": !self.direction.uses_repository() } }],
             "env": [{ "name": "RESTIC_CACHE_DIR", "value": "/tmp/cache" }],
             "resources": settings.resources,
@@ -169,7 +179,7 @@ impl Transfer {
             "containers": [container], "volumes": volumes,
         });
         let spec = json!({
-            "backoffLimit": RETRIES, "activeDeadlineSeconds": self.timeout_seconds,
+            "backoffLimit": RETRIES, "activeDeadlineSeconds": self.deadline_seconds(),
             "podFailurePolicy": { "rules": [
                 { "action": "FailJob", "onExitCodes": { "operator": "In", "values": [EXIT_PERMANENT] } },
                 { "action": "Ignore", "onPodConditions": [{ "type": "DisruptionTarget", "status": "True" }] },
@@ -209,6 +219,22 @@ impl LiveMover {
 
     pub fn timeout_seconds(&self) -> i64 {
         self.job["spec"]["activeDeadlineSeconds"].as_i64().unwrap_or_default()
+    }
+
+    /// Ends a copy of this age that has no running Pod. A running mover measures its own progress.
+    pub fn not_started(&self, age: i64) -> Option<Report> {
+        let args = self.job["spec"]["template"]["spec"]["containers"][0]["args"].as_array()?;
+        let limit: i64 =
+            args.iter().find_map(|it| it.as_str()?.strip_prefix(STALL_FLAG)?.parse().ok())?;
+        let runs =
+            |pod: &Value| matches!(pod["status"]["phase"].as_str(), Some("Running" | "Succeeded"));
+        (age > limit && !self.pods.iter().any(runs)).then(|| {
+            let late = Failure::new(
+                Cause::Timeout,
+                format!("the mover did not finish within {}", duration(limit)),
+            );
+            Report::Failed(self.problem().filter(|it| it.cause != Cause::Transient).unwrap_or(late))
+        })
     }
 
     /// Whether its only attempt has refused the volume, so that nothing was written.

@@ -176,7 +176,10 @@ impl Movers {
         let (name, mut state) = (transfer.name(), self.current().await?);
         if let Some(mover) = state.live.get(&name) {
             let running = || Progress::Running(mover.problem().map(|it| it.message));
-            let progress = mover.result().map_or_else(running, Progress::Ended);
+            let progress = mover
+                .result()
+                .or_else(|| mover.not_started(self.age(mover)))
+                .map_or_else(running, Progress::Ended);
             let (waits, timeout_seconds) = (mover.awaits_admission(), mover.timeout_seconds());
             let mut admitted = state.admitted.get(&name).cloned();
             drop(state);
@@ -231,11 +234,13 @@ impl Movers {
     async fn provide_secret(&self, transfer: &Transfer) -> Result<Result<(), Failure>> {
         let access =
             if transfer.direction == Direction::Backup { Access::Append } else { Access::Read };
-        let data =
-            match self.credentials(&transfer.repository, access, transfer.timeout_seconds).await? {
-                Ok(data) => json!({ "stringData": data }),
-                Err(failure) => return Ok(Err(failure)),
-            };
+        let data = match self
+            .credentials(&transfer.repository, access, transfer.deadline_seconds())
+            .await?
+        {
+            Ok(data) => json!({ "stringData": data }),
+            Err(failure) => return Ok(Err(failure)),
+        };
         let (client, secret) = (&self.ctx.client, transfer.object("v1", "Secret", data.clone()));
         // The ticket in a Secret from before a restart may be about to expire.
         match untyped::read(client, &secret).await? {

@@ -38,9 +38,9 @@ pub struct SiteData {
     /// Defaults to `Fail`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub without_snapshot: Option<WithoutSnapshot>,
-    /// How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
-    /// 21600 (6 hours), or to one second for each 5 MiB of the volume's capacity if that is longer. The
-    /// next backup continues a copy that has timed out.
+    /// How long the copy of one PVC may take to start, or be without progress, in seconds: 10 to 172800. Defaults to
+    /// 21600 (6 hours), or to one second for each 5 MiB of the volume's capacity if that is longer. A
+    /// copy that makes progress can take up to 7 days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 172_800))]
     pub copy_timeout_seconds: Option<i64>,

@@ -184,6 +184,7 @@ impl Reconciler {
         cluster.client = self.ctx.bulk.clone();
         RestoreContext {
             cluster,
+            defaults: Arc::default(),
             store: self.store.clone(),
             restore: restore.name_any(),
             uid: uid.to_owned(),

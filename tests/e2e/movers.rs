@@ -341,3 +341,60 @@ fn the_entries_of_a_storage_system_are_ignored_only_for_its_driver() -> std::io:
     assert_eq!(fs::read_to_string(target.join("data/home/.config"))?, "tenant");
     Ok(())
 }
+
+#[test]
+fn a_live_copy_outlasts_vanishing_files_but_not_an_unreadable_one() -> std::io::Result<()> {
+    let Some((gateway, source)) = start() else { return Ok(()) };
+    let file = source.join("data/secret-name: no such file or directory");
+    fs::write(&file, "kept")?;
+    let (live, temporary) =
+        (["backup", "--live"], |n: u32| source.join(format!("data/t{}", n % 100)));
+    let mover = gateway.mover("acme", &source, &[], &live);
+    let copy = std::thread::spawn(|| mover.copied());
+    for n in (0..).take_while(|_| !copy.is_finished()) {
+        fs::write(temporary(n), "x")?;
+        _ = fs::remove_file(temporary(n + 50));
+    }
+    let (content, target) = (copy.join().expect("the copy succeeds"), volume(&gateway));
+    gateway.mover("acme", &target, &[], &["restore", &content.id]).restored();
+    assert_eq!(
+        fs::read(target.join(file.strip_prefix(&source).expect("a path below it")))?,
+        b"kept"
+    );
+
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o0))?;
+    let powerless = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"];
+    expect_failure(
+        gateway.mover("acme", &source, &powerless, &live),
+        Cause::Permanent,
+        "cannot be read",
+    );
+    Ok(())
+}
+
+#[test]
+#[ignore = "cargo test-all data"]
+fn a_slow_copy_outlasts_its_timeout_and_a_stalled_one_does_not() -> std::io::Result<()> {
+    let Some((mut gateway, source)) = start() else { return Ok(()) };
+    fs::write(source.join("data/table"), noise(3, MIB))?;
+    // The volume is read at 1 MiB a second for twice the timeout, before restic takes over the process.
+    let (slow, restic) = (source.join("slow"), gateway.restic.clone());
+    let reads =
+        r#"[ "$3" = backup ] && for _ in $(seq 20); do cat data/table >/dev/null; sleep 1; done"#;
+    fs::write(&slow, format!("#!/bin/sh\n{reads}\nexec {} \"$@\"\n", restic.display()))?;
+    fs::set_permissions(&slow, fs::Permissions::from_mode(0o755))?;
+    gateway.restic = slow;
+    let args = ["backup", "--stall-seconds=10"];
+    let started = std::time::Instant::now();
+    assert_eq!(gateway.mover("acme", &source, &[], &args).copied().bytes, MIB as i64);
+    assert!(started.elapsed() > Duration::from_secs(20), "the copy was not slowed down");
+    gateway.kill();
+    gateway.restic = restic;
+    let container = ["unshare", "--pid", "--fork", "--mount-proc"];
+    expect_failure(
+        gateway.mover("acme", &source, &container, &args),
+        Cause::Timeout,
+        "no progress",
+    );
+    Ok(())
+}

@@ -148,9 +148,9 @@ spec:
                 properties:
                   copyTimeoutSeconds:
                     description: |-
-                      How long copying one PVC to the backup store may take, in seconds: 10 to 172800. Defaults to
-                      21600 (6 hours), or to one second for each 5 MiB of the volume's capacity if that is longer. The
-                      next backup continues a copy that has timed out.
+                      How long the copy of one PVC may take to start, or be without progress, in seconds: 10 to 172800. Defaults to
+                      21600 (6 hours), or to one second for each 5 MiB of the volume's capacity if that is longer. A
+                      copy that makes progress can take up to 7 days.
                     format: int64
                     maximum: 172800.0
                     minimum: 10.0

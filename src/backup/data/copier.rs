@@ -202,7 +202,7 @@ impl Copier<'_> {
             Cause::Damage | Cause::IndexDamage => (Some(Mark::Damaged), ""),
             Cause::Timeout => (
                 Some(Mark::Interrupted),
-                "; the next backup continues it, or raise the Site's spec.data.copyTimeoutSeconds",
+                "; the next backup reuses its uploads; to wait longer, raise the Site's spec.data.copyTimeoutSeconds",
             ),
             _ => (None, ""),
         };

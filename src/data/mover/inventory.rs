@@ -99,6 +99,7 @@ impl Inventory {
     }
 
     fn add(&mut self, volume: &Path, path: &Path, metadata: &Metadata) -> io::Result<()> {
+        super::progress::LISTED.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let name = &path.as_os_str().as_bytes()[volume.as_os_str().len()..];
         let is_system = metadata.is_dir() && name.get(1..) == Some(LOST_AND_FOUND.as_bytes());
         // restic does not store sockets.

@@ -5,6 +5,7 @@
 
 mod fill;
 mod inventory;
+mod progress;
 pub(super) mod restic;
 mod resume;
 
@@ -69,8 +70,11 @@ enum Task {
     Install { directory: PathBuf },
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 struct BackupArgs {
+    /// Fail after this long without progress.
+    #[arg(long, value_name = "SECONDS", default_value_t = u32::MAX, hide_default_value = true)]
+    stall_seconds: u32,
     /// Skip the files that have not changed since this restic snapshot.
     #[arg(long, value_name = "ID")]
     parent: Option<String>,
@@ -90,11 +94,18 @@ struct BackupArgs {
 
 pub fn main(args: &Args) -> ExitCode {
     let program = args.restic.clone().unwrap_or_else(beside_this_program);
-    let restic = Restic { program, directory: args.root.clone() };
+    let is_live = matches!(args.task, Task::Backup(BackupArgs { live: true, .. }));
+    let restic = Restic { program, directory: args.root.clone(), is_live };
     let volume = args.root.join(VOLUME);
     let mount = Mount::new(&volume, args.driver.as_deref().unwrap_or_default());
     let result = match &args.task {
-        Task::Backup(args) => back_up(&restic, mount, args),
+        Task::Backup(own) => {
+            let (own, volume, driver) =
+                (own.clone(), volume.clone(), args.driver.clone().unwrap_or_default());
+            progress::unless_stalled(own.stall_seconds, move || {
+                back_up(&restic, Mount::new(&volume, &driver), &own)
+            })
+        }
         Task::Restore(args) => fill::run(&restic, mount, args),
         Task::Clear { token } => fill::clear(mount, token),
         Task::Mount { expect_files } => check_mount(mount, *expect_files),
@@ -118,7 +129,7 @@ pub fn main(args: &Args) -> ExitCode {
 }
 
 fn back_up(restic: &Restic, mount: Mount<'_>, args: &BackupArgs) -> Result<Report, Failure> {
-    let BackupArgs { parent, part, parts, live, resume } = args;
+    let BackupArgs { parent, part, parts, live, resume, .. } = args;
     if *resume {
         resume::adopt_packs(restic)?;
     }

@@ -7,8 +7,10 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
+use super::progress;
 use crate::data::report::{Cause, Failure};
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 /// The directory of a volume, in a Pod and in a restic snapshot. A backup of `.` would lose the owner
 /// and the mode of the volume's root.
@@ -19,6 +21,8 @@ pub const UNAVAILABLE: &str = "the gateway or the backup store is unavailable; s
 pub const DAMAGED: &str = "the data in the backup store is damaged or missing";
 pub const WRONG_VOLUME: &str = "the names, owners, modes or attributes on the new volume differ from the \
     backup; use a StorageClass whose volumes start empty and can keep them (--storage-class)";
+/// The exit code of a backup that has written a snapshot without some files.
+const INCOMPLETE: i32 = 3;
 const UNREADABLE: &str = "a file on the volume cannot be read";
 
 /// Texts in restic's errors, and what they mean. The first row that matches any line wins. An outage
@@ -91,6 +95,8 @@ pub struct Restic {
     pub program: PathBuf,
     /// The working directory.
     pub directory: PathBuf,
+    /// Whether files may vanish while they are being read.
+    pub is_live: bool,
 }
 
 /// Returns the path of restic in the image, which is beside this program.
@@ -108,7 +114,8 @@ pub fn unreadable(error: &std::io::Error) -> Failure {
 
 impl Restic {
     /// Runs restic with `--json`, and returns the values that it prints. Only the exit code 0 counts,
-    /// because restic also writes a snapshot when it could not read every file.
+    /// because restic also writes a snapshot when it could not read every file. The exception is a file that has
+    /// vanished from a volume in use.
     pub fn run(&self, args: &[impl AsRef<OsStr>]) -> Result<Vec<Value>, Failure> {
         self.run_and_list(args).0
     }
@@ -142,11 +149,14 @@ impl Restic {
         restic.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut restic = restic.spawn().map_err(|error| cannot_run(&self.program, &error))?;
         let (stdout, stderr) = restic.stdout.take().zip(restic.stderr.take()).expect("two pipes");
+        progress::RESTIC.store(restic.id(), Ordering::Relaxed);
+        let mut vanished = BTreeSet::new();
         let (values, cause) = std::thread::scope(|threads| {
             let errors = threads.spawn(|| {
                 let lines = BufReader::new(stderr).split(b'\n').map_while(Result::ok);
                 let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
                 let lines = lines.inspect(|line| eprintln!("{line}"));
+                let lines = lines.inspect(|line| vanished.extend(has_vanished(line)));
                 lines
                     .inspect(|line| failed.extend(item_of(line)))
                     .filter_map(|line| cause_of(&line))
@@ -163,6 +173,9 @@ impl Restic {
         }
         match cause.map(|row| CAUSES[row]) {
             _ if status.success() => Ok(values),
+            _ if self.is_live && status.code() == Some(INCOMPLETE) && vanished == [true].into() => {
+                Ok(values)
+            }
             _ if status.code().is_none() => {
                 Err(Failure::new(Cause::Transient, format!("restic ended with {status}")))
             }
@@ -176,6 +189,13 @@ fn cannot_run(program: &Path, error: &std::io::Error) -> Failure {
     let why =
         format!("cannot run {}: {error}; build the image with cargo image", program.display());
     Failure::new(Cause::Permanent, why)
+}
+
+/// If the line is an error about a file, returns whether that file is gone. The cause comes after the tenant's file name.
+fn has_vanished(line: &str) -> Option<bool> {
+    let value: Value = serde_json::from_str(line).ok()?;
+    let message = value["error"]["message"].as_str().unwrap_or_default();
+    (value["message_type"] == "error").then(|| message.ends_with(": no such file or directory"))
 }
 
 /// Returns the path that an error of a restore is about.

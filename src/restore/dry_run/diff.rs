@@ -163,6 +163,10 @@ async fn read_backup(
     let mut reader = context.store.read(&entry.location, expected).await.map_err(failed)?;
     while let Some(it) = reader.next_raw().await.map_err(failed)? {
         if let Some(it) = released.filter(it, entry.time).filter(|it| !it.derived) {
+            let it = context.defaults.apply(&context.cluster, it).await;
+            let it = it.map_err(|error| {
+                SourceError::Waiting(Reason::DiscoveryFailed, error.to_string())
+            })?;
             visit(&it.key, &it.digest, &|| it.object());
         }
     }

@@ -11,6 +11,7 @@ use super::diff::{
 };
 use super::outcome::{LiveObject, WriteError, WriteOutcome, WriteResponse, Written, is_transient};
 use super::volumes::awaited_volume;
+use crate::cluster::client::request;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots;
@@ -196,13 +197,23 @@ impl ObjectWriter<'_> {
             metadata.remove("ownerReferences");
         }
         body["apiVersion"] = now["apiVersion"].clone();
-        // A merge patch does not need the `update` permission.
-        let mut patch = merge_diff(&now, &body).unwrap_or_else(|| json!({}));
+        // A patch does not need the `update` permission.
+        let mut wanted = live.clone();
+        json_patch::merge(&mut wanted, &merge_diff(&now, &body).unwrap_or_else(|| json!({})));
+        copy_nulls(&body, &mut wanted);
+        let mut patch: Vec<Value> =
+            json_patch::diff(live, &wanted).iter().map(|it| json!(it)).collect();
         for field in ["uid", "resourceVersion"] {
-            patch["metadata"][field] = live["metadata"][field].clone();
+            patch.push(json!({ "op": "add", "path": format!("/metadata/{field}"), "value": live["metadata"][field] }));
         }
         let path = self.path(kind, desired.key()) + if dry_run { "&dryRun=All" } else { "" };
-        self.send(Method::PATCH, &path, patch.to_string().into_bytes()).await
+        request::send(
+            self.client,
+            http::Request::patch(path),
+            "application/json-patch+json",
+            json!(patch).to_string(),
+        )
+        .await
     }
 
     /// Removes Reprieve's finalizer from an object, unless it has changed since it was read.
@@ -221,5 +232,18 @@ impl ObjectWriter<'_> {
         });
         let patch = json!({ "metadata": metadata }).to_string().into_bytes();
         self.send::<WriteResponse>(Method::PATCH, &self.path(kind, key), patch).await.map(|_| ())
+    }
+}
+
+/// A custom resource can have an explicit null, which a merge would remove and its default would replace.
+fn copy_nulls(from: &Value, to: &mut Value) {
+    for (name, value) in from.as_object().into_iter().flatten() {
+        match to.as_object_mut() {
+            Some(fields) if value.is_null() => drop(fields.insert(name.clone(), Value::Null)),
+            fields => fields
+                .and_then(|it| it.get_mut(name))
+                .into_iter()
+                .for_each(|it| copy_nulls(value, it)),
+        }
     }
 }

@@ -10,6 +10,7 @@ use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
 
 use super::attempt::Interrupted;
+use super::crd_defaults::CrdDefaults;
 use super::namespaces::{self, NamespaceStates};
 use super::reader::{self, JobReader};
 use super::stage::Stages;
@@ -40,6 +41,7 @@ pub struct RestoreContext {
     /// The cluster context, with the client for bulk requests.
     pub cluster: Context,
     pub store: Store,
+    pub defaults: Arc<CrdDefaults>,
     pub restore: String,
     pub uid: String,
     pub created: Time,
@@ -88,7 +90,16 @@ impl RestoreContext {
                 .map_err(|why| Interrupted::waiting(Reason::StoreUnavailable, why))?,
             false => Released::default(),
         };
-        JobReader::open(&self.store, job, earlier, &self.uid, &self.data, released).await
+        JobReader::open(
+            &self.store,
+            job,
+            earlier,
+            &self.uid,
+            &self.data,
+            (&self.cluster, &self.defaults),
+            released,
+        )
+        .await
     }
 
     /// Returns the namespaces to leave out of a Site's earlier backups.

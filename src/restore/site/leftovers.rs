@@ -7,6 +7,7 @@ use serde_json::json;
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::untyped;
 use crate::kinds::Reason;
 use crate::restore::archive::transform::{owner_keys, owner_references};
 use crate::restore::archive::{DesiredObject, Item, Plan, notice};
@@ -18,12 +19,15 @@ use crate::restore::objects::{
 pub const RUNS_AGAIN: &str = "had not finished at the time of the backup, and runs again";
 
 /// Creates these objects and reads them back. Returns those that exist now.
+///
+/// A controller has numbered the `running` revisions from 1. They get their old numbers back, or `rollout undo` would skip a release.
 pub async fn restore(
     context: &RestoreContext,
     writer: &ObjectWriter<'_>,
     job: &Job,
     plan: &mut Plan,
     wanted: &HashSet<&ObjectKey>,
+    running: &HashSet<&ObjectKey>,
 ) -> Result<HashSet<ObjectKey>, Interrupted> {
     let mut restored = HashSet::new();
     if wanted.is_empty() {
@@ -31,6 +35,27 @@ pub async fn restore(
     }
     let mut reader = context.open(job, plan).await?;
     while let Some(entry) = reader.next().await? {
+        if running.contains(&entry.key) {
+            let object = entry.object();
+            let patched = untyped::patch(
+                &context.cluster.client,
+                &object,
+                json!({ "revision": object["revision"] }),
+            )
+            .await;
+            if let Err(error) = patched {
+                let why = format!(
+                    "has another revision number, so name the revision for `kubectl rollout undo`: {error}"
+                );
+                plan.notices.push(notice(
+                    &plan.name,
+                    &entry.key,
+                    &entry.api_version(),
+                    Reason::Reassigned,
+                    why,
+                ));
+            }
+        }
         if !wanted.contains(&entry.key) {
             continue;
         }

@@ -3,6 +3,7 @@
 pub mod app;
 pub mod attempt;
 pub mod context;
+pub mod crd_defaults;
 pub mod create;
 pub mod drill;
 pub mod hooks;

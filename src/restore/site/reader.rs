@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::attempt::Interrupted;
+use super::crd_defaults::CrdDefaults;
+use crate::cluster::Context;
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::Reason;
 use crate::kinds::names;
 use crate::kinds::{DataSource, NotProved, PlanBackup, RestoreData, Time};
 use crate::restore::archive::drill_pods::DrillPod;
@@ -20,6 +23,7 @@ use crate::store::{
 pub struct JobReader<'a> {
     store: &'a Store,
     archive: ArchiveReader,
+    defaults: (&'a Context, &'a CrdDefaults),
     job: &'a Job,
     drill: Option<DrillTransform>,
     classes: &'a BTreeMap<String, String>,
@@ -71,6 +75,7 @@ impl<'a> JobReader<'a> {
         earlier: &[Earlier],
         restore_uid: &str,
         data: &'a RestoreData,
+        defaults: (&'a Context, &'a CrdDefaults),
         released: Released,
     ) -> Result<Self, Interrupted> {
         let mut drill = DrillTransform::of(job, restore_uid);
@@ -92,6 +97,7 @@ impl<'a> JobReader<'a> {
             seen: HashSet::new(),
             released,
             skipped: vec![],
+            defaults,
         })
     }
 
@@ -118,6 +124,10 @@ impl<'a> JobReader<'a> {
             if !self.earlier.is_empty() {
                 self.seen.insert(entry.key.clone());
             }
+            let (ctx, defaults) = self.defaults;
+            let entry = Box::pin(defaults.apply(ctx, entry))
+                .await
+                .map_err(|error| Interrupted::waiting(Reason::DiscoveryFailed, error))?;
             let entry = storage_classes::map_entry(without_hold(entry), self.classes);
             let Some(drill) = &mut self.drill else { return Ok(Some(entry)) };
             if let Some(entry) = drill.apply(entry) {

@@ -54,7 +54,14 @@ pub async fn check(
             && !context.selection.exclude.iter().any(|selector| matches(selector, key))
     };
     let wanted = found.iter().flat_map(|it| &it.missing).filter(is_restorable).collect();
-    let restored = Box::pin(leftovers::restore(context, writer, job, plan, &wanted)).await?;
+    let running = archived.iter().filter(|(key, root)| {
+        key.is("apps", "ControllerRevision")
+            && root.as_ref().is_some_and(|it| it.group == "apps")
+            && live.contains_key(key)
+    });
+    let running = running.map(|(key, _)| key).collect();
+    let restored =
+        Box::pin(leftovers::restore(context, writer, job, plan, &wanted, &running)).await?;
     let mut failures = vec![];
     for Shortfall { root, missing, expectation, has_some } in found {
         let (restored, missing): (Vec<_>, Vec<_>) =

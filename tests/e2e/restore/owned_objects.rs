@@ -147,3 +147,69 @@ async fn a_restore_waits_for_pods_in_a_surviving_namespace_and_below_an_operator
             .expect_ok();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn rollout_undo_gives_the_previous_release_after_a_restore() {
+    let Some(cluster) = TestCluster::start().await else { return };
+    let admin = &cluster.admin;
+    admin.set_up(&sample(SITE, "acme", 1));
+    ready(admin, "site/acme");
+    let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
+    for (release, kind) in (1..=4).flat_map(|release| kinds.map(|kind| (release, kind))) {
+        let (name, containers) =
+            (kind.to_lowercase(), json!([{"name": "app", "image": format!("app:v{release}")}]));
+        let template =
+            json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": containers}});
+        let spec = json!({"selector": {"matchLabels": {"app": name}}, "template": template});
+        admin.set_up(&json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name, "namespace": "acme"}, "spec": spec}).to_string());
+        admin.kubectl(&format!("rollout status {name}/{name} -n acme --timeout=120s")).expect_ok();
+    }
+    back_up(admin, "good", "acme");
+    admin.kubectl("delete deploy,sts,ds --all -n acme --cascade=foreground").expect_ok();
+    PluginUser(cluster.sandbox.admin_kubeconfig()).expect_line("restore site site-1", 0, &[]);
+    for name in kinds.map(str::to_lowercase) {
+        admin.kubectl(&format!("rollout undo {name}/{name} -n acme")).expect_ok();
+        assert_eq!(
+            admin.get(&format!("{name} {name} -n acme"))["spec"]["template"]["spec"]["containers"]
+                [0]["image"],
+            "app:v3",
+            "{name}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_new_default_of_a_crd_is_no_change() {
+    let Some(cluster) = TestCluster::start().await else { return };
+    let (admin, plugin) = (&cluster.admin, PluginUser(cluster.sandbox.admin_kubeconfig()));
+    let define = |weight: &str| {
+        let item = format!(
+            "{{type: object, properties: {{weight: {{type: integer, nullable: true{weight}}}}}}}"
+        );
+        let fields = format!(
+            "{{list: {{type: array, items: {item}}}, map: {{type: object, additionalProperties: {item}}}}}"
+        );
+        admin.set_up(
+            &WIDGETS.replace("{type: object}", &format!("{{type: object, properties: {fields}}}")),
+        );
+    };
+    define("");
+    admin.set_up(&sample(SITE, "acme", 1));
+    ready(admin, "site/acme");
+    let metadata = json!({"name": "one", "namespace": "acme"});
+    admin.create(&json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata, "list": [{}, {"weight": null}], "map": {"a": {}}})).expect_ok();
+    back_up(admin, "good", "acme");
+    define(", default: 1");
+    admin.wait_until("widget one -n acme", "the default", |it| it["map"]["a"]["weight"] == 1);
+    let diff = plugin.expect_line("diff acme", 0, &[]);
+    assert!(!diff.contains("Widget"), "{diff}");
+    admin
+        .kubectl(r#"patch widget one -n acme --type=merge -p {"list":[{"weight":9}]}"#)
+        .expect_ok();
+    plugin.expect_line("diff acme", 0, &["Widget"]);
+    let reverted = plugin.expect_line("restore backup good --object widget/one --revert", 0, &[]);
+    assert!(!reverted.contains("was kept"), "{reverted}");
+    assert_eq!(admin.get("widget one -n acme")["list"], json!([{"weight": 1}, {"weight": null}]));
+}

@@ -24,7 +24,7 @@ pub struct Gateway {
     pub process: Child,
     dir: tempfile::TempDir,
     address: SocketAddr,
-    restic: PathBuf,
+    pub restic: PathBuf,
 }
 
 fn repository(site: &str) -> Repository {

@@ -43,6 +43,7 @@ async fn served(server: &Server) -> (kube::Client, Kinds) {
 
 fn context(client: &kube::Client) -> (RestoreContext, Job) {
     let context = RestoreContext {
+        defaults: Default::default(),
         accept_data_loss: false,
         movers: None,
         run_hooks: true,
