@@ -18,7 +18,7 @@
 //! 6. `snapshots`: the CSI snapshots that the operator creates and deletes.
 //! 7. `data`: the gateway and the Jobs that move volume data to and from the store.
 //! 8. `site`, `deletion`, `backup`, `restore` and `drill`: the controllers, which do not import
-//!    each other. Each has the phases `observe` (reads), `decide` (pure) and `act` (writes).
+//!    each other. Most have the phases `observe` (reads), `decide` (pure) and `act` (writes).
 //! 9. `notify`: notifications and tenant status pages.
 //! 10. `cli`: the operator's commands.
 //! 11. `kubectl`: the plugin `kubectl reprieve`.

@@ -1,4 +1,4 @@
-//! Checks that archives from earlier versions stay readable; see `docs/archive-format.md`. Never
+//! Checks that archives from earlier versions stay readable; see `docs/internals/file-formats.md`. Never
 //! regenerate these archives. Add a new one when the format changes.
 //!
 //! - `v1-plain` was written by commit 8f23921, before signatures existed.

@@ -2,8 +2,7 @@
 //!
 //! No struct or enum here ever gains a member, so struct literals and exhaustive matches keep compiling.
 //! Fields of later releases are ignored when an object is read, and `replace` would drop them. Use `patch`
-//! to change an object, and `DynamicObject` to reach such fields. Types that were added after 66691e3 are
-//! `#[non_exhaustive]`.
+//! to change an object, and `DynamicObject` to reach such fields.
 
 // The operator and the CRDs use `kinds`. Before a type there gains a member, copy its released form to
 // `frozen`, with every type that contains it. `tests/api_compat` does not compile until that is done.

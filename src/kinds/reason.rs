@@ -95,16 +95,16 @@ reasons! {
     ),
     /// The Site has no valid backup schedule.
     NoSchedule: Some("Set `spec.backup.schedule` on the Site, for example to `0 3 * * *`."),
-    /// A backup lacks more than a quarter of the objects in an earlier backup. The earlier backup
+    /// A backup lacks more than a quarter of the objects in an earlier backup, or all or most of one kind. The earlier backup
     /// is held and does not expire.
     ObjectsLost: Some(
         "If the loss was an accident, restore from the held backup. Afterwards, or if the loss \
          was intended, release the backup with `kubectl reprieve backup release NAME`."
     ),
-    /// A backup lacks a PVC of the previous backup, or the PVC has a different volume. The previous
+    /// A backup lacks a PVC of the previous backup, its volume, its snapshot or copy, or many of its files. The previous
     /// backup is held.
     VolumeLost: Some(
-        "Check whether the old PersistentVolume still exists and is needed. See \
+        "If the loss was an accident, run the commands in the message. See \
          docs/runbooks/loss-detected.md."
     ),
     /// A backup was taken after an incomplete restore. The backup that the restore used is held.
@@ -668,8 +668,8 @@ reasons! {
     ),
     /// The App already exists and was not changed.
     AppLives: Some(
-        "No action is needed if the App is in the state that you want. A Restore never overwrites \
-         existing objects."
+        "No action is needed if the App is in the state that you want. To overwrite an \
+         existing object, name it and add `--revert`."
     ),
     /// The Site already exists and was not overwritten.
     SiteLives: Some(

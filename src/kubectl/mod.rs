@@ -14,6 +14,7 @@ mod draft;
 mod drill;
 mod dry_run;
 mod explain;
+mod help;
 mod history;
 mod ids;
 mod inspect;
@@ -91,7 +92,7 @@ enum Command {
     Watch(status::WatchArgs),
     /// Explain the state of an object and suggest fixes.
     Explain(explain::Args),
-    /// List deletions, restores and legal holds, with who requested, approved or cancelled them.
+    /// List deletions, restores and legal holds, and who was involved.
     ///
     /// The list comes from the objects in the cluster. `reprieve history` reads the backup store, which
     /// also records deleted objects, lifted holds and lost clusters.
@@ -104,22 +105,22 @@ enum Command {
     ///
     /// Names the fields that differ, and never prints their values.
     Diff(dry_run::DiffArgs),
-    /// Bring back the PVCs and other objects that were deleted inside Sites, after a preview and confirmation.
+    /// Deleted objects and PVCs: bring them back from the recycle bin.
     Undo(undo::Args),
     /// Lift a freeze and reset the circuit breaker, or pause it before a planned removal.
     Unfreeze(unfreeze::Args),
-    /// Restore Sites, Apps or individual objects, and show the progress.
+    /// A lost Site, namespace, App or cluster, or one object: restore it from a backup.
     Restore(restore::Args),
-    /// Roll the volumes of an existing Site back to a backup, after a preview and confirmation.
+    /// Damaged data in a PVC: roll its volume back to a backup.
     ///
     /// Stops the workloads that use the volumes, keeps the current volumes, binds the restored ones
     /// and starts the workloads again.
     Rollback(rollback::Args),
-    /// Restore the data of a PVC, or some of its files, into a new PVC beside it.
+    /// Lost files: restore them into a new PVC beside the current one.
     ///
     /// The Site keeps running, and its PVC is not changed.
     RestoreVolume(restore_volume::Args),
-    /// List the volumes that have outlived their PVCs, give them back to those PVCs, or free them.
+    /// A deleted PVC: give it its volume back, or list and free such volumes.
     #[command(subcommand)]
     Bin(bin::Command),
     /// Back up Sites now, or list, inspect and release Backups.
@@ -165,7 +166,7 @@ enum Exit {
 struct Interrupted;
 
 fn command() -> clap::Command {
-    Cli::command().mut_subcommands(output::with_flag)
+    help::grouped(Cli::command()).mut_subcommands(output::with_flag)
 }
 
 /// Parses the arguments. Where a command expects a kind, `site/acme` stands for `site site/acme`.
@@ -316,6 +317,22 @@ mod tests {
             let flag = view::advice::with_flags(field) + value;
             assert!(flag.starts_with("--"), "{flag}");
             Cli::try_parse_from(["plugin", command, "site", "a", flag.as_str()]).unwrap();
+        }
+    }
+}
+
+#[cfg(test)]
+mod help_tests {
+    #[test]
+    fn every_command_is_in_one_group() {
+        let help = super::command().render_help().to_string();
+        for command in super::command().get_subcommands().filter(|it| !it.is_hide_set()) {
+            assert_eq!(
+                help.matches(&format!("\n  {} ", command.get_name())).count(),
+                1,
+                "{}",
+                command.get_name()
+            );
         }
     }
 }

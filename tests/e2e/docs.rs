@@ -14,7 +14,7 @@ use crate::support::user::{REPRIEVE, request};
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 
 /// The pages that start their own cluster.
-const STANDALONE: [&str; 2] = ["docs/getting-started.md", "docs/sandbox.md"];
+const STANDALONE: [&str; 2] = ["docs/getting-started.md", "docs/internals/sandbox.md"];
 
 /// The pages that create their own request. They run before the shared request exists.
 const EARLY: [&str; 2] = ["docs/kubectl.md", "docs/deletion.md"];
@@ -39,6 +39,7 @@ const SHARED: &[&str] = &[
     "docs/guard.md",
     "docs/operating.md",
     "docs/archive-format.md",
+    "docs/internals/file-formats.md",
     "docs/security.md",
     "docs/erasure.md",
     "docs/notifications.md",
@@ -80,7 +81,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ),
     ("docs/disaster-recovery.md", "kubectl create namespace ", "needs a new cluster and Helm"),
     ("docs/archive-format.md", "ARCHIVE=", "needs age; tests/golden.rs reads archives"),
-    ("docs/snapshots.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
+    ("docs/repair.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
     ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
     ("docs/recycle-bin.md", "", "needs volumes; see tests/e2e/real_node/bin"),
     ("docs/runbooks/bucket-emptied.md", "", "needs the AWS CLI"),
@@ -93,7 +94,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/erasure.md", "kubectl reprieve erase ", BY_ROLE),
     ("docs/erasure.md", "reprieve verify-erasure ", BY_ROLE),
     ("docs/gitops.md", "", "tests/e2e/gitops uses the libraries of Argo CD and Flux"),
-    ("docs/model.md", "cargo test ", "takes hours; `cargo test` runs the small scopes"),
+    ("docs/internals/model.md", "cargo test ", "takes hours; `cargo test` runs the small scopes"),
     ("docs/uninstall.md", "", "tests/e2e/guard/uninstall.rs runs it"),
     ("docs/notifications.md", "kubectl annotate ntf", "needs receivers; see tests/e2e/notify"),
     ("docs/runbooks/operator-down.md", "for pod ", "simulated Pods do not respond"),

@@ -1,5 +1,5 @@
 //! Exhaustively checks the invariants I1 to I8, I12 and I13 against the pure deletion logic, in small
-//! scopes. See docs/model.md.
+//! scopes. See docs/internals/model.md.
 
 mod actions;
 mod apps;

@@ -1,4 +1,4 @@
-//! The line types of the archive format. `docs/archive-format.md` specifies it in full.
+//! The line types of the archive format. `docs/internals/file-formats.md` specifies it in full.
 //!
 //! An archive is one checksummed zstd frame of JSON lines:
 //! ```text

@@ -1,4 +1,4 @@
-//! Decides whether a PVC has data. Copies, conditions, loss detection, restores and the purge gate all
+//! Decides whether a PVC has data. Copies, conditions, loss detection and the purge gate all
 //! use this definition. Pure.
 
 use serde_json::Value;

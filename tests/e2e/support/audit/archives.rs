@@ -1,4 +1,4 @@
-//! Reads the catalogue and archives for I6, as `docs/archive-format.md` specifies them. Uses none
+//! Reads the catalogue and archives for I6, as `docs/internals/file-formats.md` specifies them. Uses none
 //! of the operator's code.
 
 use std::fs;

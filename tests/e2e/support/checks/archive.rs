@@ -1,4 +1,4 @@
-//! Reads archives and documents from a store directory, as `docs/archive-format.md` specifies them.
+//! Reads archives and documents from a store directory, as `docs/internals/file-formats.md` specifies them.
 
 use std::fmt;
 use std::fs;
