@@ -84,7 +84,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/repair.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
     ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
     ("docs/recycle-bin.md", "", "needs volumes; see tests/e2e/real_node/bin"),
-    ("docs/runbooks/bucket-emptied.md", "", "needs the AWS CLI"),
+    ("docs/bucket-emptied.md", "", "needs the AWS CLI"),
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
     ("docs/undo.md", "", BY_ROLE),

@@ -79,9 +79,17 @@ async fn overwrites_only_an_empty_default_service_account_in_a_new_namespace() {
     }
     let (outcome, writes) = restore_over(&account("default"), &bare("default"), true).await;
     assert_eq!((outcome, writes.len()), ("there", 1));
-    assert_eq!(writes[0]["metadata"]["uid"], "u", "the patch has a UID precondition");
-    assert_eq!(writes[0]["metadata"]["resourceVersion"], "7");
-    assert_eq!(writes[0]["imagePullSecrets"], secrets["imagePullSecrets"]);
+    let add =
+        json!({"op": "add", "path": "/imagePullSecrets", "value": secrets["imagePullSecrets"]});
+    assert_eq!(changes(&writes[0]), [add]);
+}
+
+/// Returns the operations of a JSON patch, after checking its preconditions.
+fn changes(patch: &Value) -> &[Value] {
+    let (changes, preconditions) = patch.as_array().unwrap().split_last_chunk::<2>().unwrap();
+    let expected = [("uid", "u"), ("resourceVersion", "7")];
+    assert_eq!(*preconditions, expected.map(|(field, value)| json!({"op": "add", "path": format!("/metadata/{field}"), "value": value})));
+    changes
 }
 
 /// A GitOps tool recreates a Site from the same manifest that the archive holds.
@@ -115,8 +123,8 @@ async fn replaces_objects_that_controllers_created_in_a_restored_namespace() {
     live["data"]["more"] = json!("1");
     let (outcome, writes) = restore_over_in(&archived, &live, true, true).await;
     assert_eq!((outcome, writes.len()), ("there", 1));
-    assert_eq!(writes[0]["data"], json!({"root": "old", "more": null}));
-    assert_eq!(writes[0]["metadata"], json!({"uid": "u", "resourceVersion": "7"}));
+    let replace = json!({"op": "replace", "path": "/data/root", "value": "old"});
+    assert_eq!(changes(&writes[0]), [replace, json!({"op": "remove", "path": "/data/more"})]);
     for (manager, created) in [("pilot-discovery", false), ("kubectl-create", true), ("helm", true)]
     {
         let result = restore_over_in(&archived, &map("new", manager), true, created).await;
