@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::facts::Count;
 use super::watch::Fleet;
+use super::watch::index::Rows;
 use crate::cluster::objects::site_objects;
 use crate::cluster::{Context, Error, Result, Shutdown};
 use crate::kinds::{DeletionPhase, Inventory, RESTORE_STOPPED, Site, Time, names};
@@ -69,11 +70,30 @@ struct State {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Size {
+pub struct Size {
+    /// The namespaces that the Site has created or adopted.
+    namespaces: usize,
     apps: i64,
     apps_ready: i64,
     objects: i64,
     bytes: i64,
+}
+
+impl Size {
+    /// Returns what the watches know about a Site, without object counts.
+    pub fn watched(site: &Site, rows: &Rows) -> Self {
+        let mut size = Self::default();
+        for namespace in site.namespace_names() {
+            let is_owned =
+                rows.namespaces.get(&namespace).is_some_and(|it| it.site == site.metadata.name);
+            size.namespaces += usize::from(is_owned);
+            for app in rows.apps_in(&namespace) {
+                size.apps += 1;
+                size.apps_ready += i64::from(app.ready);
+            }
+        }
+        size
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -84,15 +104,21 @@ struct Counted {
 
 impl Inventories {
     /// Returns a new count if one is available. Otherwise queues the Site if its numbers of Apps
-    /// have changed. The Site is requeued after it is counted.
-    pub fn poll(&self, site: &Site, apps: i64, apps_ready: i64, now: Time) -> Count {
+    /// have changed or it has gained a namespace. The Site is requeued after it is counted.
+    pub fn poll(&self, site: &Site, watched: Size, now: Time) -> Count {
+        let Size { namespaces, apps, apps_ready, .. } = watched;
+        if namespaces == 0 || is_purging_or_restoring(site) {
+            return Count::Unchanged;
+        }
         let name = site.name_any();
         let last = site.status.as_ref().and_then(|s| s.inventory.as_ref());
         let mut state = self.state();
+        let has_grown = state.counted.get(&name).is_some_and(|it| it.size.namespaces < namespaces);
         if let Some(counted) = state.counted.get(&name)
+            && !has_grown
             && last.is_none_or(|last| last.counted_time < counted.at)
         {
-            let Size { apps, apps_ready, objects, bytes } = counted.size;
+            let Size { apps, apps_ready, objects, bytes, .. } = counted.size;
             let new = Inventory { apps, apps_ready, objects, bytes, counted_time: counted.at };
             let same = last.is_some_and(|last| {
                 Inventory { counted_time: last.counted_time, ..new.clone() } == *last
@@ -101,7 +127,8 @@ impl Inventories {
                 return Count::New(new);
             }
         }
-        if last.is_some_and(|last| (last.apps, last.apps_ready) == (apps, apps_ready)) {
+        if !has_grown && last.is_some_and(|last| (last.apps, last.apps_ready) == (apps, apps_ready))
+        {
             return Count::Unchanged;
         }
         let settled = apps > 0 && apps == apps_ready;
@@ -166,7 +193,9 @@ impl Inventories {
     /// Returns whether a Site is due for its first count.
     fn is_first(&self, now: Time) -> bool {
         let state = self.state();
-        state.due.iter().any(|(site, due)| *due <= now && !state.counted.contains_key(site))
+        state.due.iter().any(|(site, due)| {
+            *due <= now && state.counted.get(site).is_none_or(|it| it.size.namespaces == 0)
+        })
     }
 
     fn retry_later(&self, sites: Vec<String>, now: Time) {
@@ -237,7 +266,7 @@ fn shrank(before: Size, now: Size) -> bool {
 
 /// Returns whether a Site is being purged or restored, which changes its objects many times a
 /// second.
-pub(super) fn is_purging_or_restoring(site: &Site) -> bool {
+fn is_purging_or_restoring(site: &Site) -> bool {
     let deletion = site.status.as_ref().and_then(|s| s.deletion.as_ref());
     deletion.is_some_and(|d| d.phase != DeletionPhase::Held)
         || site.annotations().contains_key(names::ANNOTATION_RESTORE)
@@ -289,7 +318,9 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
         }
         let at = ctx.now();
         // Count the Apps before the objects. A change during the count then triggers another one.
-        let mut sizes = apps(fleet, &sites);
+        let watched =
+            |name: &String| Some((name.clone(), Size::watched(&fleet.site(name)?, &fleet.rows())));
+        let mut sizes = sites.iter().filter_map(watched).collect();
         match count(ctx, fleet, &mut sizes, if everything { Duration::ZERO } else { KINDS_MAX_AGE })
             .await
         {
@@ -309,22 +340,6 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
         last = Instant::now();
         not_before = last + (started.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE);
     }
-}
-
-/// Returns the App counts of these Sites, without object counts.
-fn apps(fleet: &Fleet, sites: &[String]) -> BTreeMap<String, Size> {
-    let mut sizes = BTreeMap::new();
-    for name in sites {
-        let Some(site) = fleet.site(name) else { continue };
-        let rows = fleet.rows();
-        let mut size = Size::default();
-        for app in site.namespace_names().iter().flat_map(|namespace| rows.apps_in(namespace)) {
-            size.apps += 1;
-            size.apps_ready += i64::from(app.ready);
-        }
-        sizes.insert(name.clone(), size);
-    }
-    sizes
 }
 
 /// Fills in the object counts, and returns the kinds of those objects.
@@ -376,32 +391,54 @@ mod tests {
     #[test]
     fn counts_a_site_after_it_settles_and_not_on_every_change() {
         let all = Inventories::default();
-        assert_eq!(all.poll(&site(None), 3, 1, at(100)), Count::Unchanged);
+        assert_eq!(all.poll(&site(None), apps(3, 1), at(100)), Count::Unchanged);
         assert_eq!(all.take_due(at(105), false), [""; 0], "the Apps have time to become ready");
-        all.poll(&site(None), 3, 3, at(106));
+        all.poll(&site(None), apps(3, 3), at(106));
         assert_eq!(all.take_due(at(106), false), [""; 0], "more Sites may join the batch");
         assert_eq!(all.take_due(at(107), true), [""; 0], "the API server is busy");
         assert_eq!(all.take_due(at(107), false), ["a"]);
         assert_eq!(all.take_due(at(200), false), [""; 0], "a Site is returned only once");
-        let size = Size { apps: 3, apps_ready: 3, objects: 9, bytes: 99 };
+        let size = Size { objects: 9, bytes: 99, ..apps(3, 3) };
         all.record([("a".to_owned(), size)].into(), at(107), false);
-        let Count::New(new) = all.poll(&site(None), 3, 3, at(108)) else {
+        let Count::New(new) = all.poll(&site(None), apps(3, 3), at(108)) else {
             panic!("expected a new count")
         };
         assert_eq!((new.apps, new.apps_ready, new.objects, new.bytes), (3, 3, 9, 99));
-        assert_eq!(all.poll(&site(Some(new.clone())), 3, 3, at(109)), Count::Unchanged);
+        assert_eq!(all.poll(&site(Some(new.clone())), apps(3, 3), at(109)), Count::Unchanged);
         // A Site that keeps changing is not counted on every change.
-        all.poll(&site(Some(new)), 4, 4, at(109));
+        all.poll(&site(Some(new)), apps(4, 4), at(109));
         assert_eq!(all.take_due(at(115), false), [""; 0]);
         assert_eq!(all.take_due(at(122), false), ["a"]);
+    }
+
+    fn apps(apps: i64, apps_ready: i64) -> Size {
+        Size { namespaces: 1, apps, apps_ready, ..Size::default() }
+    }
+
+    #[test]
+    fn counts_a_site_again_when_it_has_gained_a_namespace() {
+        let size = |namespaces, objects| Size { namespaces, objects, ..Size::default() };
+        let (all, mut last) = (Inventories::default(), None);
+        all.record([("a".to_owned(), size(0, 1))].into(), at(0), true);
+        assert_eq!(all.poll(&site(None), size(0, 0), at(1)), Count::Unchanged);
+        assert_eq!(all.take_due(at(99), false), [""; 0], "there is nothing to count yet");
+        for (namespaces, objects, time) in [(1, 7, 100), (2, 13, 200)] {
+            let poll = |time| all.poll(&site(last.clone()), size(namespaces, 0), at(time));
+            assert_eq!(poll(time), Count::Unchanged);
+            assert_eq!(all.take_due(at(time + 20), false), ["a"]);
+            all.record([("a".to_owned(), size(namespaces, objects))].into(), at(time + 20), false);
+            let Count::New(new) = poll(time + 21) else { panic!("expected a new count") };
+            assert_eq!(new.objects, objects);
+            last = Some(new);
+        }
     }
 
     #[test]
     fn counts_a_site_that_never_settles() {
         let all = Inventories::default();
-        all.poll(&site(None), 0, 0, at(100));
+        all.poll(&site(None), apps(0, 0), at(100));
         for t in 101..110 {
-            all.poll(&site(None), 1, 0, at(t));
+            all.poll(&site(None), apps(1, 0), at(t));
             assert_eq!(all.take_due(at(t), false), [""; 0]);
         }
         assert_eq!(all.take_due(at(112), false), ["a"]);

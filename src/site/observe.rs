@@ -4,9 +4,9 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
 use super::decision::why_paused;
-use super::facts::{Count, Facts, HookCheck, Loss, NamespaceFacts, StoreLookup};
+use super::facts::{Facts, HookCheck, Loss, NamespaceFacts, StoreLookup};
 use super::failed_restores::FailedRestores;
-use super::inventory::{Inventories, is_purging_or_restoring};
+use super::inventory::{Inventories, Size};
 use super::owners;
 use super::watch::Fleet;
 use super::watch::rows::NamespaceRow;
@@ -60,16 +60,8 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
             name,
         })
         .collect();
-    let apps = namespaces.iter().flat_map(|namespace| rows.apps_in(&namespace.name));
-    let (all, ready) =
-        apps.fold((0, 0), |(all, ready), app| (all + 1, ready + i64::from(app.ready)));
     let policy = &site.spec.policy_ref.name;
-    let no_namespaces = namespaces.iter().all(|n| n.live.is_none());
-    let count = if is_purging_or_restoring(&site) || no_namespaces {
-        Count::Unchanged
-    } else {
-        inventories.poll(&site, all, ready, ctx.now())
-    };
+    let count = inventories.poll(&site, Size::watched(&site, &rows), ctx.now());
     Facts {
         holders: rows.holders(&site.spec.id),
         policy_exists: policy == names::DEFAULT_POLICY || rows.policies.get(policy).is_some(),
