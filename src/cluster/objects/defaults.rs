@@ -4,11 +4,10 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::key::{ObjectKey, group_of};
-use crate::kinds::{crds, names, with_defaults};
+use crate::kinds::{names, with_defaults};
 
 /// The group and kind, the path and the default of each built-in field that only some of the supported
 /// versions write.
@@ -16,10 +15,10 @@ const BUILT_IN: [(&str, &str, &str, i64); 1] =
     [("apps", "StatefulSet", "/spec/updateStrategy/rollingUpdate/maxUnavailable", 1)];
 
 /// The schema of each spec of Reprieve. The guard writes their defaults only from Kubernetes 1.36.
-static SPECS: LazyLock<HashMap<String, JSONSchemaProps>> = LazyLock::new(|| {
+static SPECS: LazyLock<HashMap<String, Value>> = LazyLock::new(|| {
     let specs = with_defaults().into_iter().filter_map(|crd| {
         let schema = crd.spec.versions.into_iter().next()?.schema?.open_api_v3_schema?;
-        Some((crd.spec.names.kind, schema.properties?.remove("spec")?))
+        Some((crd.spec.names.kind, json!(schema.properties?.remove("spec")?)))
     });
     specs.collect()
 });
@@ -36,7 +35,7 @@ pub fn normalize(object: &mut Value) {
     if group == names::GROUP
         && let Some((spec, schema)) = object.get_mut("spec").zip(SPECS.get(&kind))
     {
-        fill(spec, schema);
+        fill(spec, schema, Nulls::AreUnset);
     }
     for (_, _, path, default) in BUILT_IN.iter().filter(|it| (it.0, it.1) == (&group, &kind)) {
         let (parent, field) = path.rsplit_once('/').unwrap_or_default();
@@ -51,16 +50,30 @@ pub fn normalized(mut object: Value) -> Value {
     object
 }
 
-fn fill(value: &mut Value, schema: &JSONSchemaProps) {
-    match (value, &schema.properties, crds::items(schema)) {
-        (Value::Array(all), _, Some(items)) => all.iter_mut().for_each(|item| fill(item, items)),
-        (Value::Object(fields), Some(properties), _) => {
-            fields.retain(|name, value| !value.is_null() || !properties.contains_key(name));
-            for (name, field) in properties {
-                if let Some(default) = field.default.as_ref().filter(|it| !it.0.is_null()) {
-                    fields.entry(name).or_insert_with(|| default.0.clone());
+/// What an explicit null in a declared field means.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Nulls {
+    AreUnset,
+    Stay,
+}
+
+/// Adds the defaults of an OpenAPI schema.
+pub fn fill(value: &mut Value, schema: &Value, nulls: Nulls) {
+    let declared = &schema["properties"];
+    match value {
+        _ if schema.is_null() => {}
+        Value::Array(all) => all.iter_mut().for_each(|it| fill(it, &schema["items"], nulls)),
+        Value::Object(fields) => {
+            if nulls == Nulls::AreUnset {
+                fields.retain(|name, it| !it.is_null() || declared.get(name).is_none());
+            }
+            for (name, field) in declared.as_object().into_iter().flatten() {
+                if !field["default"].is_null() {
+                    fields.entry(name).or_insert_with(|| field["default"].clone());
                 }
-                fields.get_mut(name).into_iter().for_each(|value| fill(value, field));
+            }
+            for (name, it) in fields {
+                fill(it, declared.get(name).unwrap_or(&schema["additionalProperties"]), nulls);
             }
         }
         _ => {}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
+use crate::cluster::objects::defaults::{Nulls, fill};
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
 use crate::kinds::names;
@@ -25,7 +26,7 @@ impl CrdDefaults {
             known.insert(key.clone(), read(ctx, &key.0, &key.1).await?);
         }
         Ok(match &known[&key] {
-            Some(schema) => entry.edited(|object| fill(object, schema)),
+            Some(schema) => entry.edited(|object| fill(object, schema, Nulls::Stay)),
             None => entry,
         })
     }
@@ -64,26 +65,4 @@ fn only_defaults(schema: &Value) -> Option<Value> {
     let all: Map<_, _> =
         own.into_iter().chain(nested).filter_map(|(key, it)| Some((key.to_owned(), it?))).collect();
     (!all.is_empty()).then(|| all.into())
-}
-
-/// An explicit null stays, unlike in Reprieve's own kinds.
-fn fill(value: &mut Value, schema: &Value) {
-    match value {
-        _ if schema.is_null() => {}
-        Value::Array(all) => all.iter_mut().for_each(|it| fill(it, &schema["items"])),
-        Value::Object(fields) => {
-            for (name, field) in schema["properties"]
-                .as_object()
-                .into_iter()
-                .flatten()
-                .filter(|it| !it.1["default"].is_null())
-            {
-                fields.entry(name).or_insert_with(|| field["default"].clone());
-            }
-            for (name, it) in fields {
-                fill(it, schema["properties"].get(name).unwrap_or(&schema["additionalProperties"]));
-            }
-        }
-        _ => {}
-    }
 }
