@@ -55,7 +55,7 @@ pub fn read(
     all
 }
 
-fn objects(site: &SiteFacts, app: &App) -> Vec<OwnObject> {
+pub fn objects(site: &SiteFacts, app: &App) -> Vec<OwnObject> {
     let exacts = site.held.iter().map(|h| (&h.precondition, "Deployment"));
     let claims = site.claims.iter().map(|c| (&c.precondition, "PersistentVolumeClaim"));
     let own = exacts.chain(claims).filter(|(exact, _)| uids(app).any(|uid| uid == exact.uid));

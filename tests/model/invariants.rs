@@ -13,6 +13,7 @@ use reprieve::kinds::{
     App, DeletionPolicySpec, EntityPhase, Environment, PlanEntity, RequestState, names,
 };
 
+use crate::actions::Fault;
 use crate::apps;
 use crate::objects::{AlertState, SITES, TICK, at, is_stored, spec};
 use crate::pool::Id;
@@ -75,9 +76,23 @@ impl Model {
         let Some(entity) = next else { return violated | I1 };
         let site = index(&entity.name);
         // I13: no DELETE, not even a later one, is decided while the Site has a legal hold.
-        let is_held =
-            observed.sites[site].is_some_and(|id| self.site(id).site.spec.legal_hold.is_some());
-        check(I13, !is_held);
+        // Only the finalizer of an entity that has nothing left may still be removed.
+        if let Some(live) = observed.sites[site]
+            .map(|id| self.site(id))
+            .filter(|it| it.site.spec.legal_hold.is_some())
+        {
+            let destroys = |effect: &Effect| match effect {
+                Effect::Purge(_, Step::FinishSite(..)) => !live.namespaces.is_empty(),
+                Effect::Purge(_, Step::FinishApp(..)) if self.scope.apps => live
+                    .apps
+                    .iter()
+                    .filter(planned)
+                    .any(|app| !apps::objects(&live, app).is_empty()),
+                Effect::Purge(_, step) => step.is_delete(),
+                _ => false,
+            };
+            check(I13, !work.decision.effects.iter().any(destroys));
+        }
         if state.ghost.first_delete[site] != NEVER {
             return violated;
         }
@@ -157,6 +172,7 @@ impl Model {
     /// without further faults.
     pub fn final_violations(&self, before: &State, end: &State) -> u16 {
         let mut broken = end.ghost.broken & I8;
+        let mut given_up = [false; SITES.len()];
         for of in 0..self.scope.requests.len() {
             let Some(id) = end.requests[of] else { continue };
             let request = self.request(id);
@@ -174,7 +190,13 @@ impl Model {
                 let site = index(&entity.name);
                 let own = entity.uid.ends_with(&format!("-{}", end.ghost.age[site]));
                 let started = own && end.ghost.first_delete[site] != NEVER;
-                let recorded = entity.phase == EntityPhase::Purged;
+                // A cancel gives up a purge that a legal hold has stopped. The request must still record the damage.
+                given_up[site] |= started
+                    && state == RequestState::Cancelled
+                    && self.scope.kinds.contains(&Fault::LegalHold)
+                    && entity.phase == EntityPhase::Released
+                    && entity.purged_time.is_some();
+                let recorded = entity.phase == EntityPhase::Purged || given_up[site];
                 let nothing = matches!(state, RequestState::Refused | RequestState::Expired);
                 let all = state == RequestState::Completed;
                 if own && started != recorded || started && nothing || own && all && !recorded {
@@ -188,9 +210,17 @@ impl Model {
                 }
             }
         }
-        for site in 0..SITES.len() {
+        for (site, is_given_up) in given_up.into_iter().enumerate() {
             let started = end.ghost.first_delete[site] != NEVER;
             match end.sites[site] {
+                Some(live) if is_given_up => {
+                    let live = self.site(live);
+                    let is_held = live.site.status.as_ref().is_some_and(|it| it.deletion.is_some());
+                    if is_held || LiveEntity::Site(&live).unretained().is_some() {
+                        broken |= I8;
+                    }
+                }
+                None if is_given_up => broken |= I8,
                 Some(live) if started && self.scope.apps => {
                     // The rest of the App's Site must remain.
                     let wanted = apps::without_app(&self.site(end.ghost.wanted[site]));

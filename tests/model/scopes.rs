@@ -285,6 +285,15 @@ fn a_legal_hold_stops_a_request_at_every_point() {
     assert_holds(two_operators(&[Fault::LegalHold]));
 }
 
+#[test]
+#[ignore = "cargo test-all workflows"]
+fn a_request_under_a_legal_hold_can_be_cancelled_at_every_point() {
+    assert_holds(Scope {
+        faults: 2,
+        ..faulty("legal hold and cancel", &[Fault::LegalHold, Fault::Cancel])
+    });
+}
+
 /// Asserts that the mutant violates the invariant in this scope.
 fn assert_violates(mutant: Mutant, invariant: u16, scope: Scope) {
     let model = Model::new(Scope { mutant: Some(mutant), ..scope });

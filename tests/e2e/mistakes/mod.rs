@@ -14,6 +14,7 @@ use crate::support::user::{REPRIEVE, USERS, User};
 mod deletions;
 mod keyring;
 mod model;
+mod offboarding;
 mod restores;
 mod world;
 
@@ -39,11 +40,13 @@ enum Action {
     ChangeKey,
     DamageArchive,
     Repair,
+    ReleaseNamespace,
+    OmitLegalHold,
 }
 
 /// How often each action occurs. The seed decides only the order, the Sites and the details, so
 /// every run covers every action.
-const ACTIONS: [(Action, usize); 16] = [
+const ACTIONS: [(Action, usize); 18] = [
     (Action::Edit, 7),
     (Action::Prune, 5),
     (Action::BackUp, 8),
@@ -60,6 +63,8 @@ const ACTIONS: [(Action, usize); 16] = [
     (Action::ChangeKey, 2),
     (Action::DamageArchive, 3),
     (Action::Repair, 3),
+    (Action::ReleaseNamespace, 2),
+    (Action::OmitLegalHold, 1),
 ];
 
 /// Prints the seed when the test fails.
@@ -150,6 +155,8 @@ async fn perform(world: &mut World, action: Action, site: usize) {
         }
         Action::DamageArchive => world.damage_any_archive(site),
         Action::Repair => world.repair().await,
+        Action::ReleaseNamespace => world.release_namespace(site).await,
+        Action::OmitLegalHold => world.omit_legal_hold(site).await,
     }
 }
 

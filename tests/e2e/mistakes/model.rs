@@ -64,6 +64,7 @@ pub struct StoredBackup {
     pub site_uid: String,
     /// The number of archived objects, including those outside of the model.
     pub count: u64,
+    pub namespaces: usize,
     pub objects: Objects,
 }
 
@@ -118,6 +119,11 @@ impl StoredBackup {
             time: text(&archive.header["time"]).parse().expect("the time of the backup"),
             site_uid: text(&archive.header["site"]["uid"]).to_owned(),
             count: archive.manifest["count"].as_u64().expect("the number of objects"),
+            namespaces: archive
+                .objects
+                .iter()
+                .filter(|it| it.object["kind"] == "Namespace")
+                .count(),
             objects: modelled(archive.objects.iter().map(|archived| &archived.object)),
         }
     }

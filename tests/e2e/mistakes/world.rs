@@ -22,13 +22,16 @@ pub struct World {
     pub keyring: Keyring,
     pub random: fastrand::Rng,
     pub tenants: Vec<Tenant>,
+    /// The namespaces that were released from a Site.
+    pub released: Vec<String>,
     created: usize,
 }
 
 impl World {
     /// Creates the Sites, each with a workload, some data and a backup.
     pub fn new(cluster: TestCluster, keyring: Keyring, random: fastrand::Rng) -> Self {
-        let mut world = Self { cluster, keyring, random, tenants: vec![], created: 0 };
+        let mut world =
+            Self { cluster, keyring, random, tenants: vec![], released: vec![], created: 0 };
         for (number, name) in (1..).zip(SITES) {
             let admin = &world.cluster.admin;
             admin.set_up(&sample(SITE, name, number));
@@ -84,6 +87,7 @@ impl World {
     /// Covers every tenant, because an action on one Site must not change another.
     #[track_caller]
     pub fn expect_cluster_matches_model(&self) {
+        self.expect_released_namespaces_untouched();
         for (site, tenant) in self.tenants.iter().enumerate() {
             assert_eq!(self.live_objects(site), tenant.objects, "the objects of {}", tenant.name);
         }
@@ -143,6 +147,7 @@ impl World {
         if let [.., previous, _] = tenant.backups.as_slice()
             && self.store_is_intact(site)
             && previous.site_uid == newest.site_uid
+            && previous.namespaces == newest.namespaces
             && newest.count * 4 < previous.count * 3
         {
             admin.wait_until(&what, "LossDetected", |live| {
