@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tower::{BoxError, Layer, Service};
 
 use crate::cluster::client::limit_algorithm::{Limit, RequestOutcome};
@@ -145,6 +146,7 @@ impl<S, B> Service<Request<Body>> for Limited<S>
 where
     S: Service<Request<Body>, Response = Response<B>, Error = BoxError>,
     S::Future: Send + 'static,
+    B: Send + 'static,
 {
     type Response = S::Response;
     type Error = BoxError;
@@ -159,7 +161,7 @@ where
         let limiter = self.limiter.clone();
         // The request is not sent until this future is polled.
         let response = self.inner.call(request);
-        Box::pin(async move {
+        let send = async move {
             let mut permit = limiter.acquire().await;
             let started = Instant::now();
             let result = response.await;
@@ -174,6 +176,11 @@ where
                 }
             }
             result
+        };
+        // In its own task, a request returns its permit even if the caller stops polling, as one that prefetches does.
+        // Dropping the set aborts the task.
+        Box::pin(async move {
+            JoinSet::from_iter([send]).join_next().await.expect("the set has one task")?
         })
     }
 }
@@ -211,6 +218,25 @@ mod tests {
         let client =
             ClientBuilder::new(server, "default").with_layer(&LimitLayer(limiter.clone())).build();
         (client, limiter, peak, total)
+    }
+
+    /// A reader prefetches lists, and does not poll them while it reads the pages of an earlier one.
+    #[tokio::test]
+    async fn requests_that_nobody_polls_do_not_block_others() {
+        let (client, ..) = client(0);
+        let mut prefetched = Box::pin(send(&client, 600));
+        assert!(tokio::time::timeout(Duration::from_millis(30), &mut prefetched).await.is_err());
+        assert_eq!(tokio::time::timeout(Duration::from_secs(20), send(&client, 1)).await, Ok(1));
+        assert_eq!(prefetched.await, 600);
+    }
+
+    #[tokio::test]
+    async fn a_dropped_request_is_not_sent() {
+        let (client, _, _, total) = client(1);
+        assert_eq!(send(&client, 1).await, 0);
+        assert!(tokio::time::timeout(Duration::from_millis(30), send(&client, 5)).await.is_err());
+        assert_eq!(send(&client, 1).await, 1);
+        assert_eq!(total.load(Ordering::SeqCst), 2);
     }
 
     async fn send(client: &Client, number: usize) -> usize {
