@@ -86,7 +86,10 @@ impl Provider<'_> {
     /// Marks the volumes for later restores in this cluster.
     pub async fn mark_replaced(&self, all: &[Volume]) -> Result<(), crate::cluster::Error> {
         for volume in all.iter().filter(|it| it.claim_uid.is_some()) {
-            if let Some(live) = volumes::volume(self.ctx, &volume.name).await? {
+            if let Some(live) = volumes::volume(self.ctx, &volume.name).await?
+                && live["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR]
+                    != json!(volume.claim_uid)
+            {
                 let annotations = json!({ (names::ANNOTATION_REPLACED_FOR): volume.claim_uid });
                 let patch = json!({ "metadata": { "annotations": annotations } });
                 untyped::patch(&self.ctx.client, &untyped::in_any_version(&live), patch).await?;

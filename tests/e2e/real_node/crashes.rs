@@ -71,7 +71,11 @@ pub async fn with_crashes(
             .kubectl("delete lease reprieve -n reprieve-system --ignore-not-found")
             .expect_ok();
     }
-    panic!("{what} did not end: {}", stage.admin.get(what)["status"]);
+    let last: Vec<_> = proxy.writes().iter().rev().take(20).map(|call| call.brief()).collect();
+    panic!(
+        "{what} did not end: {}; the last writes, newest first: {last:#?}",
+        stage.admin.get(what)["status"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
