@@ -135,6 +135,10 @@ pub(super) async fn observe_scope(
         }
     };
     let read_contents = async {
+        if !planned {
+            // The first plan must see a CRD that was just installed. Each read below handles a failed discovery itself.
+            let _ = ctx.available_kinds(Duration::ZERO).await;
+        }
         sites::read_claims(ctx, &mut sites).await?;
         api_backends::read(ctx, &memory.api_backends, max_age, &mut sites).await?;
         if ids.len() > MAX_DETAILED_IDS {
