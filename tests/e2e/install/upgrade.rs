@@ -15,6 +15,11 @@ use crate::tools::{cargo, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
+const RELEASES: [&str; 4] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e"];
+
+/// The releases share most dependencies, so they take turns in one target directory.
+static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+
 /// Returns a checkout of the release and its binary, which is built once and cached. Returns `None`
 /// if the repository lacks the commit.
 fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
@@ -23,18 +28,22 @@ fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
         println!("SKIPPED: the repository does not contain the release's commit");
         return None;
     }
-    let dir = cache_folder().expect("a cache directory").join("released").join(commit);
-    let (source, binary) = (dir.join("source"), dir.join("bin/reprieve"));
+    let _turn = BUILDING.lock();
+    let cache = cache_folder().expect("a cache directory").join("released");
+    let binary_of = |commit: &str| cache.join(commit).join("bin/reprieve");
+    let (dir, target) = (cache.join(commit), cache.join("target"));
+    let (source, binary) = (dir.join("source"), binary_of(commit));
     if !binary.is_file() {
-        // Keep the target directory, so that an interrupted build resumes.
         let _ = fs::remove_dir_all(&source);
         fs::create_dir_all(&dir).expect("a directory");
         run_checked(Command::new("git").args(["clone", "--quiet", ROOT]).arg(&source));
         run_checked(Command::new("git").args(["checkout", "--quiet", commit]).current_dir(&source));
         let mut install = cargo(&source);
         install.args(["install", "--debug", "--locked", "--no-default-features", "--path", "."]);
-        run_checked(install.arg("--root").arg(&dir).env("CARGO_TARGET_DIR", dir.join("target")));
-        fs::remove_dir_all(dir.join("target")).expect("the target directory is removed");
+        run_checked(install.arg("--root").arg(&dir).env("CARGO_TARGET_DIR", &target));
+        if RELEASES.iter().all(|it| binary_of(it).is_file()) {
+            fs::remove_dir_all(target).expect("the target directory is removed");
+        }
     }
     Some((source, binary))
 }
@@ -70,13 +79,25 @@ fn volume_and_claim(site: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all upgrades"]
 async fn upgrades_from_the_first_release() {
-    upgrade_from("f2dcbdd").await;
+    upgrade_from(RELEASES[0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all upgrades"]
 async fn upgrades_from_the_second_release() {
-    upgrade_from("d43bc6b").await;
+    upgrade_from(RELEASES[1]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn upgrades_from_the_third_release() {
+    upgrade_from(RELEASES[2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn upgrades_from_the_fourth_release() {
+    upgrade_from(RELEASES[3]).await;
 }
 
 async fn upgrade_from(commit: &str) {
