@@ -1,4 +1,4 @@
-# Publishes a version when its tag, such as v0.3.0, is pushed. The image goes to the registry that
+# Publishes a version when its tag, such as v0.4.0, is pushed. The image goes to the registry that
 # the repository variable IMAGE_REPOSITORY names, with the secrets REGISTRY_USER and
 # REGISTRY_PASSWORD. The other files go to a draft release.
 # This workflow passes actionlint but has not run on GitHub yet.
