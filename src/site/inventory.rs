@@ -107,7 +107,7 @@ impl Inventories {
     /// have changed or it has gained a namespace. The Site is requeued after it is counted.
     pub fn poll(&self, site: &Site, watched: Size, now: Time) -> Count {
         let Size { namespaces, apps, apps_ready, .. } = watched;
-        if namespaces == 0 || is_purging_or_restoring(site) {
+        if is_purging_or_restoring(site) {
             return Count::Unchanged;
         }
         let name = site.name_any();
@@ -419,10 +419,7 @@ mod tests {
     fn counts_a_site_again_when_it_has_gained_a_namespace() {
         let size = |namespaces, objects| Size { namespaces, objects, ..Size::default() };
         let (all, mut last) = (Inventories::default(), None);
-        all.record([("a".to_owned(), size(0, 1))].into(), at(0), true);
-        assert_eq!(all.poll(&site(None), size(0, 0), at(1)), Count::Unchanged);
-        assert_eq!(all.take_due(at(99), false), [""; 0], "there is nothing to count yet");
-        for (namespaces, objects, time) in [(1, 7, 100), (2, 13, 200)] {
+        for (namespaces, objects, time) in [(0, 1, 0), (1, 7, 100), (2, 13, 200)] {
             let poll = |time| all.poll(&site(last.clone()), size(namespaces, 0), at(time));
             assert_eq!(poll(time), Count::Unchanged);
             assert_eq!(all.take_due(at(time + 20), false), ["a"]);
