@@ -37,7 +37,8 @@ pub(super) async fn read(ctx: &Context, memory: &Memory, facts: &mut Facts) {
     let status = facts.request.status.as_ref();
     let state = status.and_then(|status| status.state).unwrap_or(RequestState::Planning);
     let has_data = facts.sites.values().any(|site| LiveEntity::Site(site).has_data());
-    let fresh = state == RequestState::Planning || (state == RequestState::Purging && has_data);
+    // For a first plan, `observe_scope` has just repeated discovery.
+    let fresh = state == RequestState::Purging && has_data;
     let max_age = if fresh { Duration::ZERO } else { KINDS_MAX_AGE };
     let entries = policy_entries(facts);
     let lists = list_all(ctx, max_age, &entries, &namespaces).await;
