@@ -53,7 +53,7 @@ struct Args {
     /// Seconds between starting the operator and creating the Restore. For 30 s after a namespace
     /// is deleted, the API server reads it from etcd for each object created in it. The baseline
     /// never pays that cost.
-    #[arg(long, default_value_t = 30)]
+    #[arg(long, default_value_t = common::fleet::UNCACHED_AFTER_DELETION.as_secs())]
     pause: u64,
     /// Write the requests of the last restore to this file, one per line.
     #[arg(long)]

@@ -218,6 +218,9 @@ pub async fn restore_all(client: &Client, sites: usize) -> Result<()> {
     Ok(())
 }
 
+/// For this long after a namespace is deleted, the API server reads it from etcd for each object that is created in it.
+pub const UNCACHED_AFTER_DELETION: Duration = Duration::from_secs(30);
+
 /// Removes the guard, then deletes every Site and namespace of the fleet.
 pub async fn delete_fleet(client: &Client) -> Result<()> {
     let bindings: Api<ValidatingAdmissionPolicyBinding> = Api::all(client.clone());

@@ -26,7 +26,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use common::STOP_TIMEOUT;
-use common::fleet::{OBJECTS, back_up, create_fleet, delete_fleet, restore_all, until_ready};
+use common::fleet::{
+    OBJECTS, UNCACHED_AFTER_DELETION, back_up, create_fleet, delete_fleet, restore_all, until_ready,
+};
 use compare::Objects;
 use s3::S3;
 use velero::{SETTINGS, Velero};
@@ -97,11 +99,14 @@ async fn main() -> Result<()> {
     };
     delete_fleet(&client).await?;
     sandbox.install().await?;
-    let restore = run(operator(&sandbox, &s3)?, restore_all(&client, sites)).await?;
+    let second = operator(&sandbox, &s3)?;
+    tokio::time::sleep(UNCACHED_AFTER_DELETION).await;
+    let restore = run(second, restore_all(&client, sites)).await?;
     let mut peers = vec![compared("Reprieve".to_owned(), reprieve_run, restore).await?];
     for (settings, backup) in SETTINGS.iter().zip(backups) {
         delete_fleet(&client).await?;
         let server = velero.start(&sandbox, &s3, settings).await?;
+        tokio::time::sleep(UNCACHED_AFTER_DELETION).await;
         let restore = run(server, velero::restore(&client, settings)).await?;
         peers.push(compared(format!("Velero, {}", settings.name), backup, restore).await?);
     }
