@@ -336,6 +336,12 @@ fn the_last_volume_wins_only_if_it_continues_the_data() {
         })
     };
     assert_eq!(choose(&changed(&[LATER])).unwrap().source, Source::Later("later".into()));
+    let tested_afterwards: Change =
+        |it| it.volume = Some(Volume { unmountable: Some("gone".into()), ..released("pv", 6) });
+    assert_eq!(
+        choose(&changed(&[LATER, tested_afterwards])).unwrap().source,
+        Source::Later("later".into())
+    );
     let doubts: [Change; 4] = [
         |it| it.cluster.others[0].is_restored = false,
         |it| it.cluster.others[0].is_replaced = true,

@@ -60,7 +60,9 @@ impl Facts {
 
     /// Returns the existing volumes that the PVC has had after both the backup and its volume.
     pub fn successors(&self) -> impl Iterator<Item = &Volume> {
-        let since = self.backup.time.max(self.volume.as_ref().and_then(|own| own.released));
+        // A failed mount test also releases a volume, although the PVC never had it.
+        let own = self.volume.as_ref().filter(|it| it.unmountable.is_none());
+        let since = self.backup.time.max(own.and_then(|it| it.released));
         let is_later = move |it: &&Volume| {
             it.may_be_kept_for(&self.site_id)
                 && it.unmountable.is_none()
