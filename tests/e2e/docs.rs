@@ -72,6 +72,11 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/install.md", "cargo install ", "needs a registry; tests/image checks the image"),
     ("docs/install.md", "helm ", "tests/e2e/install runs it"),
     ("docs/install.md", "age-keygen ", "needs age; the tests have their own identity"),
+    (
+        "docs/install.md",
+        "kubectl apply --server-side -f deploy/samples/policy.yaml",
+        "the sandbox has its own default policy, whose environment is immutable",
+    ),
     ("docs/kubectl.md", "cargo install ", "needs a registry; the plugin is already on the PATH"),
     ("docs/internals/kubectl.md", "reprieve krew ", "tests/image/krew.rs runs it"),
     (
@@ -109,7 +114,15 @@ fn is_skipped(block: &Block) -> bool {
 }
 
 fn to_run(page: &str) -> Vec<Block> {
-    commands(page).into_iter().filter(|block| !is_skipped(block)).collect()
+    commands(page).into_iter().filter(|block| !is_skipped(block)).map(keep_policy).collect()
+}
+
+/// Turns a patch of the policy into a dry run, because later pages need the short retention window,
+/// and the operator must not contact the example's Alertmanager.
+fn keep_policy(block: Block) -> Block {
+    let patch = "kubectl patch deletionpolicy default";
+    let text = block.text.replace(patch, &format!("{patch} --dry-run=server"));
+    Block { text, ..block }
 }
 
 #[test]
