@@ -42,11 +42,7 @@ spec:
   validations:
   - expression: variables.isOperator || request.operation != 'DELETE' || !variables.kept
     message: a retained volume or snapshot cannot be deleted
-    messageExpression: >-
-      variables.what + ' is retained for a Site and cannot be deleted until the last
-      backup that needs it expires, and it has left the recycle bin (kubectl reprieve
-      bin ls). The operator then restores its original policy and stops protecting it' +
-      variables.how
+    messageExpression: "variables.what + ' is retained for a Site and cannot be deleted until the last backup that needs it expires, and it has left the recycle bin. The operator then restores its original policy, which usually deletes its data' + variables.how + '. To see when: kubectl reprieve bin ls'"
     reason: Forbidden
   - expression: >-
       variables.isOperator || request.operation == 'DELETE' ||
@@ -105,7 +101,7 @@ spec:
     name: was
   - expression: "object == null ? {} : object.metadata.?annotations.orValue({})"
     name: is
-  - expression: "'. To see what it belongs to: kubectl get ' + request.resource.resource + ' ' + request.name + ' -o jsonpath={.spec.' + (variables.isVolume ? 'claimRef' : 'volumeSnapshotRef') + '}'"
+  - expression: "'. To keep its data indefinitely: kubectl annotate ' + request.resource.resource + ' ' + request.name + ' reprieve.dev/keep-disk=<reason>. To see what it belongs to: kubectl get ' + request.resource.resource + ' ' + request.name + ' -o jsonpath={.spec.' + (variables.isVolume ? 'claimRef' : 'volumeSnapshotRef') + '}'"
     name: how
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -13,7 +13,7 @@ use super::volumes::{
     BOUND_BY_CONTROLLER, FILLED_FOR, FOR_DRILL, is_alias, is_meant_for, is_new_for,
     is_provisioned_for,
 };
-use crate::cluster::objects::disks::index::Volumes;
+use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::holder::Holder;
@@ -40,8 +40,8 @@ async fn provenance(
         class: storage_class(&ctx.client, &volume.class).await?,
         ..known
     };
-    if found.risk(live).is_none() && !found.is_unique(&volume) {
-        found.shared_with = Volumes::list(&ctx.client).await?.sharing(&volume).next().cloned();
+    if found.risk(live).is_none() && (volume.is_retained || !found.is_unique(&volume)) {
+        found.shared_with = Disks::list(&ctx.client).await?.shared_with(live);
     }
     Ok(found)
 }

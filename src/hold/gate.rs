@@ -23,11 +23,14 @@ pub enum Action<'a> {
     /// Replace the holders that wait for a PVC with the operation that is about to bind one. `claim` is the PVC that
     /// the volume names, if it exists.
     TakeOver { volume: &'a Value, claim: Option<&'a Value>, own: &'a Holder },
-    /// Remove all holders of a `Released` volume, as a user with the verb `weaken` has ordered.
-    Empty { volume: &'a Value },
-    /// Remove the holders, as announced. A snapshot content that `is_shared` stays retained, and the recycle bin keeps its
-    /// holder until the volume is `Released`.
-    Expire { disk: &'a Value, is_shared: bool, now: Time },
+    /// Remove the recycle bin's holder from a volume that is bound to `claim`. One that `is_shared` stays retained.
+    LeaveBin { volume: &'a Value, claim: Option<&'a Value>, is_shared: bool },
+    /// Remove all holders of an unbound volume, as a user with the verb `weaken` has ordered. One that `is_shared` stays
+    /// retained.
+    Empty { volume: &'a Value, is_shared: bool },
+    /// Remove the holders, as announced. The recycle bin keeps its holder while the volume is bound. `shared_with` is
+    /// another object for the same storage, from a live list.
+    Expire { disk: &'a Value, shared_with: Option<&'a str>, now: Time },
     /// Let the provisioner delete a temporary volume with its PVC.
     Discard { volume: &'a Value, provenance: &'a Provenance, own: &'a [Holder] },
     /// Delete a PVC. `volume` is the one that it names, if that exists.
@@ -82,6 +85,16 @@ pub fn permit(action: Action<'_>) -> Result<VolumeToken, String> {
             require(is_safe, "it is not bound to a PVC that stays")?;
             Ok(without(&held(volume), |it| own.contains(it)))
         }
+        Action::LeaveBin { volume, claim, is_shared } => {
+            let own = Volume::of(volume).bin_seconds().map(Holder::Bin);
+            let token = permit(Action::Release { volume, claim, own: own.as_slice() })?;
+            let Some(mut record) = OriginalState::of(volume).filter(|_| is_shared) else {
+                return Ok(token);
+            };
+            record.reclaim_policy = Some(RETAIN.to_owned());
+            let edit = held(volume).without(record, |it| it.bin_seconds().is_some());
+            Ok(VolumeToken { edit, ..token })
+        }
         Action::TakeOver { volume, claim, own } => {
             // The holder of a bound volume may be about to delete the PVC.
             require(!claim.is_some_and(|claim| is_bound_to(volume, claim)), "it has a PVC")?;
@@ -93,14 +106,15 @@ pub fn permit(action: Action<'_>) -> Result<VolumeToken, String> {
             let edit = is_needed.then(|| (disk.edit(json!({}), Some(&record)), None));
             Ok(VolumeToken { target: disk.precondition, edit })
         }
-        Action::Expire { disk, is_shared, now } => {
+        Action::Expire { disk, shared_with, now } => {
             let announced = OriginalState::of(disk).and_then(|it| it.release_time);
             require(announced.is_some_and(|time| time <= now), "its release is not due")?;
-            give_up(disk, is_shared)
+            check_unshared(disk, shared_with)?;
+            give_up(disk, shared_with.is_some())
         }
-        Action::Empty { volume } => {
-            require(volume["status"]["phase"] == "Released", "it is in use")?;
-            give_up(volume, false)
+        Action::Empty { volume, is_shared } => {
+            require(!Volume::of(volume).is_bound, "it is in use")?;
+            give_up(volume, is_shared)
         }
         Action::Discard { volume, provenance, own } => {
             let (disk, record) = (held(volume), OriginalState::of(volume).unwrap_or_default());
@@ -139,17 +153,38 @@ pub fn permit(action: Action<'_>) -> Result<VolumeToken, String> {
     }
 }
 
+/// Refuses the expiry of a volume that would get the policy `Delete` while another one names its disk. A shared snapshot
+/// content expires, and keeps `Retain`.
+pub fn check_unshared(disk: &Value, shared_with: Option<&str>) -> Result<(), String> {
+    let original = OriginalState::of(disk).and_then(|it| it.reclaim_policy);
+    let may_delete = held(disk).kind == HeldKind::Volume && original.as_deref() != Some(RETAIN);
+    match shared_with.filter(|_| may_delete) {
+        Some(other) => Err(format!("PersistentVolume {other} names the same disk")),
+        None => Ok(()),
+    }
+}
+
 fn give_up(live: &Value, is_shared: bool) -> Result<VolumeToken, String> {
     let mut record =
         OriginalState { release_time: None, ..OriginalState::of(live).unwrap_or_default() };
     require(!is_pinned(live), PINNED)?;
     let is_known = |it: &Holder| !matches!(it, Holder::Unknown(_));
     require(record.holders.iter().all(is_known), "a later release of Reprieve holds it")?;
-    record.reclaim_policy.take_if(|_| is_shared);
-    let (disk, ends) = (held(live), |it: &Holder| {
-        it.bin_seconds().is_none() || live["status"]["phase"] == "Released"
-    });
-    Ok(VolumeToken { edit: disk.without(record, ends), target: disk.precondition })
+
+    let disk = held(live);
+    if record.holders.is_empty() {
+        // Without a record, the policy stays as it is.
+        let fields = json!({ "metadata": { "labels": { (names::LABEL_KEPT): null } } });
+        let edit = Some((disk.edit(fields, None), None));
+        return Ok(VolumeToken { edit, target: disk.precondition });
+    }
+
+    if is_shared {
+        record.reclaim_policy = Some(RETAIN.to_owned());
+    }
+    let is_bound = Volume::of(live).is_bound;
+    let edit = disk.without(record, |it| it.bin_seconds().is_none() || !is_bound);
+    Ok(VolumeToken { edit, target: disk.precondition })
 }
 
 const PINNED: &str = "it has the annotation reprieve.dev/keep-disk";

@@ -124,3 +124,26 @@ fn retain_becomes_delete_only_with_proof_that_the_storage_is_its_own() {
         assert_eq!(found, expected, "row {row}");
     }
 }
+
+#[test]
+fn a_shared_disk_never_gets_the_policy_delete_from_the_bin() {
+    let now: Time = chrono::Utc::now().into();
+    let bound = &volume(&["bin"]);
+    let record = OriginalState { release_time: Some(now), ..OriginalState::of(bound).unwrap() };
+    let annotations = json!({names::ANNOTATION_FORMER: record.to_text()});
+    let due = json!({"metadata": {"annotations": annotations}, "status": {"phase": "Released"}});
+    let disk = &patched(bound, &due);
+
+    for shared_with in [None, Some("other")] {
+        let is_shared = shared_with.is_some();
+        let expired = after(disk, Action::Expire { disk, shared_with, now });
+        assert_eq!((expired.is_retained, expired.holders.is_empty()), (is_shared, !is_shared));
+
+        let emptied = after(disk, Action::Empty { volume: disk, is_shared });
+        let left =
+            after(bound, Action::LeaveBin { volume: bound, claim: Some(&claim()), is_shared });
+        for volume in [emptied, left] {
+            assert_eq!((volume.is_retained, volume.holders), (is_shared, vec![]));
+        }
+    }
+}

@@ -57,7 +57,8 @@ pub fn hand_back(volume: &Value, claim: &Value, own: &[Holder], site_id: &str) -
 
 /// Returns the edit for an action, if it is permitted and changes anything.
 pub fn edit_for(action: Action<'_>) -> Option<Edit> {
-    Some(permit(action).ok()?.into_edit()?.0)
+    let token = permit(action).inspect_err(|why| tracing::debug!("a volume stays as it is: {why}"));
+    Some(token.ok()?.into_edit()?.0)
 }
 
 /// Returns the edit that ends the hold of a DeletionRequest on a workload, volume or snapshot content.

@@ -14,6 +14,7 @@ use super::{Exit, kinds, rollback};
 use crate::cli::permissions::require;
 use crate::cli::terminal::{Interrupt, confirm, is_interactive};
 use crate::cluster::Pages;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::kinds::format::quoted;
 use crate::kinds::{DeletionPolicy, Site, names};
 
@@ -39,7 +40,8 @@ pub enum Command {
         #[command(flatten)]
         review: rollback::Review,
     },
-    /// Release volumes now. This deletes their data, unless their own reclaim policy is Retain.
+    /// Release volumes now. This deletes their data, unless their own reclaim policy is Retain or another
+    /// PersistentVolume names the same disk.
     ///
     /// It needs the verb `weaken` on the Site's DeletionPolicy, which the role reprieve-policy-admin has.
     #[command(group = clap::ArgGroup::new("volumes").args(["claim", "volume"]).required(true).multiple(true))]
@@ -125,7 +127,9 @@ impl Selection {
                 "read the PersistentVolume",
             )?;
             let live = live.with_context(|| format!("the volume {} does not exist. To list the volumes, run `kubectl reprieve bin ls`", quoted(name, 80)))?;
-            let kept = Kept::of(&json!(live)).with_context(|| format!("the volume {name} is not in the recycle bin, because it is bound or names no PVC"))?;
+            let kept = Kept::of(&json!(live)).with_context(|| {
+                format!("the volume {name} is not in the recycle bin, because it is bound")
+            })?;
             if !self.claim.is_empty() && !self.claim.iter().any(|claim| is_named(&kept, claim)) {
                 bail!(
                     "the volume {name} belongs to PVC {}, which --claim does not name",
@@ -156,8 +160,13 @@ async fn restore(
         );
     };
     let mut chosen = selection.resolve(session, &own).await?;
+    if let Some(Kept { volume, .. }) = chosen.iter().find(|it| !it.is_restorable) {
+        bail!(
+            "the volume {volume} names no PVC of a Site. To use it, create a PVC with that spec.volumeName"
+        );
+    }
     if chosen.is_empty() {
-        let current = own.iter().filter(|it| !it.replaced);
+        let current = own.iter().filter(|it| it.is_restorable && !it.replaced);
         chosen = current
             .map(|it| only(&own, &it.claim, &session.reader).cloned())
             .collect::<Result<_>>()?;
@@ -215,6 +224,7 @@ async fn empty(session: &Session, selection: &Selection, yes: bool) -> Result<Ex
             session.all::<PersistentVolume>().get_opt(volume).await,
             "read the PersistentVolume",
         )?;
+        let after = live.as_ref().map(|it| Volume::of(&json!(it)));
         if let Some(live) = live.filter(|it| it.labels().contains_key(names::LABEL_KEPT)) {
             match Kept::of(&json!(live)).and_then(|it| it.blocker) {
                 Some(why) => {
@@ -228,6 +238,15 @@ async fn empty(session: &Session, selection: &Selection, yes: bool) -> Result<Ex
         } else if original_policy.as_deref() == Some("Retain") {
             say!(
                 "{volume} is released. Its own reclaim policy is Retain, so delete it and its disk yourself."
+            );
+        } else if after.as_ref().is_some_and(|it| it.is_retained) {
+            say!(
+                "{volume} is released, but keeps the policy Retain, because another volume may use its disk. \
+                 To remove only this PersistentVolume, run: kubectl delete pv {volume}"
+            );
+        } else if after.is_some_and(|it| it.claim_uid.is_none()) {
+            say!(
+                "{volume} is released, and stays available. To remove it, run: kubectl delete pv {volume}"
             );
         } else {
             say!("{volume} is released, and Kubernetes deletes it.");

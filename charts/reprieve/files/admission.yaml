@@ -674,11 +674,7 @@ spec:
   validations:
   - expression: variables.isOperator || request.operation != 'DELETE' || !variables.kept
     message: a retained volume or snapshot cannot be deleted
-    messageExpression: >-
-      variables.what + ' is retained for a Site and cannot be deleted until the last
-      backup that needs it expires, and it has left the recycle bin (kubectl reprieve
-      bin ls). The operator then restores its original policy and stops protecting it' +
-      variables.how
+    messageExpression: "variables.what + ' is retained for a Site and cannot be deleted until the last backup that needs it expires, and it has left the recycle bin. The operator then restores its original policy, which usually deletes its data' + variables.how + '. To see when: kubectl reprieve bin ls'"
     reason: Forbidden
   - expression: >-
       variables.isOperator || request.operation == 'DELETE' ||
@@ -737,7 +733,7 @@ spec:
     name: was
   - expression: "object == null ? {} : object.metadata.?annotations.orValue({})"
     name: is
-  - expression: "'. To see what it belongs to: kubectl get ' + request.resource.resource + ' ' + request.name + ' -o jsonpath={.spec.' + (variables.isVolume ? 'claimRef' : 'volumeSnapshotRef') + '}'"
+  - expression: "'. To keep its data indefinitely: kubectl annotate ' + request.resource.resource + ' ' + request.name + ' reprieve.dev/keep-disk=<reason>. To see what it belongs to: kubectl get ' + request.resource.resource + ' ' + request.name + ' -o jsonpath={.spec.' + (variables.isVolume ? 'claimRef' : 'volumeSnapshotRef') + '}'"
     name: how
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -754,6 +750,65 @@ spec:
   validationActions:
   - Deny
   - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-keep-disk-advice
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      operations:
+      - UPDATE
+      resources:
+      - persistentvolumes
+      scope: "*"
+  validations:
+  - expression: variables.isOperator || !variables.reverts || !variables.mayMeanToKeep
+    message: >-
+      the policy Retain is temporary; to keep the disk, set the annotation
+      reprieve.dev/keep-disk
+    messageExpression: "'PersistentVolume ' + request.name + ' has the policy Retain only until Reprieve releases it, and then gets Delete back. To keep its disk: kubectl annotate pv ' + request.name + ' reprieve.dev/keep-disk=<reason>'"
+    reason: Forbidden
+  variables:
+  - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
+    name: isOperator
+  - expression: object.metadata.?annotations.orValue({})
+    name: after
+  - expression: >-
+      variables.after[?'reprieve.dev/former'].orValue('').contains('"reclaimPolicy":"Delete"') && !('reprieve.dev/keep-disk' in variables.after)
+    name: reverts
+  - expression: >-
+      object.metadata.?finalizers == oldObject.metadata.?finalizers && (object.spec
+      == oldObject.spec || object.spec.?claimRef.?uid.orValue('') == '')
+    name: mayMeanToKeep
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-keep-disk-advice
+spec:
+  policyName: reprieve-keep-disk-advice
+  validationActions:
+  - Warn
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

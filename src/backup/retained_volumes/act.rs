@@ -6,16 +6,14 @@ use serde_json::{Value, json};
 
 use super::blockers::Blocker;
 use super::decide::Decision;
-use super::facts::RetainedVolume;
+use super::facts::{RetainedVolume, State};
 use super::observe;
 use crate::cluster::objects::hold_record::merge;
-use crate::cluster::{Context, EventRecord, patch_if_unchanged};
+use crate::cluster::{Context, EventRecord, Result, patch_if_unchanged};
 use crate::kinds::names;
 
-/// Applies a decision to a volume. Returns whether its release is announced now, or `None` if it was released. If the patch
-/// fails, for example because of a conflict, the next sweep decides again.
-pub async fn act(ctx: &Context, volume: &RetainedVolume, decision: Decision) -> Option<bool> {
-    let before = Some(volume.is_announced());
+/// Applies a decision to a volume, and returns its new state.
+pub async fn act(ctx: &Context, volume: &RetainedVolume, decision: Decision) -> Result<State> {
     let blocker = match &decision {
         Decision::Keep(Blocker::Needed(why) | Blocker::Unknown(why)) => Some(why),
         _ => None,
@@ -26,41 +24,33 @@ pub async fn act(ctx: &Context, volume: &RetainedVolume, decision: Decision) -> 
         Decision::Keep(_) | Decision::Wait => {
             tracing::debug!(disk = volume.precondition.name, blocker, "the volume stays retained");
             let noted = &volume.value["metadata"]["annotations"][names::ANNOTATION_KEPT_BECAUSE];
-            if volume.value["status"]["phase"] == "Released" && *noted != json!(blocker) {
-                write(ctx, volume, patch, None).await;
+            let is_listed = !volume.is_content() && !volume.summary().is_bound;
+            if is_listed && *noted != json!(blocker) {
+                write(ctx, volume, patch, None).await?;
             }
-            return before;
+            return Ok(volume.state());
         }
-        Decision::Announce(patch, event) => (patch, event, Some(true)),
-        Decision::Withdraw(patch, event) => (patch, event, Some(false)),
-        Decision::Release(patch, event) => (patch, event, None),
+        Decision::Announce(patch, event) => (patch, event, State::Announced),
+        Decision::Withdraw(patch, event) => (patch, event, State::Kept),
+        Decision::Release(patch, event) => (patch, event, State::Released),
     };
     merge(&mut patch, fields.clone());
-    if write(ctx, volume, patch, Some(event)).await { after } else { before }
+    write(ctx, volume, patch, Some(event)).await?;
+    Ok(after)
 }
 
-/// Patches the volume and emits the event. Returns whether the patch succeeded.
+/// Patches the volume and emits the event.
 async fn write(
     ctx: &Context,
     volume: &RetainedVolume,
     patch: Value,
     event: Option<&EventRecord>,
-) -> bool {
+) -> Result<()> {
     let kind = observe::kind(volume);
     let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), &kind);
-    match patch_if_unchanged(&api, &volume.precondition, patch).await {
-        Ok(live) => {
-            if let Some(event) = event {
-                ctx.record_event_of(&live.object_ref(&kind), event).await;
-            }
-            true
-        }
-        Err(error) => {
-            tracing::warn!(
-                disk = volume.precondition.name,
-                "cannot patch a retained volume; retrying in the next sweep: {error}"
-            );
-            false
-        }
+    let live = patch_if_unchanged(&api, &volume.precondition, patch).await?;
+    if let Some(event) = event {
+        ctx.record_event_of(&live.object_ref(&kind), event).await;
     }
+    Ok(())
 }

@@ -6,8 +6,9 @@ use kube::ResourceExt;
 use super::facts::{Facts, RetainedVolume, Used};
 use crate::cluster::objects::hold_record::OriginalState;
 use crate::cluster::objects::holder::Holder;
+use crate::hold::gate::check_unshared;
 use crate::kinds::{
-    Backup, DeletionRequest, EntityPhase, Site, SiteState, TargetKind, Time, names,
+    Backup, DeletionRequest, EntityPhase, HeldBackup, Site, SiteState, TargetKind, Time, names,
 };
 use crate::store::{CatalogueEntry, Purge};
 
@@ -31,9 +32,8 @@ fn unknown(why: impl Into<String>) -> Option<Blocker> {
     Some(Blocker::Unknown(why.into()))
 }
 
-/// Checks the volume's metadata, regardless of whether the volume is in use.
-pub fn by_metadata(volume: &RetainedVolume) -> Option<Blocker> {
-    let metadata = &volume.value["metadata"];
+/// Checks that the volume can get its original policy back. Emptying it needs none of this.
+fn by_original_policy(volume: &RetainedVolume) -> Option<Blocker> {
     let Some(original) =
         OriginalState::of(&volume.value).filter(|original| !original.holders.is_empty())
     else {
@@ -45,6 +45,12 @@ pub fn by_metadata(volume: &RetainedVolume) -> Option<Blocker> {
     if original.reclaim_policy.is_none() {
         return needed("its original policy was not recorded");
     }
+    check_unshared(&volume.value, volume.shared_with.as_deref()).err().and_then(needed)
+}
+
+/// Checks the volume's metadata, regardless of whether the volume is in use.
+pub fn by_metadata(volume: &RetainedVolume) -> Option<Blocker> {
+    let metadata = &volume.value["metadata"];
     if !metadata["deletionTimestamp"].is_null() {
         return needed("it is being deleted");
     }
@@ -58,7 +64,7 @@ pub fn own_blocker(volume: &RetainedVolume) -> Option<Blocker> {
         return Some(why);
     }
     let phase = volume.value["status"]["phase"].as_str().unwrap_or("unset");
-    let free = volume.is_content() || ["Released", "Available"].contains(&phase);
+    let free = volume.is_content() || ["Released", "Available", "Failed"].contains(&phase);
     if volume.used != Used::Bound && !free {
         return needed(format!("its status.phase is {phase}"));
     }
@@ -67,7 +73,9 @@ pub fn own_blocker(volume: &RetainedVolume) -> Option<Blocker> {
     let (Some(namespace), Some(name)) =
         (reference["namespace"].as_str(), reference["name"].as_str())
     else {
-        return needed(format!("it is not reserved for a {kind}, so any {kind} could bind it"));
+        // Kubernetes deletes no available volume, whatever its policy is.
+        return needed(format!("it is not reserved for a {kind}, so any {kind} could bind it"))
+            .filter(|_| phase != "Available");
     };
     match volume.used {
         Used::No | Used::Bound => None,
@@ -81,6 +89,9 @@ pub fn own_blocker(volume: &RetainedVolume) -> Option<Blocker> {
 pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
     if let Some(own) = own_blocker(volume) {
         return Some(own);
+    }
+    if let Some(why) = by_original_policy(volume).filter(|_| !facts.is_emptied(volume)) {
+        return Some(why);
     }
     let by_site = match &facts.site {
         Some(site) => by_site_state(site, facts),
@@ -105,7 +116,7 @@ pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
         Holder::Bin(_) => by_bin(volume, facts),
         other => by_request(volume, &String::from(other), facts),
     };
-    if let Some(why) = OriginalState::of(&volume.value)?.holders.into_iter().find_map(by_holder) {
+    if let Some(why) = volume.summary().holders.into_iter().find_map(by_holder) {
         return Some(why);
     }
     if let Some(why) = &facts.ledger_refused {
@@ -126,12 +137,17 @@ fn by_bin(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
         return volume.only_bin().and(needed("it is in use"));
     }
     let (summary, name) = (volume.summary(), &volume.kept_for);
-    let Some(deleted) = summary.released else {
+    let Some(deleted) = summary.unbound_since else {
         return needed("the time at which its PVC was deleted is unknown");
     };
     let is_own = |id: &String| summary.site_id.as_ref() == Some(id);
     if let Some(site) = facts.site.as_ref().filter(|it| is_own(&it.spec.id)) {
-        let held = site.status.as_ref()?.held_backups.first()?;
+        let entries = facts.archives.get(&site.spec.id).map_or(&[][..], |it| &it.listing.entries);
+        let needs_volume = |held: &&HeldBackup| {
+            let entry = entries.iter().find(|it| it.backup == held.name && it.time == held.time);
+            entry.is_none_or(|entry| may_name(entry, volume))
+        };
+        let held = site.status.as_ref()?.held_backups.iter().find(needs_volume)?;
         return needed(format!("Site {name} reports LossDetected and holds backup {}", held.name));
     }
     let has_left =

@@ -50,14 +50,10 @@ fn release(action: Action<'_>, text: String) -> Decision {
 
 pub fn decide(volume: &RetainedVolume, facts: &Facts, notice_seconds: i64) -> Decision {
     let blocker = blocker(volume, facts);
-    let original = OriginalState::of(&volume.value);
+    let original = OriginalState::of(&volume.value).unwrap_or_default();
     let window_end = volume.summary().bin_end().filter(|_| !facts.is_erased);
     let announced = announcement(volume, window_end);
-    let (blocker, original) = match (blocker, original) {
-        (blocker, Some(original)) => (blocker, original),
-        (Some(blocker), None) => return Decision::Keep(blocker),
-        (None, None) => return Decision::Wait,
-    };
+    let shared_with = volume.shared_with.as_deref();
     let name = volume.describe();
     let policy = original.reclaim_policy.as_deref().unwrap_or(RETAIN);
     let record = |time: Option<Time>| {
@@ -79,7 +75,7 @@ pub fn decide(volume: &RetainedVolume, facts: &Facts, notice_seconds: i64) -> De
                 volume.kept_for,
                 volume.release_effect(policy)
             );
-            release(Action::Empty { volume: &volume.value }, text)
+            release(Action::Empty { volume: &volume.value, is_shared: shared_with.is_some() }, text)
         }
         (None, None) if Some(facts.now.plus_seconds(notice_seconds)) < window_end => Decision::Wait,
         (None, None) => {
@@ -108,8 +104,7 @@ pub fn decide(volume: &RetainedVolume, facts: &Facts, notice_seconds: i64) -> De
                 volume.kept_for,
                 volume.release_effect(policy)
             );
-            let expire =
-                Action::Expire { disk: &volume.value, is_shared: volume.shared, now: facts.now };
+            let expire = Action::Expire { disk: &volume.value, shared_with, now: facts.now };
             release(expire, text)
         }
     }
@@ -128,9 +123,9 @@ impl RetainedVolume {
             _ if self.used == Used::Bound && self.summary().bin_seconds().is_some() => {
                 "only the recycle bin still retains it".to_owned()
             }
-            _ if self.shared => {
+            _ if self.shared_with.is_some() => {
                 "Reprieve stops guarding it but does not change its policy, because another \
-                 VolumeSnapshotContent refers to the same storage snapshot"
+                 object of its kind refers to the same storage"
                     .to_owned()
             }
             RETAIN => "Reprieve stops guarding it, and its policy stays Retain".to_owned(),
@@ -139,6 +134,9 @@ impl RetainedVolume {
                  (kubectl delete volumesnapshotcontent {})",
                 self.precondition.name
             ),
+            other if self.value["status"]["phase"] == "Available" => {
+                format!("Reprieve stops guarding it, and its policy reverts to {other}")
+            }
             other if self.used == Used::Bound => {
                 format!(
                     "its policy reverts to {other}, so the volume is deleted when its PVC is \

@@ -44,7 +44,7 @@ fn disk(policy: &str, announced: Option<Time>) -> RetainedVolume {
         value,
         kept_for: "acme".into(),
         used: Used::No,
-        shared: false,
+        shared_with: None,
     }
 }
 
@@ -226,7 +226,7 @@ const BLOCKERS: &[Row] = &[
         true,
     ),
     (S, |d, _| set(d, "/status/phase", json!("Bound")), "Bound", true),
-    (S, |d, _| set(d, "/status/phase", json!("Failed")), "Failed", true),
+    (S, |d, _| set(d, "/status/phase", json!("Pending")), "Pending", true),
     (S, |d, _| set(d, "/status", json!({})), "status.phase", true),
     (S, |d, _| set(d, "/spec/claimRef", json!(null)), "PVC", true),
     (S, |d, _| d.used = Used::Awaited, "acme/data", true),
@@ -536,7 +536,7 @@ fn release_keeps_the_policy_of_a_shared_snapshot() {
     assert!(event.note.contains(command), "{event:?}");
     let mut disk = content(Some(at(20)));
     for (shared, spec) in [(false, json!({"deletionPolicy": "Delete"})), (true, json!(null))] {
-        disk.shared = shared;
+        disk.shared_with = shared.then(|| "other".into());
         let Decision::Release(patch, _) = decide(&disk, &facts, DAY) else { panic!("{shared}") };
         assert_eq!(patch["spec"], spec, "{shared}");
         assert!(patch["metadata"]["labels"]["reprieve.dev/kept"].is_null());
@@ -555,7 +555,27 @@ fn the_bin_announces_a_day_ahead_and_yields_to_every_need() {
         f.site.as_mut().unwrap().status.as_mut().unwrap().held_backups =
             serde_json::from_value(held).unwrap();
     };
-    let rows: [(i64, Option<i64>, &[Change], &str); 17] = [
+    const SHARED: Change = |d, _| d.shared_with = Some("moved".into());
+    const FREED: Change = |d, _| {
+        set(d, "/spec/claimRef", json!(null));
+        set(d, "/status/phase", json!("Available"));
+    };
+    fn held_backup_names(volume: &str, facts: &mut Facts) {
+        let mut held = entry("su", 1);
+        held.summary.get_or_insert_default().volumes.insert("acme/data".into(), volume.into());
+        archives(facts).listing.entries.push(held);
+    }
+    let rows: [(i64, Option<i64>, &[Change], &str); 27] = [
+        (15, None, &[SHARED], "moved names the same disk"),
+        (16, Some(16), &[SHARED], "Withdraw("),
+        (10, None, &[EMPTIED, SHARED], "does not change its policy"),
+        (14, None, &[FREED], "Wait"),
+        (16, Some(16), &[FREED], "Release("),
+        (10, None, &[FREED, EMPTIED], "Release("),
+        (10, None, &[FREED, EMPTIED, |_, f| f.has_legal_hold = true], "legal hold"),
+        (10, None, &[|d, _| former(d, |it| it.uid = "copied".into()), EMPTIED], "stays Retain"),
+        (16, Some(16), &[LOSS, |_, f| held_backup_names("disk", f)], "LossDetected"),
+        (16, Some(16), &[LOSS, |_, f| held_backup_names("other", f)], "Release("),
         (14, None, &[], "Wait"),
         (15, None, &[], "announced for 16"),
         (16, Some(16), &[], "Release("),

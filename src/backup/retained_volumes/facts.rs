@@ -21,8 +21,8 @@ pub struct RetainedVolume {
     pub kept_for: String,
     /// Whether it is in use, read after the object itself.
     pub used: Used,
-    /// Whether another VolumeSnapshotContent refers to the same storage snapshot.
-    pub shared: bool,
+    /// Another object of its kind that refers to the same disk or storage snapshot.
+    pub shared_with: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,8 +84,8 @@ impl RetainedVolume {
         }
     }
 
-    pub fn is_announced(&self) -> bool {
-        OriginalState::of(&self.value).is_some_and(|original| original.release_time.is_some())
+    pub fn state(&self) -> State {
+        if self.summary().release_time.is_some() { State::Announced } else { State::Kept }
     }
 
     pub fn is_content(&self) -> bool {
@@ -111,13 +111,20 @@ pub struct Counts {
     pub announced: i64,
 }
 
+/// The state of a volume after a decision was applied.
+#[derive(Clone, Copy)]
+pub enum State {
+    Kept,
+    Announced,
+    Released,
+}
+
 impl Counts {
-    /// Counts a volume by whether its release is announced. `None` means that it was released.
-    pub fn add(&mut self, announced: Option<bool>) {
-        match announced {
-            Some(true) => self.announced += 1,
-            Some(false) => self.kept += 1,
-            None => {}
+    pub fn add(&mut self, state: State) {
+        match state {
+            State::Announced => self.announced += 1,
+            State::Kept => self.kept += 1,
+            State::Released => {}
         }
     }
 }

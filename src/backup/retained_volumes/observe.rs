@@ -13,6 +13,7 @@ use super::facts::{Facts, RetainedVolume, Used};
 use crate::backup::expiry;
 use crate::backup::lists::{PAGE, backups_for, requests};
 use crate::backup::pins::Pins;
+use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::hold_record::OriginalState;
@@ -81,9 +82,17 @@ pub async fn contents(ctx: &Context) -> Result<Vec<RetainedVolume>> {
         let other = |other: &Content| {
             other.precondition.uid != own.precondition.uid && other.handle.is_some()
         };
-        volume.shared = all.iter().any(|content| other(content) && same(content));
+        let found = all.iter().find(|content| other(content) && same(content));
+        volume.shared_with = found.map(|content| content.precondition.name.clone());
     }
     Ok(kept)
+}
+
+/// Notes which of the PersistentVolumes share their disk with another one.
+pub fn find_shared(volumes: &mut [RetainedVolume], disks: &Disks) {
+    for volume in volumes.iter_mut().filter(|it| !it.is_content()) {
+        volume.shared_with = disks.shared_with(&volume.value);
+    }
 }
 
 async fn list_retained(ctx: &Context, kind: &ApiResource) -> kube::Result<Vec<RetainedVolume>> {
@@ -112,7 +121,7 @@ pub fn from_live(kind: &ApiResource, live: &DynamicObject) -> RetainedVolume {
         value,
         kept_for: live.labels().get(names::LABEL_KEPT).cloned().unwrap_or_default(),
         used: Used::No,
-        shared: false,
+        shared_with: None,
     }
 }
 
@@ -184,7 +193,8 @@ pub async fn in_cluster(
             let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), &kind);
             let live = api.get_opt(name).await.during(format!("read {} {name}", kind.kind))?;
             let Some(live) = live else { continue };
-            volume = RetainedVolume { shared: volume.shared, ..self::from_live(&kind, &live) };
+            volume =
+                RetainedVolume { shared_with: volume.shared_with, ..self::from_live(&kind, &live) };
             // Read this after the volume. A later binding changes the volume, so the patch
             // conflicts.
             volume.used = used(ctx, &volume).await?;
@@ -316,7 +326,7 @@ async fn used(ctx: &Context, volume: &RetainedVolume) -> Result<Used> {
     let (Some(namespace), Some(name)) =
         (reference["namespace"].as_str(), reference["name"].as_str())
     else {
-        return Ok(Used::Awaited);
+        return Ok(if volume.is_content() { Used::Awaited } else { Used::No });
     };
     let kind = match volume.is_content() {
         true => snapshot_lists::snapshot_kind().resource,

@@ -1,10 +1,12 @@
 //! Checks retained volumes, one Site at a time.
 
-use super::facts::{Counts, RetainedVolume};
+use super::decide::Decision;
+use super::facts::{Counts, Facts, RetainedVolume};
 use super::{act, blockers, decide, observe};
+use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::runtime::metrics::KeptDisk;
 use crate::cluster::{Context, Result};
-use crate::store::Store;
+use crate::store::{Documents, Purge, Store};
 
 /// Checks every retained volume once.
 pub async fn release_unneeded(ctx: &Context, store: &Store) -> Result<()> {
@@ -22,39 +24,63 @@ pub async fn release_unneeded(ctx: &Context, store: &Store) -> Result<()> {
 pub(super) async fn check(
     ctx: &Context,
     store: &Store,
-    retained: Vec<RetainedVolume>,
+    mut retained: Vec<RetainedVolume>,
 ) -> Result<Counts> {
     let mut counts = Counts::default();
+    if retained.is_empty() {
+        return Ok(counts);
+    }
+
+    observe::find_shared(&mut retained, &Disks::list(&ctx.client).await?);
     let ended = observe::ended(ctx, &retained).await?;
     let groups = observe::groups(retained);
     let ledger = observe::ledger(store, &groups).await?;
+
     for volumes in groups {
-        // Read the cluster again for each group, so that the dependencies are current.
-        let observed: Result<_> = async {
-            let mut facts = observe::in_cluster(ctx, volumes.clone(), &ended).await?;
-            if facts.volumes.iter().any(|volume| blockers::own_blocker(volume).is_none()) {
-                observe::in_store(ctx, store, &ledger, &mut facts).await?;
-            }
-            Ok(facts)
-        }
-        .await;
+        let observed = observe_group(ctx, store, volumes.clone(), &ended, &ledger).await;
         for volume in observed.as_ref().map_or(&volumes, |facts| &facts.volumes) {
             let decision = match &observed {
-                Ok(facts) => decide::decide(volume, facts, decide::notice_seconds(volume)),
+                Ok(facts) => decision_for(volume, facts),
                 Err(error) => {
-                    tracing::warn!(
-                        site = volume.kept_for,
-                        disk = volume.precondition.name,
-                        "the volume stays retained: {error}"
-                    );
-                    decide::Decision::Keep(blockers::Blocker::Unknown(format!(
-                        "its check fails: {error}"
-                    )))
+                    Decision::Keep(blockers::Blocker::Unknown(format!("its check fails: {error}")))
                 }
             };
-            counts
-                .add(act::act(ctx, volume, decision).await.filter(|_| volume.only_bin().is_none()));
+            let acted = act::act(ctx, volume, decision).await;
+            if let Some(error) = observed.as_ref().err().or(acted.as_ref().err()) {
+                tracing::warn!(
+                    disk = volume.precondition.name,
+                    "the volume stays retained: {error}"
+                );
+            }
+            if volume.only_bin().is_none() {
+                counts.add(acted.unwrap_or(volume.state()));
+            }
         }
     }
     Ok(counts)
+}
+
+fn decision_for(volume: &RetainedVolume, facts: &Facts) -> Decision {
+    decide::decide(volume, facts, decide::notice_seconds(volume))
+}
+
+/// Reads the cluster again for one group, so that its dependencies are current.
+async fn observe_group(
+    ctx: &Context,
+    store: &Store,
+    volumes: Vec<RetainedVolume>,
+    ended: &observe::Ended,
+    ledger: &Documents<Purge>,
+) -> Result<Facts> {
+    let mut facts = observe::in_cluster(ctx, volumes, ended).await?;
+    if facts.volumes.iter().any(|volume| blockers::own_blocker(volume).is_none()) {
+        observe::in_store(ctx, store, ledger, &mut facts).await?;
+    }
+
+    // No precondition covers a second volume for the disk, so this is the last read before a release.
+    let is_released = |volume| matches!(decision_for(volume, &facts), Decision::Release(..));
+    if facts.volumes.iter().any(is_released) {
+        observe::find_shared(&mut facts.volumes, &Disks::list(&ctx.client).await?);
+    }
+    Ok(facts)
 }

@@ -46,10 +46,19 @@ pub(super) struct Policy {
 
 impl Policy {
     pub fn build(&self) -> GuardPolicy {
+        // With `Audit`, the audit log names the policy and the check of every denial.
+        self.with_actions(&["Deny", "Audit"])
+    }
+
+    /// Builds a policy that allows every request, and returns its messages as warnings.
+    pub fn build_warning(&self) -> GuardPolicy {
+        self.with_actions(&["Warn"])
+    }
+
+    fn with_actions(&self, actions: &[&str]) -> GuardPolicy {
         let mut spec = spec(self.matches, self.variables);
         spec["validations"] = self.checks.iter().map(Check::build).collect();
-        // With `Audit`, the audit log names the policy and the check of every denial.
-        let binding = json!({ "policyName": self.name, "validationActions": ["Deny", "Audit"] });
+        let binding = json!({ "policyName": self.name, "validationActions": actions });
         GuardPolicy {
             policy: GuardObject::new(GuardKind::ValidatingAdmissionPolicy, self.name, spec),
             binding: GuardObject::new(

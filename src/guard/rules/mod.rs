@@ -37,6 +37,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         namespaces::marks(),
         retained::delete_backups(),
         retained::kept_volumes(),
+        retained::keep_disk_advice(),
         snapshots::snapshots(),
         retained::purge_ledger(),
         retained::delete_keys(),

@@ -1,7 +1,7 @@
 //! Rules for the data that outlives a Site: Backups, backup keys, retained volumes and the purge
 //! ledger.
 
-use super::definition::{Check, IS_OPERATOR, Match, Policy};
+use super::definition::{ANNOTATIONS_AFTER, Check, IS_OPERATOR, Match, Policy};
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
 use crate::kinds::names;
@@ -87,7 +87,8 @@ pub(super) fn kept_volumes() -> GuardPolicy {
             ("is", "object == null ? {} : object.metadata.?annotations.orValue({})"),
             (
                 "how",
-                "'. To see what it belongs to: kubectl get ' + request.resource.resource + ' ' + \
+                "'. To keep its data indefinitely: kubectl annotate ' + request.resource.resource + ' ' + \
+                 request.name + ' $GROUP/keep-disk=<reason>. To see what it belongs to: kubectl get ' + request.resource.resource + ' ' + \
                  request.name + ' -o jsonpath={.spec.' + (variables.isVolume ? 'claimRef' : \
                  'volumeSnapshotRef') + '}'",
             ),
@@ -100,9 +101,9 @@ pub(super) fn kept_volumes() -> GuardPolicy {
                 allow: "variables.isOperator || request.operation != 'DELETE' || !variables.kept",
                 message: "a retained volume or snapshot cannot be deleted",
                 explain: "variables.what + ' is retained for a Site and cannot be deleted until the \
-                     last backup that needs it expires, and it has left the recycle bin (kubectl reprieve bin ls). \
-                          The operator then restores its original \
-                     policy and stops protecting it' + variables.how",
+                     last backup that needs it expires, and it has left the recycle bin. The operator then \
+                     restores its original policy, which usually deletes its data' + variables.how + \
+                     '. To see when: kubectl reprieve bin ls'",
             },
             Check {
                 what: "Setting, changing or removing the label `reprieve.dev/kept` on a \
@@ -170,6 +171,42 @@ pub(super) fn kept_volumes() -> GuardPolicy {
         ],
     }
     .build()
+}
+
+/// Warns a user who sets `Retain` on a volume that has it only until Reprieve releases it. Such a patch
+/// changes nothing, and neither does a GitOps sync, so a denial would refuse both.
+pub(super) fn keep_disk_advice() -> GuardPolicy {
+    Policy {
+        name: policy::KEEP_DISK_ADVICE,
+        matches: &[Match { group: "", resources: &["persistentvolumes"], operations: &["UPDATE"] }],
+        variables: &[
+            IS_OPERATOR,
+            ANNOTATIONS_AFTER,
+            (
+                "reverts",
+                r#"variables.after[?'$ANNOTATION_FORMER'].orValue('').contains('"reclaimPolicy":"Delete"')
+                    && !('$GROUP/keep-disk' in variables.after)"#,
+            ),
+            // Controllers bind volumes, resize them and change their finalizers.
+            (
+                "mayMeanToKeep",
+                "object.metadata.?finalizers == oldObject.metadata.?finalizers
+                    && (object.spec == oldObject.spec || object.spec.?claimRef.?uid.orValue('') == '')",
+            ),
+        ],
+        checks: &[Check {
+            what: "Setting `Retain` on a retained PersistentVolume whose own policy is `Delete`, or \
+                 removing its `claimRef`",
+            who: "everyone, with a warning",
+            allow: "variables.isOperator || !variables.reverts || !variables.mayMeanToKeep",
+            message: "the policy Retain is temporary; to keep the disk, set the annotation \
+                 reprieve.dev/keep-disk",
+            explain: "'PersistentVolume ' + request.name + ' has the policy Retain only until Reprieve \
+                 releases it, and then gets Delete back. To keep its disk: kubectl annotate pv ' + \
+                 request.name + ' $GROUP/keep-disk=<reason>'",
+        }],
+    }
+    .build_warning()
 }
 
 /// Protects the ConfigMap that records recent purges across all requests. Write access to it would

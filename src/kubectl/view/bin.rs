@@ -17,6 +17,7 @@ use crate::snapshots::objects::quantity;
 pub struct Kept {
     pub site: String,
     pub site_id: Option<String>,
+    /// Empty if the volume names no PVC.
     pub claim: String,
     pub volume: String,
     pub capacity: String,
@@ -31,13 +32,16 @@ pub struct Kept {
     /// The annotation that releases it early.
     #[serde(skip)]
     pub order: (String, String),
+    /// Whether it names a tenant's PVC to which it can return.
+    #[serde(skip)]
+    pub is_restorable: bool,
 }
 
 impl Kept {
-    /// Returns `None` for a volume that has a PVC, or names none.
+    /// Returns `None` for a volume that is bound.
     pub fn of(live: &Value) -> Option<Self> {
         let (volume, metadata) =
-            (Some(Volume::of(live)).filter(Volume::has_lost_claim)?, &live["metadata"]);
+            (Some(Volume::of(live)).filter(|it| !it.is_bound)?, &live["metadata"]);
         let record = OriginalState::of(live).unwrap_or_default();
         Some(Self {
             site: metadata["labels"][names::LABEL_KEPT].as_str().unwrap_or_default().to_owned(),
@@ -45,12 +49,13 @@ impl Kept {
             release_time: volume.expiry(),
             original_policy: record.reclaim_policy,
             order: volume.empty_order(),
+            is_restorable: volume.has_lost_claim(),
             blocker: volume.blocker,
-            claim: volume.claim?,
+            claim: volume.claim.unwrap_or_default(),
             site_id: volume.site_id,
             volume: volume.name,
             capacity: volume.capacity.unwrap_or_default(),
-            deleted_time: volume.released,
+            deleted_time: volume.unbound_since,
             replaced: volume.is_replaced,
         })
     }
@@ -64,6 +69,7 @@ impl Kept {
 fn reason(volume: &Volume) -> &'static str {
     match volume.holders.iter().min() {
         _ if volume.is_replaced => "replaced",
+        _ if volume.claim.is_none() => "claimRef removed",
         Some(Holder::Request(_)) => "DeletionRequest",
         Some(Holder::Binding(_)) => "unfinished restore",
         _ => "PVC deleted",
@@ -99,7 +105,7 @@ pub fn table(all: &[Kept], reader: &Reader) -> String {
         vec![
             it.volume.clone(),
             it.site.clone(),
-            it.claim.clone(),
+            if it.claim.is_empty() { "<none>".to_owned() } else { it.claim.clone() },
             it.capacity.clone(),
             since,
             it.reason.to_owned(),
@@ -114,7 +120,8 @@ pub fn table(all: &[Kept], reader: &Reader) -> String {
 
 /// Returns the one volume of a PVC. One that was not replaced comes first.
 pub fn only<'a>(all: &'a [Kept], claim: &str, reader: &Reader) -> Result<&'a Kept> {
-    let mut found: Vec<&Kept> = all.iter().filter(|it| is_named(it, claim)).collect();
+    let mut found: Vec<&Kept> =
+        all.iter().filter(|it| it.is_restorable && is_named(it, claim)).collect();
     if found.iter().any(|it| !it.replaced) {
         found.retain(|it| !it.replaced);
     }

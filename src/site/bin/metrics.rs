@@ -19,7 +19,7 @@ metrics! {
 
 impl BinMetrics {
     pub(super) fn count<'a>(&self, all: impl Iterator<Item = &'a Volume>) {
-        let kept: Vec<_> = all.filter(|it| !it.holders.is_empty() && it.has_lost_claim()).collect();
+        let kept: Vec<_> = all.filter(|it| !it.holders.is_empty() && !it.is_bound).collect();
         self.volumes.set(kept.len() as i64);
         self.bytes
             .set(kept.iter().filter_map(|it| quantity(it.capacity.as_ref()?)).sum::<f64>() as i64);

@@ -11,11 +11,13 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Api;
+use tokio::sync::OnceCell;
 
 use self::decide::{Facts, Step, decide};
 use super::observe::read_namespace;
 use super::watch::Fleet;
 use super::watch::rows::ClaimRow;
+use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::holder::Holder;
@@ -43,7 +45,9 @@ pub(super) async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
                 .of::<metrics::BinMetrics>()
                 .count(fleet.rows().volumes.iter().map(|(_, volume)| volume));
             let pause = MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR);
-            let results = stream::iter(due).map(|name| reconcile_and_report(&ctx, &fleet, name));
+            let disks = OnceCell::new();
+            let results =
+                stream::iter(due).map(|name| reconcile_and_report(&ctx, &fleet, &disks, name));
             if results.buffer_unordered(MAX_IN_FLIGHT).collect::<Vec<_>>().await.contains(&false) {
                 tokio::time::sleep(RETRY).await;
                 continue;
@@ -76,8 +80,14 @@ pub(super) fn outdated(fleet: &Fleet) -> Vec<String> {
 }
 
 /// Returns false if the volume needs a retry that no watch event will trigger.
-async fn reconcile_and_report(ctx: &Context, fleet: &Fleet, name: String) -> bool {
-    let Some(error) = reconcile(ctx, fleet, &name).await.err().filter(|it| !it.is_conflict())
+async fn reconcile_and_report(
+    ctx: &Context,
+    fleet: &Fleet,
+    disks: &OnceCell<Disks>,
+    name: String,
+) -> bool {
+    let Some(error) =
+        reconcile(ctx, fleet, disks, &name).await.err().filter(|it| !it.is_conflict())
     else {
         return true;
     };
@@ -94,7 +104,13 @@ async fn reconcile_and_report(ctx: &Context, fleet: &Fleet, name: String) -> boo
     false
 }
 
-async fn reconcile(ctx: &Context, fleet: &Fleet, name: &str) -> Result<()> {
+/// `disks` is read once for all volumes that leave the bin together.
+async fn reconcile(
+    ctx: &Context,
+    fleet: &Fleet,
+    disks: &OnceCell<Disks>,
+    name: &str,
+) -> Result<()> {
     let Some(live) = &untyped::get(&ctx.client, "PersistentVolume", None, name).await? else {
         return Ok(());
     };
@@ -127,11 +143,11 @@ async fn reconcile(ctx: &Context, fleet: &Fleet, name: &str) -> Result<()> {
         policy,
     }) {
         None => None,
-        Some(Step::Unmark) => edit_for(Action::Release {
-            volume: live,
-            claim: claim.as_ref(),
-            own: volume.bin_seconds().map(Holder::Bin).as_slice(),
-        }),
+        Some(Step::Unmark) => {
+            let list = || async { Disks::list(&ctx.client).await.map(Disks::without_temporary) };
+            let is_shared = disks.get_or_try_init(list).await?.shared_with(live).is_some();
+            edit_for(Action::LeaveBin { volume: live, claim: claim.as_ref(), is_shared })
+        }
         Some(Step::Mark { site, site_id, seconds }) => {
             let edit = held(live, &site_id).keep(&Holder::Bin(seconds), &site);
             claim.as_ref().map_or(edit.clone(), |claim| with_claim(edit, live, claim, &site_id))

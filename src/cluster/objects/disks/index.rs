@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::{Api, Client};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::volume::Volume;
@@ -15,6 +15,18 @@ use crate::cluster::client::list::Pages;
 
 const MAX_AGE: Duration = Duration::from_secs(10);
 const PAGE: u32 = 500;
+
+/// Passes every PersistentVolume to `visit`, and holds only one page of them in memory.
+pub(crate) async fn visit_all(client: &Client, mut visit: impl FnMut(&Value)) -> Result<()> {
+    let api: Api<PersistentVolume> = Api::all(client.clone());
+    let mut pages = Pages::of(PAGE);
+    while let Some(params) = pages.next() {
+        let page = api.list(params).await.during("list PersistentVolumes")?;
+        pages.advance(&page.metadata);
+        page.iter().for_each(|live| visit(&json!(live)));
+    }
+    Ok(())
+}
 
 #[derive(Default)]
 pub struct Volumes {
@@ -25,18 +37,15 @@ pub struct Volumes {
 
 impl Volumes {
     pub async fn list(client: &Client) -> Result<Self> {
-        let api: Api<PersistentVolume> = Api::all(client.clone());
-        let (mut pages, mut all) = (Pages::of(PAGE), Self::default());
-        while let Some(params) = pages.next() {
-            let page = api.list(params).await.during("list PersistentVolumes")?;
-            pages.advance(&page.metadata);
-            for volume in page.iter().map(|live| Volume::of(&json!(live))) {
-                if let Some(storage) = volume.storage.clone() {
-                    all.by_storage.entry(storage).or_default().push(volume.name.clone());
-                }
-                all.by_claim.entry(volume.claim.clone()).or_default().push(volume);
+        let mut all = Self::default();
+        visit_all(client, |live| {
+            let volume = Volume::of(live);
+            if let Some(storage) = volume.storage.clone() {
+                all.by_storage.entry(storage).or_default().push(volume.name.clone());
             }
-        }
+            all.by_claim.entry(volume.claim.clone()).or_default().push(volume);
+        })
+        .await?;
         Ok(all)
     }
 

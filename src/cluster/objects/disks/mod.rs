@@ -3,6 +3,7 @@
 pub mod claim_record;
 pub mod class;
 pub mod data;
+pub mod identity;
 pub mod index;
 pub mod sets;
 pub(crate) mod snapshot_lists;

@@ -24,6 +24,8 @@ pub struct Volume {
     pub is_bound: bool,
     /// When its PVC was deleted.
     pub released: Option<Time>,
+    /// When it entered its phase, unless that is `Bound`.
+    pub unbound_since: Option<Time>,
     pub is_retained: bool,
     pub is_deleting: bool,
     /// The ID of the Site that it is retained for, or that its PVC belonged to.
@@ -70,6 +72,8 @@ impl Volume {
         let (reference, record) = (&spec["claimRef"], OriginalState::of(live).unwrap_or_default());
         let claim = text(&reference["namespace"]).zip(text(&reference["name"]));
         let is_released = live["status"]["phase"] == "Released";
+        let is_bound = live["status"]["phase"] == "Bound";
+        let transition = time(&live["status"]["lastPhaseTransitionTime"]);
         let last_claim = ClaimRecord::of(live);
         Self {
             name: text(&metadata["name"]).unwrap_or_default(),
@@ -77,10 +81,11 @@ impl Volume {
             created: time(&metadata["creationTimestamp"]),
             claim: claim.map(|(namespace, name)| format!("{namespace}/{name}")),
             claim_uid: text(&reference["uid"]),
-            released: time(&live["status"]["lastPhaseTransitionTime"]).filter(|_| is_released),
+            released: transition.filter(|_| is_released),
+            unbound_since: transition.filter(|_| !is_bound),
             is_retained: spec["persistentVolumeReclaimPolicy"] == RETAIN,
             is_deleting: !metadata["deletionTimestamp"].is_null(),
-            is_bound: live["status"]["phase"] == "Bound",
+            is_bound,
             claim_stamp: last_claim.as_ref().map(|it| it.stamp.clone()),
             is_restored: last_claim.as_ref().is_some_and(|it| it.is_restored),
             site_id: record.site_id.or(last_claim.map(|it| it.site_id)),
@@ -133,7 +138,7 @@ impl Volume {
 
     /// The end of its window, if it is in the recycle bin.
     pub fn bin_end(&self) -> Option<Time> {
-        Some(self.released?.plus_seconds(self.bin_seconds()?))
+        Some(self.unbound_since?.plus_seconds(self.bin_seconds()?))
     }
 
     /// The earliest time of its release. It is unknown while that depends on backups.

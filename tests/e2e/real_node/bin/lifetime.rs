@@ -12,7 +12,7 @@ use crate::real_node::tenant::{create_files, in_files, mount};
 use crate::support::user::{User, expect_condition, grant, steps};
 
 /// Creates a Site whose file has its name. Returns its volume and disk once the bin holds them.
-fn tenant(stage: &Stage, site: &str) -> (String, String) {
+pub(super) fn tenant(stage: &Stage, site: &str) -> (String, String) {
     stage.create_site(site, &json!({}));
     create_files(stage, site, "standard", site);
     let volume = stage.volume_of(site, "files");

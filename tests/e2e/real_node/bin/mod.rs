@@ -1,6 +1,7 @@
 //! Volumes that outlive their PVCs.
 
 mod lifetime;
+mod moved;
 mod reports;
 mod retained;
 mod undo;
