@@ -475,7 +475,9 @@ spec:
                                 description: The PVC, as `namespace/name`.
                                 type: string
                               protection:
-                                description: "How the volume is protected: `RetainedDisk`, `Snapshot` or `None`."
+                                description: |-
+                                  How the volume is protected: `RetainedDisk`, `Snapshot` or `None`. The recycle bin does not
+                                  count, because its window can end before the backup expires.
                                 enum:
                                 - RetainedDisk
                                 - Snapshot

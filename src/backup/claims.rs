@@ -80,7 +80,8 @@ pub async fn locate(
 fn manifest_of(live: &Value) -> Value {
     let without_ours = |field: &str| -> BTreeMap<&String, &Value> {
         let all = live["metadata"][field].as_object().into_iter().flatten();
-        all.filter(|(key, _)| !key.starts_with(names::GROUP) && !key.starts_with("kubectl."))
+        let is_ours = |key: &str| key.starts_with(names::GROUP) || key.starts_with("kubectl.");
+        all.filter(|(key, _)| !is_ours(key) || *key == names::ANNOTATION_POLICY_BEFORE_BIN)
             .collect()
     };
     let (mut spec, claim) = (live["spec"].clone(), &live["spec"]["claimRef"]);

@@ -255,7 +255,7 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
         }
     };
     let unprotected = result.volumes.iter().filter(|volume| volume.is_unprotected());
-    add(unprotected.count(), "volume", "without protection");
+    add(unprotected.count(), "volume", "without a snapshot or copy");
     add(result.stored_volumes.len(), "PVC", "in the backup store");
     let elsewhere = result.volumes.iter().filter(|volume| volume.stored_time.is_none());
     add(elsewhere.count(), "PVC", "not in the backup store");

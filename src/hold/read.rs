@@ -82,8 +82,10 @@ pub fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObje
     if !metadata["deletionTimestamp"].is_null() {
         own["deletionTimestamp"] = metadata["deletionTimestamp"].clone();
     }
-    if let Some(record) = metadata["annotations"][names::ANNOTATION_FORMER].as_str() {
-        own["annotations"] = json!({ (names::ANNOTATION_FORMER): record });
+    for key in [names::ANNOTATION_FORMER, names::ANNOTATION_POLICY_BEFORE_BIN] {
+        if let Some(text) = metadata["annotations"][key].as_str() {
+            own["annotations"][key] = json!(text);
+        }
     }
     if let Some(label) = metadata["labels"][names::LABEL_KEPT].as_str() {
         own["labels"] = json!({ (names::LABEL_KEPT): label });

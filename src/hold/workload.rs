@@ -7,6 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value, json};
 
 pub use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
+use crate::cluster::objects::disks::volume::policy_before_bin;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::{EventRecord, ObjectVersion};
@@ -315,6 +316,11 @@ impl HeldObject {
         let mut fields = json!({});
         if !retained {
             fields["spec"][self.reclaim_field()] = json!(RETAIN);
+        }
+        // A volume that a restore has attached again would otherwise never leave the bin.
+        if let Some(policy) = holder.bin_seconds().and(policy_before_bin(&self.value)) {
+            record.reclaim_policy = Some(policy.to_owned());
+            fields["metadata"]["annotations"][names::ANNOTATION_POLICY_BEFORE_BIN] = Value::Null;
         }
         if !labelled {
             fields["metadata"]["labels"][names::LABEL_KEPT] = json!(site);

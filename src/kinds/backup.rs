@@ -304,7 +304,8 @@ pub struct ChangedObjects {
 pub struct VolumeProtection {
     /// The PVC, as `namespace/name`.
     pub claim: String,
-    /// How the volume is protected: `RetainedDisk`, `Snapshot` or `None`.
+    /// How the volume is protected: `RetainedDisk`, `Snapshot` or `None`. The recycle bin does not
+    /// count, because its window can end before the backup expires.
     pub protection: Protection,
     /// The name of the VolumeSnapshot in the PVC's namespace. Set if `protection` is `Snapshot`,
     /// unless the Backup took the snapshot itself. See `status.snapshots` for those.
@@ -330,7 +331,7 @@ pub enum Protection {
     /// The volume may be deleted, but it has a ready CSI VolumeSnapshot whose content has the
     /// deletion policy `Retain`.
     Snapshot,
-    /// The volume is deleted with its PVC. See `storedTime` for a copy in the backup store.
+    /// The volume is deleted with its PVC, or when it leaves the recycle bin. See `storedTime` for a copy in the backup store.
     None,
 }
 

@@ -222,3 +222,6 @@ pub const APP_MANAGER: &str = "reprieve-app";
 pub fn is_system_namespace(name: &str) -> bool {
     ["default", OPERATOR_NAMESPACE, DATA_NAMESPACE].contains(&name) || name.starts_with("kube-")
 }
+/// In a backup's record of a PersistentVolume, and on a volume that was created from it: its own reclaim policy, which the
+/// recycle bin had replaced with `Retain`.
+pub const ANNOTATION_POLICY_BEFORE_BIN: &str = "reprieve.dev/policy-before-bin";

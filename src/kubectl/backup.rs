@@ -202,12 +202,9 @@ async fn show(session: &Session, name: &str) -> Result<Exit> {
         let head = ["DATA", "COPY", "CONSISTENCY", "SIZE", "FILES", "UPLOADED"];
         show!("{}", session.reader.table(&head, rows));
     }
-    let volumes = backup.status.iter().flat_map(|status| &status.volumes);
-    for volume in volumes.filter(|volume| volume.is_unprotected()) {
-        say!(
-            "The volume of PVC {} is not protected. Its data is lost if the PVC is deleted.",
-            volume.claim
-        );
+    if backup.status.as_ref().is_some_and(|status| !status.volumes.is_empty()) {
+        let storage = super::storage::read(session).await;
+        show!("{}", super::view::volumes::describe(&storage, &backup, &session.reader));
     }
     Ok(exit)
 }

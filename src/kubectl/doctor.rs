@@ -9,7 +9,8 @@ use kube::api::{Api, ListParams};
 use super::Exit;
 use super::output::{print_value, say};
 use super::session::Session;
-use super::view::health::{Facts, Health, Operator, findings};
+use super::view::finding::Health;
+use super::view::health::{Facts, Operator, findings};
 use crate::kinds::names;
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
@@ -49,6 +50,7 @@ async fn observe(session: &Session) -> Result<Facts> {
         sites: session.list(|_| true).await?,
         policies: session.list(|_| true).await?,
         backups: session.list(|_| true).await?,
+        storage: super::storage::read(session).await,
         drills: session.list(|_| true).await?,
     })
 }

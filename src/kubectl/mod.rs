@@ -28,6 +28,7 @@ mod restore_volume;
 mod rollback;
 mod session;
 mod status;
+mod storage;
 mod undo;
 mod unfreeze;
 mod view;

@@ -398,3 +398,39 @@ fn a_slow_copy_outlasts_its_timeout_and_a_stalled_one_does_not() -> std::io::Res
     );
     Ok(())
 }
+
+#[test]
+fn a_share_that_shows_only_the_servers_snapshots_is_filled() -> std::io::Result<()> {
+    let Some((gateway, source)) = start() else { return Ok(()) };
+    let add_snapshot = |root: &Path, text: &str| {
+        fs::create_dir_all(root.join("data/.snapshot/hourly"))?;
+        fs::write(root.join("data/.snapshot/hourly/file"), text)
+    };
+    fs::write(source.join("data/file"), "tenant")?;
+    let plain = gateway.mover("acme", &source, &[], &["backup"]).copied();
+    add_snapshot(&source, "copied")?;
+    let with_snapshots = gateway.mover("acme", &source, &[], &["backup"]).copied();
+
+    for (copy, expected) in
+        [(&plain, "the server's"), (&with_snapshots, "the server's"), (&with_snapshots, "copied")]
+    {
+        let target = volume(&gateway);
+        if expected != "copied" {
+            add_snapshot(&target, expected)?;
+        }
+        let inventory = format!("--inventory={}", copy.inventory.as_ref().expect("a digest"));
+        gateway.mover("acme", &target, &[], &["restore", &copy.id, &inventory]).restored();
+
+        assert_eq!(fs::read_to_string(target.join("data/file"))?, "tenant");
+        assert_eq!(fs::read_to_string(target.join("data/.snapshot/hourly/file"))?, expected);
+    }
+
+    let target = volume(&gateway);
+    add_snapshot(&target, "the server's")?;
+    let wrong = gateway.mover("acme", &target, &[], &["restore", &plain.id, "--inventory=00"]);
+    expect_failure(wrong, Cause::Permanent, "differ from the backup");
+    assert!(
+        target.join("data/.snapshot/hourly/file").exists() && !target.join("data/file").exists()
+    );
+    Ok(())
+}

@@ -32,6 +32,8 @@ pub struct Model<S> {
     replaced: BTreeSet<String>,
     /// The disks that the PVC has had in this cluster, in order.
     history: Vec<String>,
+    /// The disk that the PVC had when its cluster was lost, until the Site is restored.
+    last_of_lost_cluster: Option<String>,
     /// Whether Reprieve has given the current PVC its data.
     is_claim_recovered: bool,
     /// The disks of such PVCs, each with whether the PVC had it when the Restore ended.
@@ -52,6 +54,7 @@ impl<S: System> Model<S> {
             seen,
             is_in_service: true,
             is_purged: false,
+            last_of_lost_cluster: None,
             backups: vec![],
             replaced: BTreeSet::new(),
             is_claim_recovered: false,
@@ -99,6 +102,7 @@ impl<S: System> Model<S> {
             }
             Event::LoseCluster { with_storage } => {
                 self.history.clear();
+                self.last_of_lost_cluster = before.claim.as_ref().and_then(|it| it.disk.clone());
                 self.backups.iter_mut().for_each(|it| it.has_snapshot &= !with_storage);
             }
             Event::CreateClaim => self.is_claim_recovered = false,
@@ -235,6 +239,7 @@ impl<S: System> Model<S> {
                 .next_back(),
         };
         self.replaced.extend(former);
+        self.last_of_lost_cluster = None;
         self.is_claim_recovered = result.as_ref().is_some_and(|it| it.source != ClaimSource::Empty);
         if self.is_claim_recovered {
             self.replaced.extend(self.history.clone());
@@ -299,6 +304,12 @@ impl<S: System> Model<S> {
                     && is_current(disk)
             });
             let is_plain = wants_latest && request.from == DataSource::Best && backups.len() == 1;
+            let has_survived = |disk: &&String| {
+                (self.setup.bin || self.setup.retains)
+                    && self.last_of_lost_cluster.as_ref() == Some(*disk)
+                    && before.disks.get(*disk).is_some_and(|files| !files.is_empty())
+            };
+            let own = own.or(saved.filter(has_survived));
             return self.check(!is_plain || own.is_none(), "the PVC did not get its own disk");
         }
         let disk = claim.disk.clone().unwrap_or_default();

@@ -55,7 +55,8 @@ impl Cluster {
             let (name, mut spec) = (text(&live["metadata"]["name"]), live["spec"].clone());
             spec["claimRef"]["uid"].take();
                         let provisioner = "pv.kubernetes.io/provisioned-by";
-            let annotations = json!({provisioner: live["metadata"]["annotations"][provisioner]});
+            let kept = [provisioner, names::ANNOTATION_POLICY_BEFORE_BIN];
+            let annotations = Value::from_iter(kept.map(|key| (key, live["metadata"]["annotations"][key].clone())));
             Recorded {
                 has_its_store: true,
                 is_of_this_cluster: facts.backup.cluster.as_ref() == Some(&self.id),

@@ -2255,7 +2255,9 @@ spec:
                                 description: The PVC, as `namespace/name`.
                                 type: string
                               protection:
-                                description: "How the volume is protected: `RetainedDisk`, `Snapshot` or `None`."
+                                description: |-
+                                  How the volume is protected: `RetainedDisk`, `Snapshot` or `None`. The recycle bin does not
+                                  count, because its window can end before the backup expires.
                                 enum:
                                 - RetainedDisk
                                 - Snapshot
@@ -4491,7 +4493,9 @@ spec:
                       description: The PVC, as `namespace/name`.
                       type: string
                     protection:
-                      description: "How the volume is protected: `RetainedDisk`, `Snapshot` or `None`."
+                      description: |-
+                        How the volume is protected: `RetainedDisk`, `Snapshot` or `None`. The recycle bin does not
+                        count, because its window can end before the backup expires.
                       enum:
                       - RetainedDisk
                       - Snapshot

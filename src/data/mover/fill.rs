@@ -15,12 +15,14 @@ use rustix::fs::fsync as syncfs;
 #[cfg(target_os = "linux")]
 use rustix::fs::syncfs;
 
-use super::inventory::{Inventory, Mount, SYSTEM_ENTRIES, walk};
+use super::inventory::{Inventory, Mount, SERVER_SNAPSHOTS, SYSTEM_ENTRIES, walk};
 use super::restic::{Restic, VOLUME, WRONG_VOLUME, permanent, unreadable};
 use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
 use crate::kinds::format::quoted;
 
 const MARKER: &str = ".reprieve-restore-";
+/// The content of the marker if a directory `.snapshot` can only be from the copy.
+const NO_SERVER_SNAPSHOTS: &str = "the volume had no directory .snapshot\n";
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// A termination message has 4096 bytes, and escaping can multiply the length of a name.
 const MAX_NAMES_BYTES: usize = 1500;
@@ -49,7 +51,13 @@ pub fn run(restic: &Restic, mount: Mount<'_>, args: &Args) -> Result<Report, Fai
     let volume = mount.root;
     let paths = args.path.iter().map(|path| relative(path)).collect::<Result<Vec<_>, _>>()?;
     flushing(volume, || {
-        let marker = occupy(mount, args.token.as_ref().unwrap_or(&args.id))?;
+        let marker =
+            occupy(mount.with_server_snapshots(), args.token.as_ref().unwrap_or(&args.id))?;
+        if !volume.join(SERVER_SNAPSHOTS).exists() {
+            fs::write(&marker, NO_SERVER_SNAPSHOTS).map_err(unwritable)?;
+        }
+        let mount = before_fill(mount, &marker);
+
         let filled = fill(restic, mount, args, &paths, &marker);
         // No attempt follows, and the next Restore needs the volume as empty as it was.
         if filled.as_ref().is_err_and(|failure| failure.cause != Cause::Transient) {
@@ -65,12 +73,42 @@ pub fn clear(mount: Mount<'_>, token: &str) -> Result<Report, Failure> {
     let volume = mount.root;
     let marker = volume.join(format!("{MARKER}{token}"));
     if marker.symlink_metadata().is_ok() {
-        flushing(volume, || empty(mount, &marker).map_err(unwritable))?;
+        flushing(volume, || empty(before_fill(mount, &marker), &marker).map_err(unwritable))?;
     }
     match has_marker(volume).map_err(|error| unreadable(&error))? {
         true => Err(Failure::new(Cause::Occupied, "the files are from another restore")),
         false => Ok(Report::Done),
     }
+}
+
+/// Returns the mount with the system entries that it had before the first attempt.
+fn before_fill<'a>(mount: Mount<'a>, marker: &Path) -> Mount<'a> {
+    let had_none = fs::read_to_string(marker).is_ok_and(|text| text == NO_SERVER_SNAPSHOTS);
+    if had_none { mount } else { mount.with_server_snapshots() }
+}
+
+/// Whether the digest of the copy covers a directory `.snapshot` that was left out. restic has verified the other files,
+/// so this checks only that the server has accepted the owners, on the entries in the root.
+fn differs_by_server_snapshots(
+    restic: &Restic,
+    mount: Mount<'_>,
+    id: &str,
+) -> Result<bool, Failure> {
+    let list = |path: &str| restic.run(&["ls", "--no-lock", id, path]);
+    let left_out = format!("/{VOLUME}/{SERVER_SNAPSHOTS}");
+    if !mount.system.contains(&SERVER_SNAPSHOTS)
+        || !list(&left_out)?.iter().any(|node| node["path"].is_string())
+    {
+        return Ok(false);
+    }
+
+    let has_other_owner = |node: &serde_json::Value| {
+        let path = node["path"].as_str().filter(|path| *path != left_out);
+        let path = path.map(|path| restic.directory.join(path.trim_start_matches('/')));
+        let found = path.and_then(|path| path.symlink_metadata().ok());
+        found.is_some_and(|file| node["uid"] != file.uid() || node["gid"] != file.gid())
+    };
+    Ok(!list(&format!("/{VOLUME}"))?.iter().any(has_other_owner))
 }
 
 fn has_marker(volume: &Path) -> io::Result<bool> {
@@ -99,6 +137,7 @@ fn fill(
     if let Some(expected) = args.inventory.as_ref().filter(|_| paths.is_empty() && lost.is_empty())
         && Inventory::without(mount, Some(marker)).map_err(|error| unreadable(&error))?.digest()
             != *expected
+        && !differs_by_server_snapshots(restic, mount, &args.id)?
     {
         return Err(permanent(WRONG_VOLUME));
     }
@@ -210,8 +249,20 @@ fn restore(
         let escaped = |c| ['*', '?', '[', '\\'].contains(&c).then_some('\\').into_iter().chain([c]);
         format!("--include=/{VOLUME}/{}", path.chars().flat_map(escaped).collect::<String>())
     };
-    let options: Vec<String> =
-        options.map(str::to_owned).into_iter().chain(paths.iter().map(include)).collect();
+    let is_system =
+        |path: &&String| mount.system.iter().any(|name| Path::new(path).starts_with(name));
+    if let Some(path) = paths.iter().find(is_system) {
+        let why = "belongs to the storage system on this volume; choose another StorageClass";
+        return Err(permanent(format!("the path {} {why}", quoted(path, 200))));
+    }
+
+    // restic accepts only one of these two options.
+    let mut options = Vec::from(options.map(str::to_owned));
+    options.extend(paths.iter().map(include));
+    if paths.is_empty() && mount.system.contains(&SERVER_SNAPSHOTS) {
+        options.push(format!("--exclude=/{VOLUME}/{SERVER_SNAPSHOTS}"));
+    }
+
     let (failure, failed) = match restic.run_and_list(&options) {
         (Ok(_), _) => return Ok(BTreeSet::new()),
         (Err(failure), failed) => (failure, failed),
@@ -361,6 +412,19 @@ mod tests {
         assert_eq!(lost.first, ["bad\u{fffd}\u{fffd}", "line\\nbreak", "link"]);
         assert_eq!(fs::read_to_string(at(LOST_FILES.as_bytes())).unwrap().lines().count(), 3);
         assert!(fs::read_dir(volume.path()).unwrap().count() == 2 && at(b"intact").exists());
+    }
+
+    #[test]
+    fn clearing_removes_a_directory_snapshot_only_if_it_is_from_the_copy() {
+        for (text, stays) in [("", true), (NO_SERVER_SNAPSHOTS, false)] {
+            let volume = tempfile::tempdir().unwrap();
+            let snapshots = volume.path().join(SERVER_SNAPSHOTS);
+            fs::create_dir(&snapshots).unwrap();
+            fs::write(volume.path().join(format!("{MARKER}one")), text).unwrap();
+
+            clear(Mount::new(volume.path(), ""), "one").unwrap();
+            assert_eq!(snapshots.exists(), stays);
+        }
     }
 
     #[test]

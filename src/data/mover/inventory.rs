@@ -12,11 +12,14 @@ use sha2::{Digest as _, Sha256};
 /// A new file system has this directory, whether or not the copied one had it.
 pub const LOST_AND_FOUND: &str = "lost+found";
 
+/// File servers show their own snapshots in this directory, whichever driver mounts the share.
+pub const SERVER_SNAPSHOTS: &str = ".snapshot";
+
 /// The entries that a storage system shows in the root of each volume, by CSI driver. They are neither copied nor
 /// counted. The name alone proves nothing, because a tenant can have `.config` too.
 pub const SYSTEM_ENTRIES: [(&str, &[&str]); 2] = [
     ("csi.juicefs.com", &[".accesslog", ".config", ".control", ".stats", ".trash"]),
-    ("csi.trident.netapp.io", &[".snapshot"]),
+    ("csi.trident.netapp.io", &[SERVER_SNAPSHOTS]),
 ];
 
 /// A mounted volume.
@@ -33,6 +36,15 @@ impl<'a> Mount<'a> {
             root,
             system: SYSTEM_ENTRIES.iter().find(|it| it.0 == driver).map_or(&[], |it| it.1),
         }
+    }
+
+    /// Takes a directory `.snapshot` for the server's. A backup never does, because it could be the tenant's.
+    pub fn with_server_snapshots(self) -> Self {
+        let found = self.root.join(SERVER_SNAPSHOTS).symlink_metadata();
+        if self.system.is_empty() && found.is_ok_and(|it| it.is_dir()) {
+            return Self { system: &[SERVER_SNAPSHOTS], ..self };
+        }
+        self
     }
 
     pub fn is_system(self, path: &Path) -> bool {

@@ -108,7 +108,7 @@ pub fn main(args: &Args) -> ExitCode {
         }
         Task::Restore(args) => fill::run(&restic, mount, args),
         Task::Clear { token } => fill::clear(mount, token),
-        Task::Mount { expect_files } => check_mount(mount, *expect_files),
+        Task::Mount { expect_files } => check_mount(mount.with_server_snapshots(), *expect_files),
         Task::Check => check_all(&restic),
         Task::CheckDump { tag, name } => check_dump(&restic, tag, name),
         Task::FetchDump { id, name, directory } => fetch_dump(&restic, id, name, directory),

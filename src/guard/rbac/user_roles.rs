@@ -118,14 +118,16 @@ fn policy_admin() -> ClusterRole {
     role
 }
 
-/// Rules for reading events and retained volumes, and for checking that the operator is running and the guard exists.
-fn health() -> [PolicyRule; 5] {
+/// Rules for reading events, volumes and their classes, and for checking that the operator is running and the guard exists.
+fn health() -> [PolicyRule; 7] {
     let resource_names = Some(vec![names::LEASE.to_owned(), names::STORE_LEASE.to_owned()]);
     [
         PolicyRule { resource_names, ..rule("coordination.k8s.io", &["leases"], &["get"]) },
         rule("admissionregistration.k8s.io", &["validatingadmissionpolicybindings"], READ),
         rule("", &["events"], READ),
         rule("", &["persistentvolumes"], READ),
+        rule("storage.k8s.io", &["storageclasses"], &["list"]),
+        rule("snapshot.storage.k8s.io", &["volumesnapshotclasses"], &["list"]),
         rule("events.k8s.io", &["events"], READ),
     ]
 }

@@ -2,7 +2,7 @@
 
 use kube::ResourceExt as _;
 
-use super::health::{Finding, Health};
+use super::finding::{Finding, Health};
 use crate::kinds::{
     BreakerMode, ConditionStatus, ConditionType, Conditions as _, DeletionPolicy, Reason, names,
 };

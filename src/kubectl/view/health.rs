@@ -6,7 +6,10 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::ResourceExt;
 
+use super::finding::{Finding, Health, MAX_LISTED, bad, good};
 use super::reader::Reader;
+use super::volumes::{self, Storage};
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::guard::{GuardKind, objects};
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
@@ -14,27 +17,10 @@ use crate::kinds::{
     Conditions as _, DeletionPolicy, Reason, RestoreDrill, Site, Time, names,
 };
 
-/// The maximum number of names in one finding.
-const MAX_LISTED: usize = 5;
 /// The operator is considered down if its Lease is not renewed for this many seconds.
 const LEASE_TIMEOUT_SECONDS: i64 = 30;
 /// The maximum age of the last successful drill, in seconds: a month plus a margin for holidays.
 const MAX_DRILL_AGE_SECONDS: i64 = 37 * 86_400;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-pub enum Health {
-    Good,
-    Bad,
-    /// The user lacks permission, there is no evidence, or an optional protection is off.
-    Unknown,
-}
-
-#[derive(Debug, serde::Serialize)]
-pub struct Finding {
-    pub health: Health,
-    pub summary: String,
-    pub remedy: Option<String>,
-}
 
 #[derive(Debug, Default)]
 pub struct Facts {
@@ -46,6 +32,7 @@ pub struct Facts {
     pub policies: Vec<DeletionPolicy>,
     pub backups: Vec<Backup>,
     pub drills: Vec<RestoreDrill>,
+    pub storage: Storage,
 }
 
 #[derive(Clone, Debug)]
@@ -74,7 +61,8 @@ impl Operator {
 pub fn findings(facts: &Facts, reader: &Reader) -> Vec<Finding> {
     let mut all = vec![operator(facts, reader), guard(facts)];
     all.extend([failing_backups(facts), backups(facts), encryption(facts), signatures(facts)]);
-    all.extend([volume_protection(facts), drills(facts, reader)]);
+    all.extend(volume_protection(facts));
+    all.push(drills(facts, reader));
     all.extend(protection(facts));
     all.extend(policy_readiness(facts));
     all
@@ -103,14 +91,6 @@ pub fn recycle_bin(facts: &Facts) -> Finding {
         ),
         remedy: Some("Set spec.recycleBin in each policy. See docs/recycle-bin.md".to_owned()),
     }
-}
-
-fn good(what: impl Into<String>) -> Finding {
-    Finding { health: Health::Good, summary: what.into(), remedy: None }
-}
-
-fn bad(what: impl Into<String>, remedy: &str) -> Finding {
-    Finding { health: Health::Bad, summary: what.into(), remedy: Some(remedy.to_owned()) }
 }
 
 fn unknown(what: &str) -> Finding {
@@ -346,37 +326,45 @@ fn signatures(facts: &Facts) -> Finding {
     }
 }
 
-fn volume_protection(facts: &Facts) -> Finding {
+/// Checks the PVCs of each Site's newest backup, and those that were bound since.
+fn volume_protection(facts: &Facts) -> [Finding; 2] {
     let newest = newest_per_site(facts, |it| it.is_verified() && it.safety_of().is_none());
-    let is_exposed = |site: &&Site| {
-        let status = newest.get(&site.name_any()).and_then(|backup| backup.status.as_ref());
-        status.iter().flat_map(|status| &status.volumes).any(|volume| {
-            let (namespace, name) = volume.claim.split_once('/').unwrap_or_default();
-            let content = ClaimRule::content_of(&site.spec.claims, namespace, name);
-            volume.is_unprotected() && content.is_none_or(|it| it == ClaimContent::Data)
-        })
-    };
-    let names: Vec<String> =
-        facts.sites.iter().filter(is_exposed).map(ResourceExt::name_any).collect();
-    if names.is_empty() {
-        return match facts.sites.len() - newest.len() {
-            0 => good(
-                "every volume in the newest Backups is retained, has a snapshot or is in the backup store",
-            ),
-            n => no_evidence(format!(
-                "whether volumes are protected: {} without a verified Backup object",
-                counted(n, "Site")
-            )),
-        };
+    let mut bound: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
+    for (claim, volume) in &facts.storage.volumes {
+        // The bin leaves out ephemeral volumes, which a volume alone does not reveal.
+        if volume.is_retained {
+            bound.entry(split_claim(claim).0).or_default().push(claim);
+        }
     }
-    bad(
-        format!(
-            "volumes are in no backup, and have the reclaim policy Delete, in {}",
-            listed(&names, MAX_LISTED)
-        ),
-        "Set the reclaim policy of the volumes to Retain, or set spec.data.store or spec.data.snapshots \
-         on the Site, and take a new backup. See docs/volume-data.md",
-    )
+
+    let mut all = vec![];
+    for site in &facts.sites {
+        let backup = newest.get(&site.name_any()).copied();
+        let recorded = backup.iter().flat_map(|it| &it.status).flat_map(|it| &it.volumes);
+        let mut claims: BTreeSet<&String> = recorded.map(|it| &it.claim).collect();
+        for namespace in site.namespace_names() {
+            claims.extend(bound.get(namespace.as_str()).into_iter().flatten());
+        }
+
+        claims.retain(|claim| {
+            let (namespace, name) = split_claim(claim);
+            let content = ClaimRule::content_of(&site.spec.claims, namespace, name);
+            content.is_none_or(|it| it == ClaimContent::Data) && facts.storage.may_be_bound(claim)
+        });
+        all.extend(claims.into_iter().map(|claim| facts.storage.survival(claim, backup)));
+    }
+
+    let unchecked = facts.sites.len() - newest.len();
+    let mut findings = volumes::findings(&all);
+    for (finding, event) in findings.iter_mut().zip(["a deletion", "the loss of their disks"]) {
+        if finding.health == Health::Good && unchecked > 0 {
+            let sites = counted(unchecked, "Site");
+            *finding = no_evidence(format!(
+                "whether volumes survive {event}: {sites} without a verified Backup object"
+            ));
+        }
+    }
+    findings
 }
 
 fn drills(facts: &Facts, reader: &Reader) -> Finding {
@@ -439,7 +427,7 @@ mod tests {
         let nothing = findings(&Facts::default(), &reader);
         let health: Vec<Health> = nothing.iter().map(|finding| finding.health).collect();
         use Health::{Bad, Good, Unknown};
-        assert_eq!(health, [Unknown, Unknown, Good, Good, Unknown, Unknown, Good, Bad, Good]);
+        assert_eq!(health, [Unknown, Unknown, Good, Good, Unknown, Unknown, Good, Good, Bad, Good]);
         assert!(nothing.iter().all(|f| (f.health == Good) == f.remedy.is_none()), "{nothing:?}");
 
         let renewed = serde_json::from_value(json!("2026-12-21T11:59:50Z")).expect("a time");
@@ -456,7 +444,10 @@ mod tests {
         };
         let found = findings(&facts, &reader);
         let health: Vec<Health> = found.iter().map(|finding| finding.health).collect();
-        assert_eq!(health, [Good, Bad, Bad, Bad, Unknown, Unknown, Unknown, Bad, Unknown, Bad]);
+        assert_eq!(
+            health,
+            [Good, Bad, Bad, Bad, Unknown, Unknown, Unknown, Unknown, Bad, Unknown, Bad]
+        );
         let binding = bindings().remove(0);
         for (index, fact) in [
             (0, "0.0.9"),

@@ -3,6 +3,7 @@
 pub mod advice;
 pub mod bin;
 pub mod breaker;
+pub mod finding;
 pub mod health;
 pub mod overview;
 pub mod plan;
@@ -11,3 +12,4 @@ pub mod reasons;
 pub mod report;
 pub mod store_owner;
 pub mod terms;
+pub mod volumes;

@@ -3,7 +3,7 @@
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
 
-use super::health::{Finding, Health};
+use super::finding::{Finding, Health};
 use crate::kinds::names;
 
 /// `lease` is `None` if the Lease does not exist or the user cannot read it.

@@ -462,7 +462,7 @@ fn reattach(facts: &Facts) -> Option<Candidate> {
         _ if facts.cluster.others.iter().any(Volume::is_reserved) => {
             refuse("another volume is reserved for the PVC")
         }
-        _ if !forced && !volume.is_retained => unless("its reclaim policy was not Retain"),
+        _ if !forced && !recorded.was_retained() => unless("its reclaim policy was not Retain"),
         Recorded { is_of_this_cluster: true, .. } if !forced => {
             unless("its PersistentVolume was deleted")
         }
@@ -478,6 +478,9 @@ fn reattach(facts: &Facts) -> Option<Candidate> {
         }
         Recorded { shared_with: Some(other), .. } => {
             refuse(&format!("PersistentVolume {other} already refers to it"))
+        }
+        _ if facts.needs_mount_test() && !facts.can_test_mount() => {
+            absent(wording::untested(&what))
         }
         Recorded { other_cluster: OtherCluster::Unknown, .. } => {
             let why = format!(

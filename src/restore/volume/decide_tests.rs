@@ -358,3 +358,26 @@ fn the_last_volume_wins_only_if_it_continues_the_data() {
         assert!(chosen.result.message.contains("bin restore site --volume later"), "{chosen:?}");
     }
 }
+
+#[test]
+fn a_disk_that_the_bin_retained_beats_the_backup_if_it_can_be_tested() {
+    const BINNED: Change = |it| {
+        let manifest = &mut it.recorded.as_mut().unwrap().manifest;
+        manifest["spec"]["persistentVolumeReclaimPolicy"] = json!("Delete");
+        manifest["metadata"]["annotations"]["reprieve.dev/policy-before-bin"] = json!("Delete");
+    };
+    const NO_MOVERS: Change = |it| it.cluster.has_movers = false;
+    let rows: [(&[Change], &str); 7] = [
+        (&[], "Reattached"),
+        (&[NO_MOVERS], "Snapshot"),
+        (&[NO_MOVERS, |it| it.options.from = FromVolume], "Reattached"),
+        (&[NO_MOVERS, NO_SNAPSHOT, NO_COPY], "Reattached"),
+        (&[|it| it.options.wants_latest = false], "Snapshot"),
+        (&[|it| it.recorded.as_mut().unwrap().was_replaced = true], "Snapshot"),
+        (&[|it| it.recorded.as_mut().unwrap().is_of_this_cluster = true], "Snapshot"),
+    ];
+    for (row, (changes, expected)) in rows.into_iter().enumerate() {
+        let facts = changed(&[&[RECORDED, BINNED], changes].concat());
+        assert_eq!(outcome(&facts), expected, "row {row}");
+    }
+}

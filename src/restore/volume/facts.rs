@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::snapshots::SNAPSHOT;
-use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::disks::volume::{Volume, policy_before_bin};
 use crate::cluster::objects::disks::volumes::replaced_volumes;
 use crate::cluster::{Error, describe};
 use crate::data::supply::Supply;
@@ -70,6 +70,20 @@ impl Facts {
                 && it.released >= since
         };
         self.cluster.others.iter().filter(is_later)
+    }
+
+    /// Whether a mover can test that the disk of the recorded volume exists.
+    pub fn can_test_mount(&self) -> bool {
+        self.cluster.has_movers && !self.recorded.iter().any(|it| Volume::of(&it.manifest).is_block)
+    }
+
+    /// Whether the recorded volume must pass that test in order to come before the backup's data. Nobody has chosen to
+    /// keep a disk that only the recycle bin retained, so it is often deleted with its cluster.
+    pub fn needs_mount_test(&self) -> bool {
+        let is_only_binned = |it: &Recorded| !Volume::of(&it.manifest).is_retained;
+        self.options.from != DataSource::Volume
+            && self.backup.has_data()
+            && self.recorded.as_ref().is_some_and(is_only_binned)
     }
 
     /// Returns the last of those volumes.
@@ -307,6 +321,13 @@ pub struct Recorded {
     pub shared_with: Option<String>,
     /// Whether a rollback or restore has replaced it since the backup.
     pub was_replaced: bool,
+}
+
+impl Recorded {
+    /// Whether the reclaim policy in force at the time of the backup was `Retain`.
+    pub fn was_retained(&self) -> bool {
+        Volume::of(&self.manifest).is_retained || policy_before_bin(&self.manifest).is_some()
+    }
 }
 
 /// What the driver says about the backup's snapshot.

@@ -60,7 +60,7 @@ impl Provider<'_> {
                     || check_storage_class(client, &volume.class, driver).await?.is_none()
             }
         };
-        let was_replaced = volume.is_retained && !is_of_this_cluster && {
+        let was_replaced = !is_of_this_cluster && {
             let replaced = readable(self.store.replaced_at(self.site_id, &volume.name).await)?;
             replaced.map_or(true, |time| time >= Some(entry.time))
         };
@@ -85,7 +85,11 @@ impl Provider<'_> {
         let mut manifest =
             facts.recorded.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();
         let (what, backup) = (storage_of(&manifest), &facts.backup.name);
-        let test = self.test_mount(facts, &manifest).await?;
+        let mut test = self.test_mount(facts, &manifest).await?;
+        if test == MountTest::Impossible && facts.needs_mount_test() {
+            // The volume is kept, so that a user can still choose it.
+            test = MountTest::Failed("no mover could run".to_owned());
+        }
         if let MountTest::Failed(why) = &test {
             manifest["spec"]["claimRef"]["uid"] = json!(self.owner.uid);
             manifest["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =

@@ -6,6 +6,7 @@ use super::facts::{Candidate, Data, Facts, Operation, Safety, Source, Stop, Unus
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::data::report::{LOST_FILES, LostFiles};
+use crate::data::supply::Supply;
 use crate::kinds::format::{counted, size};
 use crate::kinds::{ClaimResult, ClaimSource, Command, Consistency, Reason, names};
 
@@ -88,6 +89,15 @@ pub fn other_class(facts: &Facts, why: &str) -> String {
     };
     format!(
         "{why}; to restore the data into a class that does, {command} --storage-class={class}=NEW"
+    )
+}
+
+/// Explains a disk that may have survived its cluster, and whose existence nothing can confirm.
+pub fn untested(storage: &str) -> String {
+    format!(
+        "{storage} may have newer data, but was not attached, because no mover could test that it \
+         exists, which needs the chart value data.enabled and a file system; if it exists and no \
+         other cluster uses it, restore with --from=volume"
     )
 }
 
@@ -211,7 +221,11 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         .any(|it| Some(&it.name) == volume.as_ref() && it.bin_end().is_some());
     let offers_backup =
         is_from_bin && data.is_newer && backup.has_data() && wanted.operation == Operation::Restore;
+    let fills_existing = is_stored && (volume.is_some() || facts.cluster.supply == Supply::Spare);
     let remarks = [
+        fills_existing.then(|| {
+            "a directory .snapshot that the volume already has is not restored".to_owned()
+        }),
         backup.time.filter(|_| offers_backup).map(|at| {
             format!(
                 "for the data of the backup instead, run `{}`",
@@ -240,10 +254,7 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         time: data.time,
         newer: data.is_newer,
         unconfirmed: match chosen.source {
-            Source::Reattach => {
-                !facts.cluster.has_movers
-                    || facts.recorded.iter().any(|it| Volume::of(&it.manifest).is_block)
-            }
+            Source::Reattach => !facts.can_test_mount(),
             // An earlier attempt has created the PersistentVolume.
             Source::Original => facts.volume.iter().any(|it| it.is_recreated && it.is_reserved()),
             _ => false,

@@ -93,23 +93,33 @@ async fn a_lost_disk_never_beats_a_copy() {
         (tempfile::tempdir().expect("a directory"), [WITH_DATA, QUICK_TAKEOVER].concat());
     let Some(old) = Stage::start(Some(storage.path()), &values).await else { return };
     old.create_class("kept", json!({"reclaimPolicy": "Retain"}));
-    let sites = ["intact", "lost", "emptied"];
+    old.set_bin(3600);
+    let sites = ["intact", "lost", "emptied", "binned", "binned-lost", "binned-plain"];
     let volumes = sites.map(|site| {
-        old.create_site(site, &json!({"data": {"snapshots": false, "store": true}}));
-        create_files(&old, site, "kept", "copy");
+        let class = if site.starts_with("binned") { "standard" } else { "kept" };
+        old.create_site(
+            site,
+            &json!({"data": {"snapshots": false, "store": site != "binned-plain"}}),
+        );
+        create_files(&old, site, class, "copy");
         // No Pod of the tenant will reveal a lost disk.
         old.admin.kubectl(&format!("delete deployment files -n {site}")).expect_ok();
         old.volume_of(site, "files")
     });
-    old.restorer.expect_line("backup site-intact site-lost site-emptied", 0, &[]);
-    let [intact, lost, emptied] =
+    old.restorer.expect_line(&format!("backup {}", sites.join(" ")), 0, &[]);
+    let [intact, lost, emptied, binned, binned_lost, plain] =
         volumes.each_ref().map(|it| old.disks().join("volumes").join(&it.1));
     drop(old);
-    std::fs::write(intact.join("data/text"), "newer").expect("write after the backup");
-    std::fs::remove_dir_all(lost).expect("lose a disk");
+    for disk in [intact, binned, plain] {
+        std::fs::write(disk.join("data/text"), "newer").expect("write after the backup");
+    }
+    for disk in [lost, binned_lost] {
+        std::fs::remove_dir_all(disk).expect("lose a disk");
+    }
     std::fs::remove_file(emptied.join("data/text")).expect("empty a disk");
 
     let new = Stage::start(Some(storage.path()), &values).await.expect("a second node");
+    new.set_bin(3600);
     new.create_class("kept", json!({"reclaimPolicy": "Retain"}));
     let report = new.restorer.expect_line(
         "restore all",
@@ -117,10 +127,15 @@ async fn a_lost_disk_never_beats_a_copy() {
         &["failed a mount test", "does not exist", "it is empty"],
     );
     assert!(!report.contains("unconfirmed"), "{report}");
-    for (site, text) in sites.into_iter().zip(["newer", "copy", "copy"]) {
+    for (site, text) in sites.into_iter().zip(["newer", "copy", "copy", "newer", "copy", "newer"]) {
         mount(&new, site, "files");
         assert_eq!(in_files(&new, site, "cat /files/text"), text, "{site}");
     }
     new.restorer.expect_line("bin ls", 0, &[&volumes[1].0, &volumes[2].0]);
     new.expect_only_tenant_volumes(&Default::default());
+
+    new.set_bin(0);
+    new.admin.wait_until(&format!("pv {}", volumes[3].0), "its own reclaim policy", |it| {
+        it["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+    });
 }

@@ -174,11 +174,23 @@ impl Volume {
 }
 
 /// Returns a volume with the reclaim policy that a backup can rely on. Only a DeletionRequest retains it until its backups expire.
+/// An annotation shows that the recycle bin has retained it, so that its disk may outlive the cluster.
 pub fn with_lasting_policy(mut live: Value) -> Value {
-    if Volume::of(&live).holders.iter().all(|holder| holder.request_uid().is_none()) {
+    let volume = Volume::of(&live);
+    if volume.holders.iter().all(|holder| holder.request_uid().is_none()) {
         without_hold(&mut live);
     }
+
+    let lasting = live["spec"]["persistentVolumeReclaimPolicy"].clone();
+    if volume.is_retained && volume.bin_seconds().is_some() && lasting != RETAIN {
+        live["metadata"]["annotations"][names::ANNOTATION_POLICY_BEFORE_BIN] = lasting;
+    }
     live
+}
+
+/// Returns the own reclaim policy of a recorded or recreated volume that the recycle bin had retained.
+pub fn policy_before_bin(volume: &Value) -> Option<&str> {
+    volume["metadata"]["annotations"][names::ANNOTATION_POLICY_BEFORE_BIN].as_str()
 }
 
 fn storage_of(spec: &Value) -> Option<String> {
