@@ -198,6 +198,18 @@ fn a_copy_outlasts_an_outage_of_the_store_or_the_gateway() -> std::io::Result<()
     Ok(())
 }
 
+#[tokio::test]
+async fn an_upload_completes_after_a_crash_of_the_store_has_left_only_its_etag() {
+    const CONTENT: &[u8] = b"an index";
+    let Some(gateway) = Gateway::start() else { return };
+    let name = format!("index/{}", hex(&Sha256::digest(CONTENT)));
+    let file = gateway.files("acme").join(&name);
+    gateway.s3.leave_etag_of(&file);
+
+    assert_eq!(gateway.upload("acme", &name, CONTENT).await, 200);
+    assert_eq!(fs::read(file).expect("the file"), CONTENT);
+}
+
 #[test]
 fn a_tenant_with_restic_and_its_ticket_deletes_nothing_and_reads_no_other_site() {
     let Some((gateway, source)) = start() else { return };

@@ -56,13 +56,26 @@ impl RepositoryFiles {
     }
 
     /// Writes a file unless it exists, and reads it back. Returns whether the store has these bytes.
+    /// The name must be the digest of the content.
     pub async fn add(&self, repository: &Repository, name: &str, bytes: Bytes) -> Result<bool> {
         let path = path(repository, name);
         match upload::put(&*self.0, &path, bytes.clone(), PutMode::Create).await {
             Ok(()) | Err(Error::AlreadyExists { .. }) => {}
             Err(error) => return Err(error),
         }
-        let (mut stored, mut expected) = (self.0.get(&path).await?.into_stream(), &bytes[..]);
+
+        let stored = match self.0.get(&path).await {
+            // A server that crashed during an upload can keep the file's ETag without its content, and then refuses
+            // every conditional write. A plain write is safe, because any other writer of this name has the same bytes.
+            Err(Error::NotFound { .. }) => {
+                upload::put(&*self.0, &path, bytes.clone(), PutMode::Overwrite).await?;
+                self.0.get(&path).await?
+            }
+            stored => stored?,
+        };
+
+        let mut stored = stored.into_stream();
+        let mut expected = &bytes[..];
         while let Some(piece) = stored.try_next().await? {
             let Some(rest) = expected.strip_prefix(&piece[..]) else { return Ok(false) };
             expected = rest;

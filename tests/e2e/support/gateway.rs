@@ -89,6 +89,15 @@ impl Gateway {
         run_checked(self.direct(site).arg("init"));
     }
 
+    /// Sends one file as restic does, and returns the status of the response.
+    pub async fn upload(&self, site: &str, name: &str, content: &'static [u8]) -> u16 {
+        let url = format!("http://{}/{}/{name}", self.address, repository(site));
+        let client = reqwest::Client::builder().no_proxy().build().expect("a client");
+        let request =
+            client.post(url).basic_auth("ticket", Some(ticket(site, Access::Append, 600)));
+        request.body(content).send().await.expect("a response").status().as_u16()
+    }
+
     /// Returns restic as a tenant's hook could run it.
     pub fn restic(&self, site: &str, ticket: &str) -> Command {
         self.client(&self.restic, site, ticket)

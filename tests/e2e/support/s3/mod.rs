@@ -115,6 +115,14 @@ impl S3 {
         self.dir.path().join("versions")
     }
 
+    /// Leaves what a crash during an upload can leave, because the server writes a file's ETag before its content.
+    pub fn leave_etag_of(&self, file: &Path) {
+        let key = file.strip_prefix(self.bucket()).expect("a file in the bucket");
+        let attributes = self.dir.path().join("meta/backups").join(key).join("meta");
+        fs::create_dir_all(&attributes).expect("create the directory");
+        fs::write(attributes.join("etag"), "\"0\"").expect("write the ETag");
+    }
+
     /// Kills the server to simulate a crash.
     pub fn kill(&mut self) {
         let _ = self.process.kill();
