@@ -605,8 +605,12 @@ fn every_documented_reason_is_used_by_its_controller() {
             WRITERS.iter().find(|(of, _)| of == kind).expect("every kind is listed");
         let reasons: BTreeSet<&str> =
             conditions.iter().flat_map(|(_, all)| *all).map(|reason| reason.as_str()).collect();
-        let is_writer =
-            |source: &&Source| components.contains(&&*source.component) && !is_test(source);
+        // The driver of all controllers writes one condition.
+        let is_writer = |source: &&Source| {
+            (components.contains(&&*source.component)
+                || source.path.ends_with("error_condition.rs"))
+                && !is_test(source)
+        };
         for reason in reasons {
             let word = format!("Reason::{reason}");
             let uses = |source: &Source| source.code.iter().any(|line| has_word(line, &word));

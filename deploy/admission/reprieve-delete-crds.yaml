@@ -29,12 +29,19 @@ spec:
     message: >-
       CustomResourceDefinitions in reprieve.dev cannot be deleted, because that would
       delete all their objects. To uninstall, follow docs/uninstall.md
-    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete all its objects and bypass the other admission policies. To uninstall, follow docs/uninstall.md, which first removes the policy bindings: kubectl delete validatingadmissionpolicybindings -l app.kubernetes.io/part-of=reprieve'"
+    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete all its objects and bypass the other admission policies. ' + variables.keep + 'To uninstall, follow docs/uninstall.md, which first removes the policy bindings: kubectl delete validatingadmissionpolicybindings -l app.kubernetes.io/part-of=reprieve'"
     reason: Forbidden
-  - expression: "!('reprieve.dev/in-use' in oldObject.metadata.?labels.orValue({})) || oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') == 'true'"
+  - expression: "!('reprieve.dev/in-use' in oldObject.metadata.?labels.orValue({})) || variables.isConfirmed"
     message: a CustomResourceDefinition with objects in Sites cannot be deleted
-    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete its objects in all Sites. To list them: kubectl get ' + oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl annotate crd ' + oldObject.metadata.name + ' reprieve.dev/allow-deletion=true'"
+    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete its objects in all Sites. ' + variables.keep + 'To list its objects: kubectl get ' + oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl annotate crd ' + oldObject.metadata.name + ' reprieve.dev/allow-deletion=true'"
     reason: Forbidden
+  variables:
+  - expression: "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '"
+    name: keep
+  - expression: >-
+      oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') ==
+      'true'
+    name: isConfirmed
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

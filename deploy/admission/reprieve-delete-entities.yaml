@@ -34,11 +34,13 @@ spec:
       (variables.isOperator && variables.phase in ['Purging', 'Releasing']) ||
       variables.letGo || variables.emptyDuplicate
     message: Sites and Apps can be deleted only through a DeletionRequest
-    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To check its progress: kubectl get dreq ' + variables.request + '. To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + '''To create one: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\"},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
+    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + variables.keep + '''To create a request: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\"},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator
+  - expression: "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '"
+    name: keep
   - expression: oldObject.?status.?deletion.?phase.orValue('')
     name: phase
   - expression: oldObject.?status.?deletion.?requestRef.?name.orValue('')

@@ -97,6 +97,53 @@ spec:
       for: 5m
       labels:
         severity: critical
+    - alert: ReprieveStoreEmptied
+      annotations:
+        description: >-
+          Backups and the journal may be lost. No backup, snapshot or retained volume
+          expires until the files are back, or you accept their loss.
+        runbook: docs/runbooks/store-emptied.md
+        runbook_url: docs/runbooks/store-emptied.md
+        summary: Files have vanished from the backup store
+      expr: max(reprieve_store_emptied) > 0
+      labels:
+        severity: critical
+    - alert: ReprieveSitesUnprotected
+      annotations:
+        description: >-
+          A deletion in these Sites may be permanent. Their condition Protected has the
+          cause.
+        runbook: docs/runbooks/protection-failing.md
+        runbook_url: docs/runbooks/protection-failing.md
+        summary: "The recycle bin does not protect {{ $value }} Sites: {{ $labels.reason }}"
+      expr: max by (reason) (reprieve_sites_unprotected) > 0
+      for: 5m
+      labels:
+        severity: critical
+    - alert: ReprieveFreezeBroken
+      annotations:
+        description: >-
+          A trip would only alert. The condition FreezeWorks of the DeletionPolicy
+          default has the cause.
+        runbook: docs/runbooks/protection-failing.md
+        runbook_url: docs/runbooks/protection-failing.md
+        summary: The circuit breaker cannot freeze deletions
+      expr: max(reprieve_breaker_freeze_broken) > 0
+      for: 5m
+      labels:
+        severity: warning
+    - alert: ReprieveExpiryFailing
+      annotations:
+        description: >-
+          They cost storage, and erasures do not complete. Run `kubectl reprieve doctor`
+          for the cause.
+        runbook: docs/runbooks/protection-failing.md
+        runbook_url: docs/runbooks/protection-failing.md
+        summary: Expired backups or volumes cannot be removed
+      expr: sum(reprieve_backing_off_objects{room=~"expiry|bin-expiry"}) > 0
+      for: 15m
+      labels:
+        severity: warning
     - alert: ReprieveDataMissing
       annotations:
         description: >-
@@ -293,7 +340,7 @@ spec:
         runbook: docs/runbooks/objects-failing.md
         runbook_url: docs/runbooks/objects-failing.md
         summary: "{{ $value }} objects keep failing to reconcile in the {{ $labels.room }} controller"
-      expr: sum by (room) (reprieve_backing_off_objects) > 0
+      expr: sum by (room) (reprieve_backing_off_objects{room!~"expiry|bin-expiry"}) > 0
       for: 15m
       labels:
         severity: warning

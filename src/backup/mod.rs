@@ -30,6 +30,7 @@ mod retention;
 mod runner;
 mod schedule;
 mod snapshots;
+mod store_watch;
 mod unchanged;
 mod watch;
 

@@ -116,6 +116,46 @@ pub fn rules() -> Vec<Rule> {
             runbook: "store-ownership",
         },
         Rule {
+            alert: "ReprieveStoreEmptied",
+            expr: "max(reprieve_store_emptied) > 0".to_owned(),
+            pending: "",
+            severity: "critical",
+            summary: "Files have vanished from the backup store",
+            description: "Backups and the journal may be lost. No backup, snapshot or retained volume \
+                 expires until the files are back, or you accept their loss.",
+            runbook: "store-emptied",
+        },
+        Rule {
+            alert: "ReprieveSitesUnprotected",
+            expr: "max by (reason) (reprieve_sites_unprotected) > 0".to_owned(),
+            pending: "5m",
+            severity: "critical",
+            summary: "The recycle bin does not protect {{ $value }} Sites: {{ $labels.reason }}",
+            description: "A deletion in these Sites may be permanent. Their condition Protected has the \
+                 cause.",
+            runbook: "protection-failing",
+        },
+        Rule {
+            alert: "ReprieveFreezeBroken",
+            expr: "max(reprieve_breaker_freeze_broken) > 0".to_owned(),
+            pending: "5m",
+            severity: "warning",
+            summary: "The circuit breaker cannot freeze deletions",
+            description: "A trip would only alert. The condition FreezeWorks of the DeletionPolicy \
+                 default has the cause.",
+            runbook: "protection-failing",
+        },
+        Rule {
+            alert: "ReprieveExpiryFailing",
+            expr: "sum(reprieve_backing_off_objects{room=~\"expiry|bin-expiry\"}) > 0".to_owned(),
+            pending: "15m",
+            severity: "warning",
+            summary: "Expired backups or volumes cannot be removed",
+            description: "They cost storage, and erasures do not complete. Run `kubectl reprieve doctor` \
+                 for the cause.",
+            runbook: "protection-failing",
+        },
+        Rule {
             alert: "ReprieveDataMissing",
             expr: r#"max(reprieve_sites_missing_data) > 0"#.to_owned(),
             pending: "",
@@ -292,7 +332,7 @@ pub fn rules() -> Vec<Rule> {
         },
         Rule {
             alert: "ReprieveObjectsFailing",
-            expr: "sum by (room) (reprieve_backing_off_objects) > 0".to_owned(),
+            expr: "sum by (room) (reprieve_backing_off_objects{room!~\"expiry|bin-expiry\"}) > 0".to_owned(),
             pending: "15m",
             severity: "warning",
             summary: "{{ $value }} objects keep failing to reconcile in the {{ $labels.room }} \

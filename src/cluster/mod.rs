@@ -25,6 +25,7 @@ pub(crate) use client::write::{
     merge_diff, orphan_if_unchanged, patch_site_status, patch_status_if_unchanged,
     request_verification, set_finalizer, write_status,
 };
+pub(crate) use runtime::background::{Loop, repeat};
 pub use runtime::context::Context;
 pub(crate) use runtime::context::DEFAULT_CONCURRENCY;
 pub(crate) use runtime::controller::{controller, drive, events};

@@ -13,7 +13,7 @@ use super::{disposal, give_back, handover};
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
-use crate::cluster::{Context, Result, Shutdown};
+use crate::cluster::{Context, Loop, Result, Shutdown, repeat};
 use crate::kinds::names::LABEL_MOVER;
 use crate::snapshots::objects::Owner;
 use crate::snapshots::{self, cleanup::is_running};
@@ -28,19 +28,27 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Creates the gateway's key, and cleans up what a crash or a deleted Restore has left.
 pub async fn run(movers: Option<Movers>, down: Shutdown) {
     let Some(movers) = movers else { return };
-    let rounds = async {
-        for round in (0..ROUNDS_PER_FULL_SCAN).cycle() {
-            if let Err(error) = movers.ticket_key().await {
-                tracing::warn!("cannot provide the key of the gateway: {error}");
-            }
-            let result = collect(&movers.ctx, round == 0).await.and(movers.refresh().await);
-            if let Err(error) = result {
-                tracing::warn!("cannot clean up after movers; retrying soon: {error}");
-            }
-            tokio::time::sleep(INTERVAL).await;
-        }
-    };
-    tokio::select! { () = rounds => {}, () = down.wait() => {} }
+    repeat(movers.ctx.clone(), Cleanup { movers, round: 0 }, down).await;
+}
+
+struct Cleanup {
+    movers: Movers,
+    round: u32,
+}
+
+impl Loop for Cleanup {
+    const NAME: &str = "mover-cleanup";
+    const MAX_BACKOFF: Duration = INTERVAL;
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        let key = self.movers.ticket_key().await;
+        let collected = collect(&self.movers.ctx, self.round == 0).await;
+        let refreshed = self.movers.refresh().await;
+        self.round = (self.round + 1) % ROUNDS_PER_FULL_SCAN;
+
+        key.and(collected).and(refreshed)?;
+        Ok(INTERVAL)
+    }
 }
 
 async fn objects(ctx: &Context, labels: &str) -> Result<Vec<Value>> {

@@ -12,6 +12,7 @@ pub const KEEP_DISK_ADVICE: &str = "reprieve-keep-disk-advice";
 pub const SNAPSHOTS: &str = "reprieve-snapshots";
 pub const PURGE_LEDGER: &str = "reprieve-purge-ledger";
 pub const DELETE_KEYS: &str = "reprieve-delete-keys";
+pub const OWN_OBJECTS: &str = "reprieve-own-objects";
 pub const FINALIZERS: &str = "reprieve-finalizers";
 pub const OWNER_REFERENCES: &str = "reprieve-owner-references";
 pub const STATUS: &str = "reprieve-status";

@@ -117,6 +117,11 @@ condition_types! {
     LegalHoldInForce,
     /// An approved request for the Site or one of its Apps waits for its date. It is `False` if that request was lost.
     DeletionScheduled,
+    /// The recycle bin retains the Site's volumes and records its deletions, as the policy asks. This condition is present
+    /// only while it is `False`.
+    Protected,
+    /// The operator can process the object. This condition is present only while it is `False`, and has the error.
+    Reconciled,
 }
 
 /// One aspect of the observed state of an object.

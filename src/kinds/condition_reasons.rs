@@ -54,7 +54,8 @@ conditions! {
         Stalled: DiskMissing DuplicateId PolicyNotFound AccountChanged NamespaceNotAdoptable NamespaceTerminating
             NamespaceLost [ClaimTerminating];
         [VolumesInBin: VolumeInBin; LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;
-            DeletionScheduled: Scheduled ScheduledRequestLost;]
+            DeletionScheduled: Scheduled ScheduledRequestLost; Protected: VolumeNotRetained JournalStalled;
+            Reconciled: ReconcileFailed;]
     }
     "App" {
         Ready: Ready Progressing ObjectsNotReady InvalidManifest ApplyFailed Forbidden NotOwned
@@ -63,6 +64,7 @@ conditions! {
         Reconciling: Progressing ObjectsNotReady;
         Stalled: InvalidManifest ApplyFailed Forbidden NotOwned FieldContested AccountMissing DuplicateId
             NoSite NamespaceTerminating NamespaceLost [VolumeInBin];
+        [Reconciled: ReconcileFailed;]
     }
     "DeletionRequest" {
         ScopeValid: ScopeValid EntityTypeMismatch UnknownId AmbiguousId InOtherRequest EntityNotActive
@@ -89,10 +91,12 @@ conditions! {
             InOtherRequest EntityNotActive SeveralPolicies PolicyNotFound PlanTooLarge BlastRadiusExceeded
             OverrideRequired OverrideNotNeeded RetentionOutOfBounds LegalHold InvalidDate NotPurged
             InvalidNamespace;
+        [Reconciled: ReconcileFailed;]
     }
     "DeletionPolicy" {
         Ready: Ready NotConfigured InvalidMatcher;
-        [Tripped: Armed BreakerPaused TooManySitesHit Frozen; FreezeWorks: GuardInPlace FreezeNotEnforced Progressing;]
+        [Tripped: Armed BreakerPaused TooManySitesHit Frozen; FreezeWorks: GuardInPlace FreezeNotEnforced Progressing;
+            Reconciled: ReconcileFailed;]
     }
     "Backup" {
         Succeeded: Written Progressing HookRunning Restoring ClocksDisagree StoreUnavailable
@@ -112,7 +116,7 @@ conditions! {
         Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
             ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing DataUnsupported DataIncomplete
             DataDamaged;
-        [VolumesConsistent: SavedSeparately;]
+        [VolumesConsistent: SavedSeparately; Reconciled: ReconcileFailed;]
     }
     "Restore" {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed
@@ -129,12 +133,14 @@ conditions! {
             AwaitingConfirmation RollingBack FillingVolumes BackingUp;
         Stalled: PartiallyFailed CancelledByUser NothingToRestore SeveralBackups TimeNotCome
             ArchiveInvalid WaitingForReady RollbackRefused RollbackReverted;
+        [Reconciled: ReconcileFailed;]
     }
     "RestoreDrill" {
         Ready: Ready Scheduled Suspended Progressing OtherDrillRuns InvalidSchedule;
         Drilled: NotDrilled Drilled DrillFailed DrillTimeout DrillStopped Conflict NothingToRestore
             BackupNotFound BackupNotVerified ArchiveInvalid;
         Stalled: InvalidSchedule;
+        [Reconciled: ReconcileFailed;]
     }
     "Notifier" {
         Ready: Ready Suspended InvalidNotifier InvalidTemplate InvalidSecret DeliveryFailed;

@@ -225,3 +225,7 @@ pub fn is_system_namespace(name: &str) -> bool {
 /// In a backup's record of a PersistentVolume, and on a volume that was created from it: its own reclaim policy, which the
 /// recycle bin had replaced with `Retain`.
 pub const ANNOTATION_POLICY_BEFORE_BIN: &str = "reprieve.dev/policy-before-bin";
+/// On the leader's Lease: what keeps failing in the operator, as a JSON list.
+pub const ANNOTATION_FAILURES: &str = "reprieve.dev/failures";
+/// On the store's Lease: when files were found to have vanished from the store. Nothing expires while it is set.
+pub const ANNOTATION_STORE_EMPTIED: &str = "reprieve.dev/store-emptied";

@@ -395,7 +395,7 @@ reasons! {
     /// A volume would be deleted with its PVC.
     VolumeNotRetained: Some(
         "Wait for the operator to set the reclaim policy to `Retain`. If the change is denied, \
-         the `Stalled` condition shows what denied it."
+         the request's condition `Stalled` or the Site's condition `Protected` shows what denied it."
     ),
 
     // Gate 6, retention.
@@ -946,6 +946,14 @@ reasons! {
     TooManySitesHit: Some("Stop whatever is deleting, and run the command in the message. See docs/runbooks/breaker.md."),
     /// Some deletions were not recorded, so an undo relies on backups for them.
     JournalGap: Some("Check the objects that came from a backup. They may be out of date, or may have been deleted on purpose."),
+    /// The operator keeps failing with the error in the message, and retries at least once a minute.
+    ReconcileFailed: Some("Fix the cause in the message. See docs/runbooks/objects-failing.md."),
+    /// Deleted objects cannot be written to the backup store, so an undo cannot restore them yet.
+    JournalStalled: Some("Repair the backup store before you restart the operator. See docs/runbooks/protection-failing.md."),
+    /// A change to a DeletionPolicy has turned off the recycle bin, the circuit breaker, its freeze or `protectCrds`.
+    ProtectionTurnedOff: Some("If that was not intended, set the fields in the message again."),
+    /// Files have vanished from the backup store. Nothing expires until that is resolved.
+    StoreEmptied: Some("Follow docs/runbooks/store-emptied.md."),
     /// A volume was attached again, but nothing has mounted it, so its disk may not exist.
     VolumeUnconfirmed: Some("Mount the PVC in a Pod. If that fails, run `kubectl reprieve rollback` for the PVC."),
 }

@@ -9,18 +9,18 @@ use kube::api::{Api, ListParams};
 use super::Exit;
 use super::output::{print_value, say};
 use super::session::Session;
-use super::view::finding::Health;
+use super::view::finding::{Finding, Health};
 use super::view::health::{Facts, Operator, findings};
 use crate::kinds::names;
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
     let facts = observe(session).await?;
     let mut findings = findings(&facts, &session.reader);
-    findings.push(super::view::health::recycle_bin(&facts));
+    findings.extend(super::view::protections::findings(&facts, session.reader.now));
     findings.extend(super::view::breaker::findings(&facts.policies));
-    let leases: Api<Lease> = Api::namespaced(session.client.clone(), names::OPERATOR_NAMESPACE);
-    let lease = leases.get(names::STORE_LEASE).await.ok();
+    let lease = session.lease(names::STORE_LEASE).await;
     findings.push(super::view::store_owner::finding(lease.as_ref()));
+    findings.extend(operator_failures(session).await);
     let mark = |health: &Health| match health {
         Health::Good => "ok ",
         Health::Bad => "BAD",
@@ -35,6 +35,13 @@ pub async fn doctor(session: &Session) -> Result<Exit> {
     }
     let bad = findings.iter().any(|finding| finding.health == Health::Bad);
     Ok(if bad { Exit::Unsuccessful } else { Exit::Success })
+}
+
+/// Reads what the operator reports about itself.
+pub async fn operator_failures(session: &Session) -> Vec<Finding> {
+    let leader = session.lease(names::LEASE).await;
+    let store = session.lease(names::STORE_LEASE).await;
+    super::view::failures::findings(leader.as_ref(), store.as_ref(), &session.reader.refreshed())
 }
 
 async fn observe(session: &Session) -> Result<Facts> {

@@ -103,10 +103,14 @@ impl Session {
         with_advice(list_where(&self.all(), &format!("list the {}s", K::kind(&())), wanted).await)
     }
 
+    /// Reads one of the operator's Leases, if it exists and the user may read it.
+    pub async fn lease(&self, name: &str) -> Option<Lease> {
+        Api::namespaced(self.client.clone(), names::OPERATOR_NAMESPACE).get(name).await.ok()
+    }
+
     /// Returns a sentence if the operator's Lease shows that no operator is running.
     pub async fn operator_down(&self) -> Option<String> {
-        let leases: Api<Lease> = Api::namespaced(self.client.clone(), names::OPERATOR_NAMESPACE);
-        let operator = Operator::of(&leases.get(names::LEASE).await.ok()?)?;
+        let operator = Operator::of(&self.lease(names::LEASE).await?)?;
         let reader = self.reader.refreshed();
         operator.is_down(reader.now).then(|| {
             format!(

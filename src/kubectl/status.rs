@@ -24,7 +24,10 @@ use super::view::bin::Kept;
 use super::view::overview::{Facts, overview};
 use crate::cluster::{chain, events, list_where};
 use crate::kinds::format::duration;
-use crate::kinds::{DeletionRequest, RequestState, Restore, RestoreDrill, Site};
+use crate::kinds::{
+    App, Backup, DeletionPolicy, DeletionRequest, Notifier, RequestState, Restore, RestoreDrill,
+    Site,
+};
 
 #[derive(Debug, clap::Args)]
 pub struct WatchArgs {
@@ -61,7 +64,7 @@ fn as_value(facts: &Facts, is_down: bool) -> Value {
     json!({
         "operatorDown": is_down, "sites": facts.sites.iter().map(site).collect::<Vec<_>>(),
         "deletionRequests": facts.requests, "restores": facts.restores, "restoreDrills": facts.drills,
-        "recycleBin": facts.bin,
+        "recycleBin": facts.bin, "attention": facts.attention(), "failures": facts.failures,
     })
 }
 
@@ -72,6 +75,10 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
     let drills = Cache::<RestoreDrill>::start(session).await?;
     let sites = Cache::<Site>::start(session).await?;
     let volumes = Cache::<PersistentVolume>::start(session).await.ok();
+    let apps = Cache::<App>::start(session).await.ok();
+    let policies = Cache::<DeletionPolicy>::start(session).await.ok();
+    let notifiers = Cache::<Notifier>::start(session).await.ok();
+    let backups = Cache::<Backup>::start(session).await.ok();
     let is_kept = |it: &PersistentVolume| {
         it.metadata.labels.iter().any(|all| all.contains_key(crate::kinds::names::LABEL_KEPT))
     };
@@ -83,6 +90,14 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
             restores: restores.filter(|restore| !restore.has_ended()),
             drills: drills.filter(|_| true),
             sites: sites.filter(|_| true),
+            apps: apps.iter().flat_map(|cache| cache.filter(|_| true)).collect(),
+            policies: policies.iter().flat_map(|cache| cache.filter(|_| true)).collect(),
+            notifiers: notifiers.iter().flat_map(|cache| cache.filter(|_| true)).collect(),
+            backups: backups
+                .iter()
+                .flat_map(|cache| cache.filter(|it| !it.is_verified()))
+                .collect(),
+            failures: super::doctor::operator_failures(session).await,
             bin: volumes
                 .iter()
                 .flat_map(|it| it.filter(is_kept))
@@ -170,7 +185,19 @@ async fn observe(session: &Session) -> Result<Facts> {
     .or_else(|error| with_advice(Err(error)))?;
     // The roles of earlier releases cannot read volumes.
     let bin = super::bin::list(session).await.unwrap_or_default();
-    Ok(Facts { requests, restores, drills, sites, bin })
+    Ok(Facts {
+        // A custom role may lack these kinds.
+        apps: session.list(|_| true).await.unwrap_or_default(),
+        policies: session.list(|_| true).await.unwrap_or_default(),
+        notifiers: session.list(|_| true).await.unwrap_or_default(),
+        backups: session.list(|it: &Backup| !it.is_verified()).await.unwrap_or_default(),
+        failures: super::doctor::operator_failures(session).await,
+        requests,
+        restores,
+        drills,
+        sites,
+        bin,
+    })
 }
 
 /// Returns the request's status message, with flags in place of API fields.

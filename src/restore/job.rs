@@ -64,6 +64,32 @@ pub struct SiteReport {
     pub volumes: Vec<ClaimResult>,
 }
 
+impl SiteReport {
+    /// Adds this report of a failed choice of backups. A failure of a whole Site joins the report that the Site already has,
+    /// so that the Site is counted once, and never as verified.
+    pub fn add_to(&self, reports: &mut Vec<Self>) {
+        let failures = match &self.phase {
+            SitePhase::Failed(all) if all.iter().all(|it| it.object.is_none()) => all,
+            _ => return reports.push(self.clone()),
+        };
+        let Some(report) = reports.iter_mut().find(|it| it.name == self.name) else {
+            return reports.push(self.clone());
+        };
+
+        match &mut report.phase {
+            SitePhase::Queued | SitePhase::Restoring(_) => {}
+            SitePhase::Verified(site) => {
+                report.phase = SitePhase::Incomplete(site.clone(), failures.clone());
+            }
+            // After a restart, the old status has all failures of this Site.
+            SitePhase::Incomplete(_, known) if known.is_empty() => {}
+            SitePhase::Incomplete(_, known) | SitePhase::Failed(known) => {
+                known.extend_from_slice(failures);
+            }
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SitePhase {
     Queued,

@@ -10,7 +10,7 @@ use kube::{Api, ResourceExt};
 use super::job::Job;
 use super::registry::Reconciler;
 use super::site::status::{give_up, unmark};
-use crate::cluster::{Context, During, Pages, Result, Shutdown};
+use crate::cluster::{Context, During, Loop, Pages, Result, Shutdown, repeat};
 use crate::kinds::{RESTORE_STOPPED, Restore, Site, names};
 
 /// How often to check whether a running Restore was deleted.
@@ -21,19 +21,23 @@ const PAGE: u32 = 500;
 
 /// Checks all Sites at startup, after a running Restore was deleted, and periodically.
 pub async fn run(reconciler: Reconciler, down: Shutdown) {
-    let checks = async {
-        reconciler.restores.wait_until_ready().await.ok();
-        loop {
-            while let Err(error) = sweep(&reconciler).await {
-                tracing::warn!("cannot check for Sites whose Restore was deleted: {error}");
-                tokio::time::sleep(RETRY).await;
-            }
-            let _ = tokio::time::timeout(PERIOD, wait_for_deleted_restore(&reconciler)).await;
-        }
-    };
-    tokio::select! {
-        () = checks => {}
-        () = down.wait() => {}
+    repeat(reconciler.ctx.clone(), Orphans(reconciler), down).await;
+}
+
+struct Orphans(Reconciler);
+
+impl Loop for Orphans {
+    const NAME: &str = "deleted-restores";
+    const MAX_BACKOFF: Duration = RETRY;
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        self.0.restores.wait_until_ready().await.ok();
+        sweep(&self.0).await?;
+        Ok(PERIOD)
+    }
+
+    async fn woken(&mut self) {
+        wait_for_deleted_restore(&self.0).await;
     }
 }
 

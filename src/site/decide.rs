@@ -53,6 +53,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         status.missing_volumes.clear();
     }
     protection::losses(&facts.site, &mut status, now);
+    protection::protected(&facts.site, facts.unprotected.as_ref(), &mut status, now);
     if let Some(note) = &facts.scheduled {
         protection::scheduled(&facts.site, note.as_ref(), &mut status, now);
     }

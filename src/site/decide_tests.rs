@@ -53,6 +53,7 @@ pub(in crate::site) fn facts(site: Site, namespace: NamespaceFacts) -> Facts {
         holders: vec![own],
         terminating: vec![],
         binned: vec![],
+        unprotected: None,
         scheduled: None,
         policy_exists: true,
         max_backup_age: None,

@@ -27,6 +27,8 @@ pub struct Facts {
     pub terminating: Vec<TerminatingClaim>,
     /// The volumes of its deleted PVCs that are in the recycle bin.
     pub binned: Vec<Volume>,
+    /// The reason and the message of `Protected=False`.
+    pub unprotected: Option<(crate::kinds::Reason, String)>,
     /// The condition `DeletionScheduled` or its absence, once that is known.
     pub scheduled: Option<Option<(crate::kinds::Reason, String)>>,
 }

@@ -15,6 +15,7 @@ use super::facts::Count;
 use super::watch::Fleet;
 use super::watch::index::Rows;
 use crate::cluster::objects::site_objects;
+use crate::cluster::runtime::failures::WHOLE;
 use crate::cluster::{Context, Error, Result, Shutdown};
 use crate::kinds::{DeletionPhase, Inventory, RESTORE_STOPPED, Site, Time, names};
 
@@ -321,9 +322,10 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
         let watched =
             |name: &String| Some((name.clone(), Size::watched(&fleet.site(name)?, &fleet.rows())));
         let mut sizes = sites.iter().filter_map(watched).collect();
-        match count(ctx, fleet, &mut sizes, if everything { Duration::ZERO } else { KINDS_MAX_AGE })
-            .await
-        {
+        let max_age = if everything { Duration::ZERO } else { KINDS_MAX_AGE };
+        let counted = count(ctx, fleet, &mut sizes, max_age).await;
+        ctx.failures().record("inventory", WHOLE, counted.as_ref().err());
+        match counted {
             Ok(kinds) => {
                 inventories
                     .record_kinds(kinds, (everything && sizes.len() == sites.len()).then_some(at));
@@ -332,10 +334,7 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
                 inventories.record(sizes, at, everything);
                 counted.iter().for_each(|site| fleet.requeue_site(site));
             }
-            Err(error) => {
-                tracing::warn!("{error}");
-                inventories.retry_later(sites, ctx.now());
-            }
+            Err(_) => inventories.retry_later(sites, ctx.now()),
         }
         last = Instant::now();
         not_before = last + (started.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE);

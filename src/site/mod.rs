@@ -86,6 +86,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let apps = app::run(ctx.clone(), fleet.clone(), controllers.apps, down.clone());
     let bin = bin::run(ctx.clone(), fleet.clone(), down.clone());
     let crds = used_crds::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
+    let monitor = protection::monitor::run(ctx.clone(), fleet.clone(), down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
     spawn_all([
         sites.boxed(),
@@ -97,6 +98,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         breaker.boxed(),
         crds.boxed(),
         journal.boxed(),
+        monitor.boxed(),
     ])
     .await;
 }

@@ -76,6 +76,7 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
         count,
         repaired: vec![],
         terminating: vec![],
+        unprotected: rows.unprotected.get(&site.name_any()).cloned(),
         scheduled: rows
             .scheduled
             .as_ref()

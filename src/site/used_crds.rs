@@ -10,35 +10,56 @@ use serde_json::json;
 
 use super::inventory::Inventories;
 use super::watch::Fleet;
-use crate::cluster::{Context, During, Result, Shutdown};
-use crate::kinds::names;
+use crate::cluster::{Context, During, Loop, Result, Shutdown, repeat};
+use crate::kinds::{Time, names};
 
 const TICK: Duration = Duration::from_secs(2);
 
+/// The inputs from which the labels follow.
+#[derive(Default, PartialEq)]
+struct Wanted {
+    is_on: bool,
+    full_round: Option<Time>,
+    kinds: BTreeSet<String>,
+}
+
+struct UsedCrds {
+    ctx: Context,
+    fleet: Fleet,
+    inventories: Inventories,
+    was_on: bool,
+    applied: Option<Wanted>,
+}
+
 pub(super) async fn run(ctx: Context, fleet: Fleet, inventories: Inventories, down: Shutdown) {
-    let work = async {
-        fleet.wait_for_sync().await;
-        let (mut was_on, mut applied) = (false, None);
-        loop {
-            tokio::time::sleep(TICK).await;
-            // A missing policy changes nothing, because the cascade that is about to reach the CRDs may have taken it.
-            let policy = fleet.rows().policies.get(names::DEFAULT_POLICY).cloned().flatten();
-            let Some(is_on) = policy.map(|it| it.protect_crds) else { continue };
-            if !std::mem::replace(&mut was_on, is_on) && is_on {
-                inventories.count_all();
-            }
-            let wanted = is_on.then(|| (inventories.last_full_round(), inventories.kinds()));
-            if applied.as_ref() == Some(&wanted) {
-                continue;
-            }
-            let (full_round, used) = wanted.clone().unwrap_or_default();
-            match label(&ctx, &used, !is_on || full_round.is_some()).await {
-                Ok(()) => applied = Some(wanted),
-                Err(error) => tracing::warn!("cannot label the CRDs that Sites use: {error}"),
-            }
+    let crds = UsedCrds { ctx: ctx.clone(), fleet, inventories, was_on: false, applied: None };
+    repeat(ctx, crds, down).await;
+}
+
+impl Loop for UsedCrds {
+    const NAME: &str = "crd-guard";
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        self.fleet.wait_for_sync().await;
+        // A missing policy changes nothing, because the cascade that is about to reach the CRDs may have taken it.
+        let policy = self.fleet.rows().policies.get(names::DEFAULT_POLICY).cloned().flatten();
+        let Some(is_on) = policy.map(|it| it.protect_crds) else { return Ok(TICK) };
+        if !std::mem::replace(&mut self.was_on, is_on) && is_on {
+            self.inventories.count_all();
         }
-    };
-    tokio::select! { () = work => {}, () = down.wait() => {} }
+
+        let mut wanted = Wanted { is_on, ..Wanted::default() };
+        if is_on {
+            wanted.full_round = self.inventories.last_full_round();
+            wanted.kinds = self.inventories.kinds();
+        }
+        if self.applied.as_ref() != Some(&wanted) {
+            self.applied = None;
+            label(&self.ctx, &wanted.kinds, !is_on || wanted.full_round.is_some()).await?;
+            self.applied = Some(wanted);
+        }
+        Ok(TICK)
+    }
 }
 
 /// Removes a label only if `used` is complete.
@@ -50,14 +71,16 @@ async fn label(ctx: &Context, used: &BTreeSet<String>, is_complete: bool) -> Res
     });
     let wanted: BTreeSet<_> = kinds.map(|it| format!("{}.{}", it.plural, it.group)).collect();
     let api = Api::<CustomResourceDefinition>::all(ctx.client.clone());
+    // One CRD that cannot be labelled must not leave the others unprotected.
+    let mut result = Ok(());
     for crd in api.list_metadata(&ListParams::default()).await.during("list CRDs")? {
         let (name, has_label) = (crd.name_any(), crd.labels().contains_key(names::LABEL_IN_USE));
         if has_label != wanted.contains(&name) && (is_complete || !has_label) {
             let patch = json!({ "metadata": { "labels": { (names::LABEL_IN_USE): (!has_label).then_some("true") } } });
-            api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(patch))
-                .await
-                .during(format!("label CRD {name}"))?;
+            let patched =
+                api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
+            result = result.and(patched.map(drop).during(format!("label CRD {name}")));
         }
     }
-    Ok(())
+    result
 }

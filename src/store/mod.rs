@@ -50,6 +50,7 @@ mod crypto;
 pub mod data;
 mod detached;
 mod documents;
+pub mod emptied;
 mod error;
 mod error_hints;
 #[cfg(test)]

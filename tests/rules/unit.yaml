@@ -503,3 +503,51 @@ tests:
               description: Their approved DeletionRequests are not in this cluster. Request them again.
               runbook: docs/runbooks/scheduled-request-lost.md
               runbook_url: docs/runbooks/scheduled-request-lost.md
+
+  - name: ReprieveStoreEmptied fires after the first sample
+    interval: 1m
+    input_series:
+      - series: 'reprieve_store_emptied{instance="a"}'
+        values: '0 0 1x20'
+    alert_rule_test:
+      - {alertname: ReprieveStoreEmptied, eval_time: 1m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ReprieveStoreEmptied", alertstate="firing", severity="critical"})
+        eval_time: 2m
+        exp_samples: [{labels: '{}', value: 1}]
+
+  - name: ReprieveSitesUnprotected fires after 5m
+    interval: 1m
+    input_series:
+      - series: 'reprieve_sites_unprotected{reason="JournalStalled"}'
+        values: '0 0 1x20'
+    alert_rule_test:
+      - {alertname: ReprieveSitesUnprotected, eval_time: 6m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ReprieveSitesUnprotected", alertstate="firing", severity="critical"})
+        eval_time: 7m
+        exp_samples: [{labels: '{}', value: 1}]
+
+  - name: ReprieveFreezeBroken fires after 5m
+    interval: 1m
+    input_series:
+      - series: 'reprieve_breaker_freeze_broken{instance="a"}'
+        values: '0 0 1x20'
+    alert_rule_test:
+      - {alertname: ReprieveFreezeBroken, eval_time: 6m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ReprieveFreezeBroken", alertstate="firing", severity="warning"})
+        eval_time: 7m
+        exp_samples: [{labels: '{}', value: 1}]
+
+  - name: ReprieveExpiryFailing fires after 15m
+    interval: 1m
+    input_series:
+      - series: 'reprieve_backing_off_objects{room="bin-expiry"}'
+        values: '0 0 1x20'
+    alert_rule_test:
+      - {alertname: ReprieveExpiryFailing, eval_time: 16m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ReprieveExpiryFailing", alertstate="firing", severity="warning"})
+        eval_time: 17m
+        exp_samples: [{labels: '{}', value: 1}]

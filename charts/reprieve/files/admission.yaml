@@ -34,11 +34,13 @@ spec:
       (variables.isOperator && variables.phase in ['Purging', 'Releasing']) ||
       variables.letGo || variables.emptyDuplicate
     message: Sites and Apps can be deleted only through a DeletionRequest
-    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To check its progress: kubectl get dreq ' + variables.request + '. To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + '''To create one: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\"},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
+    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + variables.keep + '''To create a request: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\"},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator
+  - expression: "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '"
+    name: keep
   - expression: oldObject.?status.?deletion.?phase.orValue('')
     name: phase
   - expression: oldObject.?status.?deletion.?requestRef.?name.orValue('')
@@ -99,12 +101,19 @@ spec:
     message: >-
       CustomResourceDefinitions in reprieve.dev cannot be deleted, because that would
       delete all their objects. To uninstall, follow docs/uninstall.md
-    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete all its objects and bypass the other admission policies. To uninstall, follow docs/uninstall.md, which first removes the policy bindings: kubectl delete validatingadmissionpolicybindings -l app.kubernetes.io/part-of=reprieve'"
+    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete all its objects and bypass the other admission policies. ' + variables.keep + 'To uninstall, follow docs/uninstall.md, which first removes the policy bindings: kubectl delete validatingadmissionpolicybindings -l app.kubernetes.io/part-of=reprieve'"
     reason: Forbidden
-  - expression: "!('reprieve.dev/in-use' in oldObject.metadata.?labels.orValue({})) || oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') == 'true'"
+  - expression: "!('reprieve.dev/in-use' in oldObject.metadata.?labels.orValue({})) || variables.isConfirmed"
     message: a CustomResourceDefinition with objects in Sites cannot be deleted
-    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete its objects in all Sites. To list them: kubectl get ' + oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl annotate crd ' + oldObject.metadata.name + ' reprieve.dev/allow-deletion=true'"
+    messageExpression: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, because that would delete its objects in all Sites. ' + variables.keep + 'To list its objects: kubectl get ' + oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl annotate crd ' + oldObject.metadata.name + ' reprieve.dev/allow-deletion=true'"
     reason: Forbidden
+  variables:
+  - expression: "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '"
+    name: keep
+  - expression: >-
+      oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') ==
+      'true'
+    name: isConfirmed
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -441,9 +450,13 @@ spec:
       docs/uninstall.md
     messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because it contains the operator and the backup keys. To stop the operator: kubectl scale deployment reprieve -n reprieve-system --replicas=0. To uninstall, follow docs/uninstall.md'"
     reason: Forbidden
+  - expression: oldObject.metadata.name != 'reprieve-data' || variables.isConfirmed
+    message: the namespace of Reprieve's movers cannot be deleted
+    messageExpression: "'namespace reprieve-data cannot be deleted, because backups and restores of volume data run in it. ' + variables.keep + 'If you have turned data.enabled off, first run: kubectl annotate namespace reprieve-data reprieve.dev/allow-deletion=true'"
+    reason: Forbidden
   - expression: "!('reprieve.dev/legal-hold' in oldObject.metadata.?annotations.orValue({}))"
     message: the namespace is under a legal hold
-    messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a legal hold. ' + variables.keep + 'To list the holds: kubectl reprieve legal-hold'"
     reason: Forbidden
   - expression: "'reprieve.dev/site' in variables.labels || !('reprieve.dev/drill' in variables.labels) || variables.isOperator"
     message: only the operator can delete a drill's scratch namespace
@@ -451,11 +464,17 @@ spec:
     reason: Forbidden
   - expression: "!('reprieve.dev/site' in variables.labels) || (variables.isOperator && variables.purge != '')"
     message: only the operator can delete a site namespace, when it purges the Site
-    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. To write a request, see: kubectl explain deletionrequest.spec. To find the Site ID: kubectl get site ' + variables.labels['reprieve.dev/site']"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. ' + variables.keep + 'To delete it with its data, write a request: kubectl explain deletionrequest.spec. To find the Site ID: kubectl get site ' + variables.labels['reprieve.dev/site']"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator
+  - expression: "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '"
+    name: keep
+  - expression: >-
+      oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') ==
+      'true'
+    name: isConfirmed
   - expression: oldObject.metadata.?labels.orValue({})
     name: labels
   - expression: oldObject.metadata.?annotations.orValue({})[?'reprieve.dev/purge'].orValue('')
@@ -989,6 +1008,79 @@ metadata:
   name: reprieve-delete-keys
 spec:
   policyName: reprieve-delete-keys
+  validationActions:
+  - Deny
+  - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-own-objects
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      operations:
+      - DELETE
+      resources:
+      - configmaps
+      - persistentvolumeclaims
+      - secrets
+      scope: "*"
+    - apiGroups:
+      - coordination.k8s.io
+      apiVersions:
+      - "*"
+      operations:
+      - DELETE
+      resources:
+      - leases
+      scope: "*"
+  validations:
+  - expression: >-
+      request.namespace != 'reprieve-system' || !variables.isNeeded ||
+      variables.isConfirmed
+    message: an object that Reprieve needs cannot be deleted
+    messageExpression: "variables.what + ' cannot be deleted, because Reprieve needs it for its backup store or journal. To change it, use kubectl apply. ' + variables.keep + 'To delete it on purpose, first run: kubectl annotate ' + variables.what.lowerAscii() + ' -n reprieve-system reprieve.dev/allow-deletion=true'"
+    reason: Forbidden
+  variables:
+  - expression: "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '"
+    name: keep
+  - expression: >-
+      oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') ==
+      'true'
+    name: isConfirmed
+  - expression: request.kind.kind + ' ' + oldObject.metadata.name
+    name: what
+  - expression: >-
+      variables.what in ['Secret reprieve-store', 'Lease reprieve-store', 'ConfigMap
+      reprieve-journal'] || request.kind.kind == 'PersistentVolumeClaim' &&
+      !has(oldObject.metadata.ownerReferences)
+    name: isNeeded
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-own-objects
+spec:
+  policyName: reprieve-own-objects
   validationActions:
   - Deny
   - Audit

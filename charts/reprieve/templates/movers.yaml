@@ -3,6 +3,11 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: reprieve-data
+  {{- if .Values.guard.enabled }}
+  annotations:
+    # The guard refuses its deletion, which would fail an upgrade or an uninstallation.
+    helm.sh/resource-policy: keep
+  {{- end }}
   labels:
     # Movers run as root, because they must read every file and restore its owner.
     pod-security.kubernetes.io/enforce: baseline

@@ -22,7 +22,7 @@ use crate::cluster::{
 use crate::kinds::format::counted;
 use crate::kinds::{DeletionRequest, Erased, Reason, TargetKind, Time, names};
 use crate::store::erasure::{Erasure, FORMAT, PurgedSite};
-use crate::store::{Purge, Store, StoreError, layout};
+use crate::store::{Purge, Store, StoreError, emptied, layout};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
 
@@ -35,7 +35,8 @@ pub async fn record_all(ctx: &Context, store: &Store) -> Result<()> {
     let mut erasures = store.erasures().await.map_err(failed)?.good;
     let purges = store.purges().await.map_err(failed)?.good;
     let due = without_files(ctx, store, &purges, &erasures).await?;
-    if !due.is_empty() {
+    // Files that were lost and not erased may come back.
+    if !due.is_empty() && emptied::observe(ctx, store).await?.is_none() {
         let time = expiry::time(ctx, "record erasures").await?;
         // Read the namespaces first, because their volumes outlast them.
         let remains = Remains {

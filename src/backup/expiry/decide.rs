@@ -58,7 +58,12 @@ pub fn may_remove(kept: &Kept, purges: &Purges, now: Time) -> bool {
 pub fn decide(kept: &Kept, needs: &Needs, now: Time) -> Vec<Removal> {
     let listing = &kept.archives.listing;
     // An unreadable entry might be the newest backup, or refer to anything.
-    if needs.has_legal_hold || needs.is_frozen || needs.is_pinned || !listing.refused.is_empty() {
+    if needs.has_legal_hold
+        || needs.is_frozen
+        || needs.is_store_emptied
+        || needs.is_pinned
+        || !listing.refused.is_empty()
+    {
         return vec![];
     }
     let erased = needs.purged.as_ref().filter(|it| it.is_to_be_erased());

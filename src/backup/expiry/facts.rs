@@ -29,6 +29,7 @@ pub struct Needs {
     pub archives: Needed,
     pub has_legal_hold: bool,
     pub is_frozen: bool,
+    pub is_store_emptied: bool,
     /// Whether an unfinished Restore may read from this ID.
     pub is_pinned: bool,
     /// The generations that running Backups write to.

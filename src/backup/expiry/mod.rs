@@ -21,6 +21,9 @@ use crate::cluster::{Context, Error, Result};
 use crate::kinds::Time;
 use crate::store::{CatalogueEntry, Store};
 
+/// The loop under whose name the failures of a sweep are recorded.
+pub(super) const NAME: &str = "expiry";
+
 /// Number of Sites that share one read of the clock and of open requests and Restores. They expire
 /// concurrently, so the shared read is as fresh as a separate one would be.
 const SITES_PER_BATCH: usize = 32;
@@ -151,9 +154,6 @@ impl Pass<'_> {
 
     fn report_failure(&self, directory: &str, error: &Error) {
         self.ctx.metrics.expiry_failures.inc();
-        tracing::error!(
-            folder = directory,
-            "cannot expire this Site's backups; retrying in the next sweep: {error}"
-        );
+        self.ctx.failures().record(NAME, directory, Some(error));
     }
 }

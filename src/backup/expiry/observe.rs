@@ -20,7 +20,7 @@ use crate::data::generations::is_given_up;
 use crate::kinds::{Backup, EntityPhase, Site, TargetKind, Time};
 use crate::snapshots::cleanup;
 use crate::store::history::ScheduledRecord;
-use crate::store::{CatalogueEntry, Generation, Identity, Restored, Store, layout};
+use crate::store::{CatalogueEntry, Generation, Identity, Restored, Store, emptied, layout};
 
 pub fn expiry_error(error: impl ToString) -> Error {
     Error::other("check for expired backups", error)
@@ -133,6 +133,7 @@ pub struct Open {
     needed: Needed,
     pins: Pins,
     is_frozen: bool,
+    is_store_emptied: bool,
     other_contents: Arc<Vec<Content>>,
     /// The UIDs of the requests.
     requests: BTreeSet<String>,
@@ -141,6 +142,7 @@ pub struct Open {
 pub async fn open(ctx: &Context, store: &Store, has_snapshots: bool) -> Result<Open> {
     let (pins, all, is_frozen) =
         tokio::try_join!(Pins::read(ctx, store), open_requests(ctx), is_frozen(&ctx.client))?;
+    let is_store_emptied = emptied::observe(ctx, store).await?.is_some();
     let mut needed = Needed { snapshots: cleanup::staged_handles(ctx).await?, ..Needed::default() };
     let other_contents =
         Arc::new(if has_snapshots { cleanup::other_contents(ctx).await? } else { vec![] });
@@ -156,7 +158,7 @@ pub async fn open(ctx: &Context, store: &Store, has_snapshots: bool) -> Result<O
             needed.locations.extend(backups.map(|backup| backup.location));
         }
     }
-    Ok(Open { needed, pins, is_frozen, other_contents, requests })
+    Ok(Open { needed, pins, is_frozen, is_store_emptied, other_contents, requests })
 }
 
 /// What the Sites of one pass over the store share.
@@ -217,6 +219,7 @@ pub async fn site(
             .await
             .map_err(expiry_error)?,
         is_frozen: open.is_frozen,
+        is_store_emptied: open.is_store_emptied,
         is_pinned: open.pins.on(directory).is_some(),
         written: fleet.written.clone(),
         other_contents: open.other_contents.clone(),

@@ -10,7 +10,7 @@ use crate::hold::gate::check_unshared;
 use crate::kinds::{
     Backup, DeletionRequest, EntityPhase, HeldBackup, Site, SiteState, TargetKind, Time, names,
 };
-use crate::store::{CatalogueEntry, Purge};
+use crate::store::{CatalogueEntry, Purge, emptied};
 
 /// An archive that was modified up to this long after a purge may have been started before it.
 const UPLOAD_MARGIN_SECONDS: i64 = 86_400;
@@ -102,6 +102,9 @@ pub fn blocker(volume: &RetainedVolume, facts: &Facts) -> Option<Blocker> {
     };
     if by_site.is_some() {
         return by_site;
+    }
+    if facts.is_store_emptied {
+        return needed(emptied::CAUSE);
     }
     if facts.is_frozen {
         return needed("the circuit breaker has frozen deletions");

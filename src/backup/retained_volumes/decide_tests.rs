@@ -106,6 +106,7 @@ fn facts(kind: TargetKind) -> Facts {
         guard: vec![],
         has_legal_hold: false,
         is_frozen: false,
+        is_store_emptied: false,
         is_erased: false,
         orders: BTreeSet::new(),
     }
@@ -565,7 +566,8 @@ fn the_bin_announces_a_day_ahead_and_yields_to_every_need() {
         held.summary.get_or_insert_default().volumes.insert("acme/data".into(), volume.into());
         archives(facts).listing.entries.push(held);
     }
-    let rows: [(i64, Option<i64>, &[Change], &str); 27] = [
+    let rows: [(i64, Option<i64>, &[Change], &str); 28] = [
+        (16, Some(16), &[|_, f| f.is_store_emptied = true], "store was emptied"),
         (15, None, &[SHARED], "moved names the same disk"),
         (16, Some(16), &[SHARED], "Withdraw("),
         (10, None, &[EMPTIED, SHARED], "does not change its policy"),

@@ -1,7 +1,7 @@
 //! Checks a volume between the sweeps: when its time in the recycle bin ends, and when a user orders its release.
 
 use std::collections::{BTreeSet, HashMap};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use kube::api::{DynamicObject, PartialObjectMeta, Patch, PatchParams};
@@ -13,12 +13,13 @@ use serde_json::json;
 
 use super::decide::{next_step, notice_seconds};
 use super::{observe, sweep};
-use crate::cluster::{Context, During, Result, events};
+use crate::cluster::{Context, During, Loop, Result, Shutdown, events, repeat};
 use crate::kinds::{DeletionPolicy, Time, names};
 use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(10);
+const NAME: &str = "bin-expiry";
 
 /// The next step of a volume in the recycle bin.
 struct Timer {
@@ -30,8 +31,7 @@ struct Timer {
 
 type Timers = HashMap<String, Timer>;
 
-/// Never ends.
-pub async fn run(ctx: &Context, store: &Store) {
+pub async fn run(ctx: &Context, store: &Store, down: Shutdown) {
     let (timers, (policies, writer)) = (Mutex::new(Timers::new()), reflector::store());
     let api = Api::all_with(ctx.client.clone(), &observe::volume_kind());
     let volumes = watcher(api, Config::default().labels(names::LABEL_KEPT)).default_backoff();
@@ -40,28 +40,47 @@ pub async fn run(ctx: &Context, store: &Store) {
     let orders = events::<PartialObjectMeta<DeletionPolicy>>(Api::all(ctx.client.clone()), None)
         .reflect(writer)
         .count();
-    let checks = async {
-        loop {
-            tokio::time::sleep(TICK).await;
-            if store.check_writable().is_err() {
-                continue;
-            }
-            let due = take_due(&mut timers.lock(), ctx.now());
-            let mut orders = vec![];
-            for policy in policies.state() {
-                orders.extend(
-                    observe::orders_of(&*policy)
-                        .into_iter()
-                        .map(|order| (policy.name_any(), order)),
-                );
-            }
-            if let Err(error) = check(ctx, store, due, orders).await {
-                tracing::warn!("cannot check the recycle bin; retrying: {error}");
-                tokio::time::sleep(RETRY).await;
-            }
+    let expiry = Expiry { ctx, store, timers: &timers, policies, due: BTreeSet::new() };
+    tokio::select! { _ = volumes => {}, _ = orders => {}, () = repeat(ctx.clone(), expiry, down) => {} }
+}
+
+struct Expiry<'a> {
+    ctx: &'a Context,
+    store: &'a Store,
+    timers: &'a Mutex<Timers>,
+    policies: reflector::Store<PartialObjectMeta<DeletionPolicy>>,
+    /// The volumes whose check has not completed yet.
+    due: BTreeSet<String>,
+}
+
+impl Loop for Expiry<'_> {
+    const NAME: &'static str = NAME;
+    const TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        if self.store.check_writable().is_err() {
+            return Ok(TICK);
         }
-    };
-    tokio::join!(volumes, orders, checks);
+
+        let started = Instant::now();
+        let failures = self.ctx.failures();
+        let failed = failures.attempts(NAME).into_iter();
+        self.due
+            .extend(failed.filter(|(_, attempt)| attempt.elapsed() >= RETRY).map(|(name, _)| name));
+        self.due.extend(take_due(&mut self.timers.lock(), self.ctx.now()));
+
+        let mut orders = vec![];
+        for policy in self.policies.state() {
+            orders.extend(
+                observe::orders_of(&*policy).into_iter().map(|order| (policy.name_any(), order)),
+            );
+        }
+        check(self.ctx, self.store, self.due.clone(), orders).await?;
+
+        let checked = std::mem::take(&mut self.due);
+        failures.retain(NAME, |name, attempt| attempt >= started || !checked.contains(name));
+        Ok(TICK)
+    }
 }
 
 fn update(timers: &mut Timers, event: Event<DynamicObject>) {
@@ -108,7 +127,8 @@ async fn check(
     due.extend(named.filter(|it| {
         !it.is_empty() && it.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c))
     }));
-    let result = async { sweep::check(ctx, store, observe::named(ctx, &due).await?).await }.await;
+    let result =
+        async { sweep::check(ctx, store, NAME, observe::named(ctx, &due).await?).await }.await;
     for (policy, (key, _)) in orders {
         let (api, patch) = (
             Api::<DeletionPolicy>::all(ctx.client.clone()),

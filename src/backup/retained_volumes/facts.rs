@@ -56,6 +56,7 @@ pub struct Facts {
     pub restore: Option<String>,
     pub guard: Vec<String>,
     pub is_frozen: bool,
+    pub is_store_emptied: bool,
     /// Whether the store has a legal hold for the Site ID of the volumes.
     pub has_legal_hold: bool,
     /// Whether an erasure of that ID was approved.

@@ -23,7 +23,7 @@ use crate::cluster::{
 };
 use crate::kinds::DeletionPolicy;
 use crate::kinds::{App, DeletionRequest, Site, TargetKind, names};
-use crate::store::{Documents, Purge, Store, layout};
+use crate::store::{Documents, Purge, Store, emptied, layout};
 
 fn release_error(error: impl ToString) -> Error {
     Error::other("check whether retained volumes are still needed", error)
@@ -230,6 +230,7 @@ pub async fn in_cluster(
         restore: None,
         guard: vec![],
         is_frozen: false,
+        is_store_emptied: false,
         has_legal_hold: false,
         is_erased: false,
         orders: BTreeSet::new(),
@@ -318,6 +319,8 @@ pub async fn in_store(
             store.site_archives(&layout::site_directory(&id)).await.map_err(release_error)?;
         facts.archives.insert(id, archives);
     }
+    // Read this last, because it says whether the reads above were complete.
+    facts.is_store_emptied = emptied::observe(ctx, store).await?.is_some();
     Ok(())
 }
 

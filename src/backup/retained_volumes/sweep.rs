@@ -12,7 +12,7 @@ use crate::store::{Documents, Purge, Store};
 pub async fn release_unneeded(ctx: &Context, store: &Store) -> Result<()> {
     let mut retained = observe::volumes(ctx).await?;
     retained.extend(observe::contents(ctx).await?);
-    let counts = check(ctx, store, retained).await?;
+    let counts = check(ctx, store, crate::backup::expiry::NAME, retained).await?;
     for (state, number) in [("kept", counts.kept), ("announced", counts.announced)] {
         ctx.metrics.kept_disks.get_or_create(&KeptDisk { state }).set(number);
     }
@@ -24,6 +24,7 @@ pub async fn release_unneeded(ctx: &Context, store: &Store) -> Result<()> {
 pub(super) async fn check(
     ctx: &Context,
     store: &Store,
+    loop_name: &'static str,
     mut retained: Vec<RetainedVolume>,
 ) -> Result<Counts> {
     let mut counts = Counts::default();
@@ -46,12 +47,8 @@ pub(super) async fn check(
                 }
             };
             let acted = act::act(ctx, volume, decision).await;
-            if let Some(error) = observed.as_ref().err().or(acted.as_ref().err()) {
-                tracing::warn!(
-                    disk = volume.precondition.name,
-                    "the volume stays retained: {error}"
-                );
-            }
+            let error = observed.as_ref().err().or(acted.as_ref().err());
+            ctx.failures().record(loop_name, &volume.precondition.name, error);
             if volume.only_bin().is_none() {
                 counts.add(acted.unwrap_or(volume.state()));
             }

@@ -1,6 +1,7 @@
 //! Handles user changes to a completed Backup: an extended `keepUntilTime`, the release of a held
 //! backup, and a request to verify it again.
 
+pub mod periodic;
 mod recheck;
 pub mod verify;
 

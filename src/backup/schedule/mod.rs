@@ -24,6 +24,7 @@ use crate::cluster::{
 };
 use crate::kinds::{Backup, ConditionType, Conditions, Site, SiteStatus, Time};
 
+const NAME: &str = "backup-schedule";
 const TICK: Duration = Duration::from_secs(1);
 const MAX_IN_FLIGHT: usize = 16;
 /// Delay before checking a Site again if its backup could not be started or is still running.
@@ -83,17 +84,15 @@ async fn check_due_sites(ctx: &Context, checks: &mut NextChecks) {
     let due =
         |(name, at): (&String, &Option<Time>)| at.is_some_and(|at| at <= now).then(|| name.clone());
     let due: Vec<String> = checks.iter().filter_map(due).collect();
+    let retry = now.plus_seconds(RETRY_SECONDS);
+    let is_retried = |name: &str| checks.get(name).copied().flatten().is_some_and(|at| at <= retry);
+    ctx.failures().retain(NAME, |name, _| is_retried(name));
     let together = due.len();
     let mut results = stream::iter(due)
         .map(|name| async move {
-            let next_check = match check_site(ctx, &name, together).await {
-                Ok(next_check) => next_check,
-                Err(error) => {
-                    tracing::warn!(site = name, "{error}");
-                    Some(ctx.now().plus_seconds(RETRY_SECONDS))
-                }
-            };
-            (name, next_check)
+            let result = check_site(ctx, &name, together).await;
+            ctx.failures().record(NAME, &name, result.as_ref().err());
+            (name, result.unwrap_or(Some(ctx.now().plus_seconds(RETRY_SECONDS))))
         })
         .buffer_unordered(MAX_IN_FLIGHT);
     while let Some((name, next_check)) = results.next().await {

@@ -80,18 +80,26 @@ async fn crds_are_served(client: &Client, server: &str) -> Result<(), String> {
     Err(format!("the CRDs {missing} of {group} are not installed; run: {APPLY_CRDS}"))
 }
 
-async fn has_permissions(client: &Client, server: &str) -> Result<(), String> {
+/// Returns those that the operator lacks, as arguments for `kubectl auth can-i`.
+pub async fn missing_permissions(
+    client: &Client,
+    needed: Vec<RequiredPermission>,
+) -> kube::Result<Vec<String>> {
     let api: Api<SelfSubjectAccessReview> = Api::all(client.clone());
-    let reviews = operator_permissions().into_iter().map(|need| {
+    let reviews = needed.into_iter().map(|need| {
         let api = api.clone();
         async move {
             let review = api.create(&PostParams::default(), &review(&need)).await?;
             let allowed = review.status.is_some_and(|status| status.allowed);
-            Ok((!allowed).then(|| can_i_arguments(&need)))
+            kube::Result::Ok((!allowed).then(|| can_i_arguments(&need)))
         }
     });
-    let missing = try_join_all(reviews).await.map_err(|error| describe_failure(server, &error))?;
-    let missing: Vec<String> = missing.into_iter().flatten().collect();
+    try_join_all(reviews).await.map(|all| all.into_iter().flatten().collect())
+}
+
+async fn has_permissions(client: &Client, server: &str) -> Result<(), String> {
+    let missing = missing_permissions(client, operator_permissions()).await;
+    let missing = missing.map_err(|error| describe_failure(server, &error))?;
     if missing.is_empty() {
         return Ok(());
     }

@@ -8,7 +8,8 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 
-use crate::cluster::{Context, Shutdown, describe, is_not_found};
+use crate::cluster::runtime::failures::WHOLE;
+use crate::cluster::{Context, During, Shutdown, is_not_found};
 use crate::kinds::names;
 
 const RETRY: Duration = Duration::from_secs(30);
@@ -20,9 +21,16 @@ pub async fn label(ctx: Context, name: Option<String>, down: Shutdown) {
     let patch = Patch::Merge(json!({ "metadata": { "labels": { (names::LABEL_KEYS): "true" } } }));
     let params = PatchParams::default();
     let work = async {
-        while let Err(error) = api.patch_metadata(&name, &params, &patch).await {
-            if !is_not_found(&error) {
-                tracing::warn!("cannot protect the Secret {name}: {}", describe(&error));
+        loop {
+            match api.patch_metadata(&name, &params, &patch).await {
+                Err(error) if is_not_found(&error) => {}
+                result => {
+                    let error = result.during(format!("protect the Secret {name}")).err();
+                    ctx.failures().record("keys", WHOLE, error.as_ref());
+                    if error.is_none() {
+                        break;
+                    }
+                }
             }
             tokio::time::sleep(RETRY).await;
         }

@@ -4,6 +4,7 @@ mod args;
 mod checks;
 mod crd_check;
 mod health;
+mod installation;
 mod keys_secret;
 pub(super) mod metrics;
 mod ownership;
@@ -101,7 +102,8 @@ async fn run(args: &Args) -> Result<ExitCode> {
         tracing::warn!("{warning}");
     }
 
-    let elector = Elector::new(client.clone(), identity, args.lease_config());
+    let elector =
+        Elector::new(client.clone(), identity, args.lease_config(), metrics.failures().clone());
     let operator = Operator {
         client,
         config,
@@ -300,6 +302,7 @@ async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: S
     let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
     spawn_all([
         owner.run(pause, down.clone()).boxed(),
+        installation::run(ctx.clone(), movers.is_some(), down.clone()).boxed(),
         keys_secret::label(ctx.clone(), keys_secret, down.clone()).boxed(),
         site::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         site::recreate::run(ctx.clone(), store.clone(), down.clone()).boxed(),

@@ -13,12 +13,11 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::json;
 use tokio::time::timeout;
 
+use crate::cluster::runtime::failures::WHOLE;
 use crate::cluster::runtime::metric_set::{ControllerMetrics, metrics};
-use crate::cluster::{
-    Context, During, Error, EventRecord, Result, Shutdown, chain, create_if_absent,
-};
+use crate::cluster::{Context, During, Error, EventRecord, Result, Shutdown, create_if_absent};
 use crate::kinds::{Reason, names};
-use crate::store::{Ownership, Role, SeenOwner, Store};
+use crate::store::{Ownership, Role, SeenOwner, Store, emptied};
 
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -45,7 +44,6 @@ pub struct Controller {
     ownership: Option<Ownership>,
     /// Whether the last check found this cluster to be the owner, and the Lease says so.
     is_settled: bool,
-    last_error: Option<String>,
 }
 
 impl Controller {
@@ -56,7 +54,6 @@ impl Controller {
             takeover_after,
             ownership: None,
             is_settled: false,
-            last_error: None,
         }
     }
 
@@ -81,13 +78,8 @@ impl Controller {
         });
         let writable = self.store.check_writable().is_ok();
         self.ctx.metrics.of::<StoreMetrics>().writable.set(i64::from(writable));
-        let error = checked.err().map(|error| chain(&error));
-        if let Some(error) = error.as_ref().filter(|error| self.last_error.as_ref() != Some(*error))
-        {
-            tracing::warn!("{error}");
-        }
-        self.last_error = error;
-        let Some(ownership) = self.ownership.as_ref().filter(|_| self.last_error.is_none()) else {
+        self.ctx.failures().record("store-owner", WHOLE, checked.as_ref().err());
+        let Some(ownership) = self.ownership.as_ref().filter(|_| checked.is_ok()) else {
             return RETRY;
         };
         // The time limit keeps many notes from delaying the next heartbeat.
@@ -103,10 +95,11 @@ impl Controller {
 
     async fn check(&mut self) -> Result<()> {
         let failed = |error| Error::other("check the owner of the store", error);
+        let record_loss = || emptied::record(&self.ctx, emptied::CLAIM_VANISHED);
         if self.is_settled
             && let Some(ownership) = &mut self.ownership
         {
-            if ownership.reconcile(None).await.map_err(failed)? == Role::Owner {
+            if ownership.reconcile(None, record_loss()).await.map_err(failed)? == Role::Owner {
                 return Ok(());
             }
             self.is_settled = false;
@@ -124,7 +117,7 @@ impl Controller {
             }
         };
         let command = before.get(names::ANNOTATION_TAKE_OVER_STORE).map(String::as_str);
-        let role = ownership.reconcile(command).await.map_err(failed)?;
+        let role = ownership.reconcile(command, record_loss()).await.map_err(failed)?;
         let read_only = self.store.is_read_only();
         let (role_name, message) = describe(&role, read_only);
         let seen = ownership.seen();

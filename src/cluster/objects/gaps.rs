@@ -12,6 +12,8 @@ use crate::kinds::format::duration;
 const MAX_GAPS: usize = 1000;
 /// A gap that begins this soon after an equal one extends it.
 const MERGE_SECONDS: i64 = 60;
+/// The cause of a gap that is no fault, because the API's objects are deleted before it.
+pub const API_REMOVED: &str = "an API was removed";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
@@ -120,12 +122,26 @@ impl Coverage {
             ),
         ));
         for (kind, it) in &self.kinds {
-            let late = before(it.since, "some kinds were not watched yet");
-            let broken = (!it.is_connected).then(|| {
-                Gap::new(it.time.max(since), now, format!("the watch of {kind} is interrupted"))
-            });
-            all.extend(late.into_iter().chain(broken).map(|gap| gap.of_kind(kind)));
+            all.extend(
+                before(it.since, "some kinds were not watched yet").map(|gap| gap.of_kind(kind)),
+            );
         }
+        all.extend(self.interruptions(site, since, now));
+        all
+    }
+
+    /// Returns a gap that a fault has caused in a period that the journal should cover.
+    pub fn fault_of(&self, site: &str, since: Time, now: Time) -> Option<Gap> {
+        self.interruptions(site, since, now).into_iter().find(|gap| gap.cause != API_REMOVED)
+    }
+
+    fn interruptions(&self, site: &str, since: Time, now: Time) -> Vec<Gap> {
+        let mut all = vec![];
+        for (kind, watch) in self.kinds.iter().filter(|(_, it)| !it.is_connected) {
+            let cause = format!("the watch of {kind} is interrupted");
+            all.push(Gap::new(watch.time.max(since), now, cause).of_kind(kind));
+        }
+
         let recorded = self
             .gaps
             .iter()

@@ -12,7 +12,7 @@ pub mod discovery;
 pub mod disks;
 pub mod exclusions;
 pub mod external;
-pub(crate) mod gaps;
+pub mod gaps;
 pub mod hold_record;
 pub mod holder;
 pub mod json_text;

@@ -7,8 +7,9 @@ use chrono::{TimeDelta, Utc};
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
-use tokio::sync::{Mutex, Notify, OnceCell};
+use tokio::sync::{Mutex, Notify, OnceCell, watch};
 
+use super::failures::Failures;
 use super::journal::JournalProgress;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
@@ -53,6 +54,8 @@ pub struct Context {
     pub guard: Arc<Guard>,
     /// Wakes the housekeeping when the backups of a purged Site are to be erased.
     pub erase_ordered: Arc<Notify>,
+    /// When the store was last found emptied, until that is resolved.
+    pub store_emptied: watch::Sender<Option<Time>>,
     pub history: Arc<History>,
     pub journal: Arc<JournalProgress>,
     /// The current trip of the circuit breaker.
@@ -93,6 +96,7 @@ impl Context {
             guard: Arc::default(),
             erase_ordered: Arc::default(),
             history: Arc::default(),
+            store_emptied: watch::Sender::default(),
             journal: Arc::default(),
             trip: Arc::default(),
             recorders,
@@ -109,6 +113,10 @@ impl Context {
 
     pub fn with_clock_ahead(self, ahead: TimeDelta) -> Self {
         Self { ahead, ..self }
+    }
+
+    pub(crate) fn failures(&self) -> &Failures {
+        self.metrics.failures()
     }
 
     /// The time on the local clock.

@@ -20,17 +20,19 @@ use tokio::sync::Semaphore;
 
 use crate::cluster::client::error::{Error, Result};
 use crate::cluster::runtime::context::Context;
+use crate::cluster::runtime::error_condition::{ErrorConditions, HasConditions};
 use crate::cluster::runtime::event_record::EventRecord;
 use crate::cluster::runtime::metrics::{ControllerLabel, Counts, Reconciled};
 use crate::cluster::runtime::shutdown::Shutdown;
 use crate::kinds::Reason;
 
 /// The back-off after an object's first error. It doubles with each further error.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+pub(super) const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The length of the FIFO queue. Further objects enter it in arbitrary order. kube-runtime polls
 /// all queued objects whenever one makes progress, so an unbounded queue would take quadratic time.
 const MAX_QUEUED: u16 = 512;
+const CONDITION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Watches the objects that match a field selector. Clears `managedFields`, which is the largest
 /// part of many objects.
@@ -69,7 +71,7 @@ pub async fn drive<K, F>(
     shutdown: Shutdown,
     reconcile: impl Fn(Arc<K>) -> F + Clone + Send + Sync + 'static,
 ) where
-    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug + Send + Sync + 'static,
+    K: HasConditions + DeserializeOwned + Send + Sync + 'static,
     F: Future<Output = Result<Action>> + Send + 'static,
 {
     let store = controller.store();
@@ -79,7 +81,12 @@ pub async fn drive<K, F>(
     let to_close = permits.clone();
     let config =
         controller::Config::default().concurrency(MAX_QUEUED.saturating_add(ctx.concurrency));
-    let state = Arc::new(State { room, ctx, backoff: Backoff::default() });
+    let state = Arc::new(State {
+        room,
+        ctx,
+        backoff: Backoff::default(),
+        conditions: ErrorConditions::default(),
+    });
     let (counted, forget) = (state.clone(), state.clone());
     state.ctx.metrics.count(room, move || Counts {
         backing_off: counted.backoff.len(),
@@ -112,7 +119,7 @@ pub async fn drive<K, F>(
                 Ok(_) => {}
                 // The object was deleted before its retry.
                 Err(controller::Error::ObjectNotFound(gone)) => {
-                    forget.backoff.reset(&key(gone.namespace.as_deref(), &gone.name));
+                    forget.forget(&key(gone.namespace.as_deref(), &gone.name));
                 }
                 // The runtime restarts a failed watch with a back-off, which limits the rate of
                 // this warning.
@@ -127,6 +134,7 @@ struct State {
     room: &'static str,
     ctx: Context,
     backoff: Backoff,
+    conditions: ErrorConditions,
 }
 
 impl State {
@@ -137,7 +145,7 @@ impl State {
         reconcile: impl Fn(Arc<K>) -> F,
     ) -> Action
     where
-        K: Resource<DynamicType = ()> + Clone,
+        K: HasConditions,
         F: Future<Output = Result<Action>>,
     {
         let (room, name) = (self.room, object.name_any());
@@ -146,7 +154,7 @@ impl State {
         let object = match &object.0 {
             Ok(object) => Arc::new(object.clone()),
             Err(error) => {
-                self.backoff.reset(&key);
+                self.forget(&key);
                 let message = format!(
                     "the operator cannot parse this object and skips it until you correct it: {}",
                     error.error
@@ -157,38 +165,71 @@ impl State {
                 return Action::await_change();
             }
         };
-        let start = Instant::now();
-        let result = tokio::time::timeout(timeout, reconcile(object))
-            .await
-            .unwrap_or(Err(Error::Timeout { seconds: timeout.as_secs() }));
-        let metrics = &self.ctx.metrics;
-        metrics
-            .reconcile_seconds
-            .get_or_create(&ControllerLabel { room })
-            .observe(start.elapsed().as_secs_f64());
-        let (label, action) = match result {
+        let shows_errors = room == K::CONTROLLER;
+        let work = async {
+            let action = reconcile(object.clone()).await?;
+            if shows_errors {
+                self.conditions.unset(&self.ctx, &key, &*object).await?;
+            }
+            Ok(action)
+        };
+
+        match measured(&self.ctx, room, timeout, Box::pin(work)).await {
             Ok(action) => {
-                self.backoff.reset(&key);
+                self.forget(&key);
                 #[expect(clippy::cast_precision_loss, reason = "a Unix timestamp fits in an f64")]
-                metrics.last_contact.set(chrono::Utc::now().timestamp() as f64);
-                ("ok", action)
+                self.ctx.metrics.last_contact.set(chrono::Utc::now().timestamp() as f64);
+                action
             }
             Err(error) => {
                 let wait = self.backoff.next(&key, &uid);
                 tracing::warn!(room, name, retry_in = ?wait, "{error}");
-                let label =
-                    if matches!(error, Error::Timeout { .. }) { "timeout" } else { "error" };
-                (label, Action::requeue(wait))
+
+                let failures = self.ctx.failures();
+                failures.record_at(room, &key, Some(&error), Instant::now());
+                if let Some(cause) = failures.lasting(room, &key).filter(|_| shows_errors) {
+                    let shown = self.conditions.set(&self.ctx, &key, &*object, &cause);
+                    _ = tokio::time::timeout(CONDITION_TIMEOUT, shown).await;
+                }
+                Action::requeue(wait)
             }
-        };
-        metrics.reconciliations.get_or_create(&Reconciled { room, result: label }).inc();
-        action
+        }
     }
+
+    /// Forgets the errors of an object that has recovered or is gone.
+    fn forget(&self, key: &str) {
+        self.backoff.reset(key);
+        self.conditions.forget(key);
+        self.ctx.failures().record(self.room, key, None);
+    }
+}
+
+/// Runs one reconcile within its timeout, and records its duration and result.
+pub(super) async fn measured<T>(
+    ctx: &Context,
+    room: &'static str,
+    timeout: Duration,
+    reconcile: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let start = Instant::now();
+    let result = tokio::time::timeout(timeout, reconcile)
+        .await
+        .unwrap_or(Err(Error::Timeout { seconds: timeout.as_secs() }));
+
+    let label = match &result {
+        Ok(_) => "ok",
+        Err(Error::Timeout { .. }) => "timeout",
+        Err(_) => "error",
+    };
+    let seconds = start.elapsed().as_secs_f64();
+    ctx.metrics.reconcile_seconds.get_or_create(&ControllerLabel { room }).observe(seconds);
+    ctx.metrics.reconciliations.get_or_create(&Reconciled { room, result: label }).inc();
+    result
 }
 
 /// Identifies an object within a controller.
 fn key(namespace: Option<&str>, name: &str) -> String {
-    format!("{}/{name}", namespace.unwrap_or_default())
+    namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}/{name}"))
 }
 
 /// The current back-off of each failing object. The UID is stored too, so a new object with the

@@ -5,6 +5,7 @@
 //! on the local monotonic clock. The holder's timestamps are never compared with a local clock. A
 //! Lease alone does not prevent late writes; see `client::fence`.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
@@ -16,6 +17,7 @@ use kube::{Client, ResourceExt};
 
 use crate::cluster::client::error::{During, Error, Result, is_conflict, is_not_found};
 use crate::cluster::client::fence::{Moment, Term};
+use crate::cluster::runtime::failures::Failures;
 use crate::kinds::names;
 
 /// Lease timing. Each duration must be shorter than the one before it.
@@ -109,14 +111,21 @@ pub struct Elector {
     config: LeaseConfig,
     /// The last observed Lease, and the time at which its spec was first seen.
     seen: Option<(Lease, Instant)>,
+    /// Published with each write, for `doctor`.
+    failures: Arc<Failures>,
 }
 
 impl Elector {
     /// Creates a candidate. Its name must be unique for each process start, and the client must not
     /// be fenced.
-    pub fn new(client: Client, identity: String, config: LeaseConfig) -> Self {
+    pub fn new(
+        client: Client,
+        identity: String,
+        config: LeaseConfig,
+        failures: Arc<Failures>,
+    ) -> Self {
         let api = Api::namespaced(client, names::OPERATOR_NAMESPACE);
-        Self { api, identity, config, seen: None }
+        Self { api, identity, config, seen: None, failures }
     }
 
     /// Tries once to acquire or renew the lease.
@@ -210,6 +219,11 @@ impl Elector {
         }
         let version = (names::LABEL_VERSION.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
         metadata.labels.get_or_insert_default().extend([version]);
+        let failures = serde_json::json!(self.failures.summaries()).to_string();
+        metadata
+            .annotations
+            .get_or_insert_default()
+            .insert(names::ANNOTATION_FAILURES.to_owned(), failures);
         let lease = Lease { metadata, spec: Some(spec) };
         match old {
             Some(_) => self.api.replace(names::LEASE, &params, &lease).await,

@@ -15,6 +15,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
+use crate::cluster::runtime::failures::Failures;
 use crate::cluster::runtime::metric_set::{ControllerMetrics, Count, MetricSet, metrics};
 
 metrics! {
@@ -48,6 +49,8 @@ metrics! {
         /// PersistentVolumes and VolumeSnapshotContents retained for Sites at the last check, by
         /// state: kept, or announced for release
         pub kept_disks: Family<KeptDisk, Gauge> = "kept_disks",
+        /// 1 if files have vanished from the backup store and that is not resolved, otherwise 0
+        pub store_emptied: Gauge = "store_emptied",
         /// Expired archives deleted from the backup store
         pub expired_archives: Counter = "expired_archives",
         /// Failures to read or delete the backups of a site during an expiry scan. The log gives
@@ -72,14 +75,15 @@ metrics! {
         pub last_contact: Gauge<f64, AtomicU64> = "last_contact_timestamp_seconds",
         /// 1 if this process holds the leader lease, 0 if it is on standby
         pub lease_held: Gauge = "lease_held",
-        /// Objects that are waiting for a retry after a failed reconcile, by controller (the room
-        /// label)
+        /// Objects that are waiting for a retry after a failed reconcile, by controller or
+        /// background loop (the room label)
         backing_off: Family<ControllerLabel, Gauge> = "backing_off_objects",
         /// Objects that the operator skips because it cannot parse them, by controller (the room
         /// label). An event on each object gives the cause
         unparsable: Family<ControllerLabel, Gauge> = "unparsable_objects",
     }
     {
+        failures: Arc<Failures>,
         registry: Mutex<Registry>,
         open: Mutex<Option<Count<RequestCounts>>>,
         counters: Mutex<BTreeMap<&'static str, Count<Counts>>>,
@@ -170,6 +174,11 @@ impl Metrics {
         Self { registry: Mutex::new(registry), ..new }
     }
 
+    /// What keeps failing. It outlives a term, because the elector publishes it.
+    pub fn failures(&self) -> &Arc<Failures> {
+        &self.failures
+    }
+
     /// Returns the metrics that a controller declares in its own module. The first call registers
     /// them.
     pub fn of<M: ControllerMetrics>(&self) -> Arc<M> {
@@ -204,7 +213,9 @@ impl Metrics {
     /// Clears the values that are valid only while the controllers run.
     pub fn clear_controller_metrics(&self) {
         self.counters.lock().clear();
+        self.failures.clear();
         self.sites_shrunk.set(0);
+        self.store_emptied.set(0);
         self.purged_yet_alive.set(0);
         self.kept_disks.clear();
         self.unparsable.clear();
@@ -219,6 +230,10 @@ impl Metrics {
     /// Encodes all metrics in the OpenMetrics text format.
     pub fn encode(&self) -> String {
         let number = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
+        for room in self.failures.controllers() {
+            let failing = number(self.failures.count(room));
+            self.backing_off.get_or_create(&ControllerLabel { room }).set(failing);
+        }
         for (&room, count) in self.counters.lock().iter() {
             let counts = (count.0)();
             self.unparsable.get_or_create(&ControllerLabel { room }).set(number(counts.unparsable));

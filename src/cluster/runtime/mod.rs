@@ -1,9 +1,12 @@
 //! The controller runtime: the driver, the shared context, leader election, metrics and guard
 //! checks.
 
+pub mod background;
 pub mod context;
 pub mod controller;
+pub mod error_condition;
 pub mod event_record;
+pub mod failures;
 pub mod guard;
 pub mod guard_state;
 pub mod guard_watch;

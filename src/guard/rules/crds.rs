@@ -1,6 +1,6 @@
 //! Rules for Reprieve's CustomResourceDefinitions, and those that Sites use.
 
-use super::definition::{Check, Match, Policy};
+use super::definition::{Check, HOW_TO_KEEP, IS_CONFIRMED, Match, Policy};
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
 
@@ -15,7 +15,7 @@ pub(super) fn delete_crds() -> GuardPolicy {
             resources: CRDS,
             operations: &["DELETE"],
         }],
-        variables: &[],
+        variables: &[HOW_TO_KEEP, IS_CONFIRMED],
         checks: &[Check {
             what: "DELETE of a CustomResourceDefinition in `reprieve.dev`",
             who: "nobody; see [Uninstall](uninstall.md)",
@@ -24,17 +24,18 @@ pub(super) fn delete_crds() -> GuardPolicy {
                  delete all their objects. To uninstall, follow docs/uninstall.md",
             explain: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, \
                  because that would delete all its objects and bypass the other admission \
-                 policies. To uninstall, follow docs/uninstall.md, which first removes the policy \
+                 policies. ' + variables.keep + 'To uninstall, follow docs/uninstall.md, which first removes the policy \
                  bindings: kubectl delete validatingadmissionpolicybindings -l \
                  app.kubernetes.io/part-of=reprieve'",
         }, Check {
             what: "DELETE of a CustomResourceDefinition with the label `reprieve.dev/in-use`",
             who: "everyone, once it has the annotation `reprieve.dev/allow-deletion: \"true\"`",
             allow: "!('$LABEL_IN_USE' in oldObject.metadata.?labels.orValue({}))
-                || oldObject.metadata.?annotations[?'$GROUP/allow-deletion'].orValue('') == 'true'",
+                || variables.isConfirmed",
             message: "a CustomResourceDefinition with objects in Sites cannot be deleted",
             explain: "'CustomResourceDefinition ' + oldObject.metadata.name + ' cannot be deleted, \
-                 because that would delete its objects in all Sites. To list them: kubectl get ' + \
+                 because that would delete its objects in all Sites. ' + variables.keep + \
+                 'To list its objects: kubectl get ' + \
                  oldObject.metadata.name + ' -A. To delete it on purpose, first run: kubectl \
                  annotate crd ' + oldObject.metadata.name + ' $GROUP/allow-deletion=true'",
         }],

@@ -34,6 +34,21 @@ pub(super) const ANNOTATIONS_BEFORE: (&str, &str) =
 pub(super) const ANNOTATIONS_AFTER: (&str, &str) =
     ("after", "object.metadata.?annotations.orValue({})");
 
+/// Whether a user has confirmed the deletion of the object.
+pub(super) const IS_CONFIRMED: (&str, &str) = (
+    "isConfirmed",
+    "oldObject.metadata.?annotations[?'$GROUP/allow-deletion'].orValue('') == 'true'",
+);
+/// The advice that comes first when a deletion is refused, because most come from a chart that has dropped the object.
+pub(super) const HOW_TO_KEEP: (&str, &str) = (
+    "keep",
+    "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' \
+     + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) \
+     + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' \
+     || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) \
+     + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '",
+);
+
 /// The declaration of a validating policy. The API server reports the first check that fails, so
 /// the order of the checks determines the message.
 pub(super) struct Policy {

@@ -1,6 +1,8 @@
 //! Rules for Sites and Apps, their finalizer and annotations, and the status of all Reprieve kinds.
 
-use super::definition::{ANNOTATIONS_AFTER, ANNOTATIONS_BEFORE, Check, IS_OPERATOR, Match, Policy};
+use super::definition::{
+    ANNOTATIONS_AFTER, ANNOTATIONS_BEFORE, Check, HOW_TO_KEEP, IS_OPERATOR, Match, Policy,
+};
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
 use crate::kinds::names;
@@ -22,6 +24,7 @@ pub(super) fn delete_entities() -> GuardPolicy {
         }],
         variables: &[
             IS_OPERATOR,
+            HOW_TO_KEEP,
             ("phase", "oldObject.?status.?deletion.?phase.orValue('')"),
             ("request", "oldObject.?status.?deletion.?requestRef.?name.orValue('')"),
             (
@@ -68,12 +71,12 @@ pub(super) fn delete_entities() -> GuardPolicy {
             explain: r#"variables.request != ''
                 ? variables.what + ' can be deleted only by the operator, after DeletionRequest '
                     + variables.request + ' passes every gate (current deletion phase: '
-                    + variables.phase + '). To check its progress: kubectl get dreq '
-                    + variables.request + '. To cancel the deletion of ' + variables.what
+                    + variables.phase + '). To cancel the deletion of ' + variables.what
                     + ': kubectl patch dreq '
                     + variables.request + ''' --type=merge -p '{"spec":{"cancel":true}}' '''
                 : variables.what + ' can be deleted only through an approved DeletionRequest. '
-                    + '''To create one: echo '{"apiVersion":"$API_VERSION","kind":"DeletionRequest",'''
+                    + variables.keep
+                    + '''To create a request: echo '{"apiVersion":"$API_VERSION","kind":"DeletionRequest",'''
                     + '''"metadata":{"generateName":"delete-"},"spec":{"target":{"kind":"'''
                     + request.kind.kind + '''","ids":["''' + oldObject.?spec.?id.orValue('<id>')
                     + '''"]},"reason":"<why>"}}' | kubectl create -f -'''"#,

@@ -14,6 +14,7 @@ mod freeze;
 mod legal_hold;
 mod literal;
 mod namespaces;
+mod own_objects;
 mod requests;
 mod retained;
 mod snapshots;
@@ -41,6 +42,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         snapshots::snapshots(),
         retained::purge_ledger(),
         retained::delete_keys(),
+        own_objects::own_objects(),
         drills::restores(),
         requests::approvals(),
         requests::requested_by(),

@@ -1,7 +1,7 @@
 //! Rules for site namespaces. They must allow the work of the namespace controller, which writes
 //! `namespaces/status`, deletes the contents and then calls `namespaces/finalize`.
 
-use super::definition::{Check, IS_OPERATOR, Match, Policy};
+use super::definition::{Check, HOW_TO_KEEP, IS_CONFIRMED, IS_OPERATOR, Match, Policy};
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
 
@@ -13,6 +13,8 @@ pub(super) fn delete_namespaces() -> GuardPolicy {
         matches: &[Match { group: "", resources: &["namespaces"], operations: &["DELETE"] }],
         variables: &[
             IS_OPERATOR,
+            HOW_TO_KEEP,
+            IS_CONFIRMED,
             // Check labels here instead of in an object selector, so that CEL makes the whole
             // decision.
             ("labels", "oldObject.metadata.?labels.orValue({})"),
@@ -34,12 +36,22 @@ pub(super) fn delete_namespaces() -> GuardPolicy {
                      follow docs/uninstall.md'",
             },
             Check {
+                what: "DELETE of the namespace `reprieve-data`",
+                who: "everyone, once it has the annotation `reprieve.dev/allow-deletion: \"true\"`",
+                allow: "oldObject.metadata.name != '$DATA_NAMESPACE' || variables.isConfirmed",
+                message: "the namespace of Reprieve's movers cannot be deleted",
+                explain: "'namespace $DATA_NAMESPACE cannot be deleted, because backups and restores of \
+                     volume data run in it. ' + variables.keep + 'If you have turned data.enabled \
+                     off, first run: kubectl annotate namespace $DATA_NAMESPACE \
+                     $GROUP/allow-deletion=true'",
+            },
+            Check {
                 what: "DELETE of a namespace of a Site under a legal hold",
                 who: "nobody",
                 allow: "!('$ANNOTATION_LEGAL_HOLD' in oldObject.metadata.?annotations.orValue({}))",
                 message: "the namespace is under a legal hold",
                 explain: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a \
-                     legal hold. To list the holds: kubectl reprieve legal-hold'",
+                     legal hold. ' + variables.keep + 'To list the holds: kubectl reprieve legal-hold'",
             },
             Check {
                 what: "DELETE of a drill's scratch namespace",
@@ -60,7 +72,8 @@ pub(super) fn delete_namespaces() -> GuardPolicy {
                 message: "only the operator can delete a site namespace, when it purges the Site",
                 explain: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + \
                      variables.labels['$LABEL_SITE'] + ' and can be deleted only by the operator, \
-                     when a DeletionRequest purges that Site. To write a request, see: kubectl \
+                     when a DeletionRequest purges that Site. ' + variables.keep + \
+                     'To delete it with its data, write a request: kubectl \
                      explain deletionrequest.spec. To find the Site ID: kubectl get site ' + \
                      variables.labels['$LABEL_SITE']",
             },

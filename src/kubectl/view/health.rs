@@ -10,6 +10,7 @@ use super::finding::{Finding, Health, MAX_LISTED, bad, good};
 use super::reader::Reader;
 use super::volumes::{self, Storage};
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::runtime::failures::Summary;
 use crate::guard::{GuardKind, objects};
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
@@ -41,6 +42,8 @@ pub struct Operator {
     pub version: Option<String>,
     /// Whether the operator gave up the Lease when it stopped.
     pub released: bool,
+    /// What keeps failing. `None` if its release does not report that.
+    pub failures: Option<Vec<Summary>>,
 }
 
 impl Operator {
@@ -49,6 +52,7 @@ impl Operator {
         Some(Self {
             renewed: (&meta::Time(spec.renew_time.as_ref()?.0)).into(),
             version: lease.labels().get(names::LABEL_VERSION).cloned(),
+            failures: super::failures::reported(lease),
             released: spec.holder_identity.as_deref().is_none_or(str::is_empty),
         })
     }
@@ -66,31 +70,6 @@ pub fn findings(facts: &Facts, reader: &Reader) -> Vec<Finding> {
     all.extend(protection(facts));
     all.extend(policy_readiness(facts));
     all
-}
-
-/// A bin that is off is no failure, so that an upgrade does not change the exit code.
-pub fn recycle_bin(facts: &Facts) -> Finding {
-    let is_on = |name: &&String| {
-        facts.policies.iter().any(|it| it.name_any() == **name && it.spec.bin().is_some())
-    };
-    let off: BTreeSet<_> = facts
-        .sites
-        .iter()
-        .map(|it| &it.spec.policy_ref.name)
-        .filter(|it| !is_on(it))
-        .cloned()
-        .collect();
-    if off.is_empty() {
-        return good("the recycle bin is on for every Site");
-    }
-    Finding {
-        health: Health::Unknown,
-        summary: format!(
-            "the recycle bin is off in DeletionPolicy {}, so deleting a PVC may destroy its disk",
-            listed(&Vec::from_iter(off), MAX_LISTED)
-        ),
-        remedy: Some("Set spec.recycleBin in each policy. See docs/recycle-bin.md".to_owned()),
-    }
 }
 
 fn unknown(what: &str) -> Finding {
@@ -268,7 +247,10 @@ fn failing_backups(facts: &Facts) -> Finding {
         (condition.reason == "BackupFailed").then(|| (site.name_any(), condition.clone()))
     };
     let stalled = |backup: &Backup| -> Option<(String, Condition)> {
-        let condition = backup.status.as_ref()?.conditions.get(ConditionType::Succeeded)?;
+        let conditions = &backup.status.as_ref()?.conditions;
+        let condition = conditions
+            .get(ConditionType::Reconciled)
+            .or(conditions.get(ConditionType::Succeeded))?;
         let fails = !backup.has_ended() && condition.status == ConditionStatus::False;
         fails.then(|| (backup.spec.site_ref.name.clone(), condition.clone()))
     };
@@ -438,6 +420,7 @@ mod tests {
                 renewed,
                 version: Some("0.0.9".to_owned()),
                 released: false,
+                failures: None,
             })),
             sites: vec![serde_json::from_value(site).expect("a Site")],
             ..Facts::default()

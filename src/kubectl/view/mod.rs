@@ -1,12 +1,15 @@
 //! Renders cluster objects as text for the terminal. Pure.
 
 pub mod advice;
+pub mod attention;
 pub mod bin;
 pub mod breaker;
+pub mod failures;
 pub mod finding;
 pub mod health;
 pub mod overview;
 pub mod plan;
+pub mod protections;
 pub mod reader;
 pub mod reasons;
 pub mod report;

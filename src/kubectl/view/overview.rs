@@ -1,16 +1,19 @@
 //! The output of `status`: Site health, and the deletions, restores and drills in progress.
 
+use std::collections::HashMap;
 use std::fmt::Write as _;
 
 use kube::ResourceExt as _;
 
 use super::advice::with_flags;
+use super::attention::{self, Item};
 use super::bin::{self, Kept};
+use super::finding::Finding;
 use super::reader::Reader;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
-    Condition, ConditionType, Conditions as _, DeletionRequest, RequestState, Restore,
-    RestoreDrill, Site,
+    App, Backup, Condition, ConditionType, Conditions as _, DeletionPolicy, DeletionRequest,
+    Notifier, RequestState, Restore, RestoreDrill, Site,
 };
 
 /// The maximum number of unready Sites to list.
@@ -25,10 +28,54 @@ pub struct Facts {
     pub drills: Vec<RestoreDrill>,
     pub sites: Vec<Site>,
     pub bin: Vec<Kept>,
+    pub apps: Vec<App>,
+    pub policies: Vec<DeletionPolicy>,
+    pub notifiers: Vec<Notifier>,
+    /// The Backups that are not verified.
+    pub backups: Vec<Backup>,
+    /// What the operator reports about itself.
+    pub failures: Vec<Finding>,
+}
+
+impl Facts {
+    /// Open requests and Restores have their own sections. A later backup settles one that has failed.
+    pub fn attention(&self) -> Vec<Item> {
+        let last_backup =
+            |site: &Site| Some(site.status.as_ref()?.last_backup.as_ref()?.verified_time);
+        let sites: HashMap<_, _> =
+            self.sites.iter().map(|it| (it.name_any(), last_backup(it))).collect();
+        let is_open =
+            |backup: &&Backup| match backup.status.as_ref().and_then(|it| it.completion_time) {
+                Some(ended) => {
+                    backup.damage().is_some()
+                        || sites
+                            .get(&backup.spec.site_ref.name)
+                            .is_some_and(|last| *last < Some(ended))
+                }
+                None => backup
+                    .status
+                    .iter()
+                    .any(|it| it.conditions.get(ConditionType::Reconciled).is_some()),
+            };
+
+        [
+            attention::items(&self.sites),
+            attention::items(&self.apps),
+            attention::items(&self.policies),
+            attention::items(&self.drills),
+            attention::items(&self.notifiers),
+            attention::items(self.backups.iter().filter(is_open)),
+        ]
+        .concat()
+    }
 }
 
 pub fn overview(facts: &Facts, reader: &Reader) -> String {
     let mut text = sites(&facts.sites) + &bin::summary(&facts.bin, reader);
+    for Finding { summary, remedy, .. } in &facts.failures {
+        text += &format!("! {summary}\n  {}\n", remedy.as_deref().unwrap_or_default());
+    }
+    text += &attention::describe(&facts.attention());
     if facts.requests.is_empty() {
         text += "No open deletion requests.\n";
     }
@@ -181,8 +228,7 @@ mod tests {
             ],
             requests: vec![request],
             restores: vec![restore],
-            drills: vec![],
-            bin: Default::default(),
+            ..Facts::default()
         };
         let text = overview(&facts, &Reader::for_test("2026-12-21T12:00:00Z", None));
         let sections: Vec<&str> = text.split("\n\n").collect();

@@ -7,7 +7,11 @@ use super::reader::Reader;
 use crate::kinds::{Condition, ConditionStatus, Reason, RestoreFailure};
 
 /// The conditions that report a problem or pending work when they are `True`.
-const ABNORMAL: [&str; 3] = ["Reconciling", "Stalled", "LossDetected"];
+const ABNORMAL: [&str; 5] = ["Reconciling", "Stalled", "LossDetected", "VolumesInBin", "Tripped"];
+
+pub fn is_healthy(condition: &Condition) -> bool {
+    (condition.status == ConditionStatus::True) != ABNORMAL.contains(&condition.type_.as_str())
+}
 
 pub fn reasons(kind: &str, name: &str, object: &Value, reader: &Reader) -> String {
     let status = &object["status"];
@@ -24,10 +28,8 @@ pub fn reasons(kind: &str, name: &str, object: &Value, reader: &Reader) -> Strin
     // The gates of an ended request keep their last values, which no longer call for any action.
     let ended = kind == "DeletionRequest" && !status["completionTime"].is_null();
     for condition in &conditions {
-        let abnormal = ABNORMAL.contains(&condition.type_.as_str());
-        let healthy = (condition.status == ConditionStatus::True) != abnormal;
         // Skip gates that only wait for an earlier gate, and repeated messages.
-        if healthy
+        if is_healthy(condition)
             || ended && condition.type_ != "Succeeded"
             || condition.reason == "WaitingForEarlierGate"
             || shown.contains(&&*condition.message)

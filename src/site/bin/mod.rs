@@ -6,12 +6,13 @@
 mod decide;
 pub mod metrics;
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Api;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 
 use self::decide::{Facts, Step, decide};
 use super::observe::read_namespace;
@@ -22,7 +23,7 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
-use crate::cluster::{Context, During, EventRecord, Result, Shutdown};
+use crate::cluster::{Context, During, Error, EventRecord, Loop, Result, Shutdown, repeat};
 use crate::hold::gate::Action;
 use crate::hold::volumes::{edit_for, held, with_claim};
 use crate::hold::write::apply_edit;
@@ -34,30 +35,57 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_FACTOR: u32 = 20;
 const RETRY: Duration = Duration::from_secs(5);
 
+/// Without a watch event, nothing needs to be done.
+const IDLE: Duration = Duration::from_secs(600);
+
+pub(crate) const NAME: &str = "bin";
+
+struct Bin {
+    ctx: Context,
+    fleet: Fleet,
+    changes: watch::Receiver<()>,
+    min_pause: Duration,
+}
+
 pub(super) async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
-    let work = async {
+    let bin = Bin { ctx: ctx.clone(), changes: fleet.changes(), fleet, min_pause: MIN_PAUSE };
+    repeat(ctx, bin, down).await;
+}
+
+impl Loop for Bin {
+    const NAME: &str = NAME;
+    const MAX_BACKOFF: Duration = RETRY;
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        let Self { ctx, fleet, min_pause, .. } = self;
         fleet.wait_for_sync().await;
-        let mut changes = fleet.changes();
-        loop {
-            let started = Instant::now();
-            let due = outdated(&fleet);
-            ctx.metrics
-                .of::<metrics::BinMetrics>()
-                .count(fleet.rows().volumes.iter().map(|(_, volume)| volume));
-            let pause = MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR);
-            let disks = OnceCell::new();
-            let results =
-                stream::iter(due).map(|name| reconcile_and_report(&ctx, &fleet, &disks, name));
-            if results.buffer_unordered(MAX_IN_FLIGHT).collect::<Vec<_>>().await.contains(&false) {
-                tokio::time::sleep(RETRY).await;
-                continue;
-            }
-            tokio::time::sleep(pause).await;
-            // This cannot fail, because the fleet owns the sender.
-            let _ = changes.changed().await;
-        }
-    };
-    tokio::select! { () = work => {}, () = down.wait() => {} }
+
+        let started = Instant::now();
+        let mut due: HashSet<String> = outdated(fleet).into_iter().collect();
+        ctx.metrics
+            .of::<metrics::BinMetrics>()
+            .count(fleet.rows().volumes.iter().map(|(_, volume)| volume));
+        *min_pause = MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR);
+
+        // A volume that fails waits for its retry, and delays no other.
+        ctx.failures().retain(NAME, |name, _| due.contains(name));
+        let failed = ctx.failures().attempts(NAME);
+        due.retain(|name| failed.get(name).is_none_or(|attempt| attempt.elapsed() >= RETRY));
+
+        let disks = OnceCell::new();
+        stream::iter(due)
+            .for_each_concurrent(MAX_IN_FLIGHT, |name| {
+                reconcile_and_report(ctx, fleet, &disks, name)
+            })
+            .await;
+        Ok(IDLE)
+    }
+
+    async fn woken(&mut self) {
+        tokio::time::sleep(self.min_pause).await;
+        // This cannot fail, because the fleet owns the sender.
+        _ = self.changes.changed().await;
+    }
 }
 
 /// Returns the volumes that need a write, according to the caches.
@@ -79,18 +107,11 @@ pub(super) fn outdated(fleet: &Fleet) -> Vec<String> {
         .collect()
 }
 
-/// Returns false if the volume needs a retry that no watch event will trigger.
-async fn reconcile_and_report(
-    ctx: &Context,
-    fleet: &Fleet,
-    disks: &OnceCell<Disks>,
-    name: String,
-) -> bool {
-    let Some(error) =
-        reconcile(ctx, fleet, disks, &name).await.err().filter(|it| !it.is_conflict())
-    else {
-        return true;
-    };
+async fn reconcile_and_report(ctx: &Context, fleet: &Fleet, disks: &OnceCell<Disks>, name: String) {
+    let error = reconcile(ctx, fleet, disks, &name).await.err();
+    ctx.failures().record(NAME, &name, error.as_ref());
+    let Some(error) = error.filter(|it| !it.is_conflict()) else { return };
+
     let note = format!(
         "the recycle bin cannot update this volume, so it may be deleted with its PVC: {error}"
     );
@@ -101,7 +122,6 @@ async fn reconcile_and_report(
         ..Default::default()
     };
     ctx.record_event_of(&volume, &EventRecord::warning(Reason::VolumeNotRetained, note)).await;
-    false
 }
 
 /// `disks` is read once for all volumes that leave the bin together.
@@ -154,5 +174,17 @@ async fn reconcile(
         }
     };
     let Some(edit) = edit else { return Ok(()) };
-    apply_edit(ctx, &edit).await
+    apply_edit(ctx, &edit).await?;
+
+    // A mutating admission policy can accept the write and still set its own reclaim policy.
+    if !volume.is_retained
+        && let Some(written) = untyped::get(&ctx.client, "PersistentVolume", None, name).await?
+    {
+        let written = Volume::of(&written);
+        if written.bin_seconds().is_some() && !written.is_retained {
+            let why = "an admission policy or a controller resets its reclaim policy";
+            return Err(Error::other(format!("retain the volume {name}"), why));
+        }
+    }
+    Ok(())
 }

@@ -34,3 +34,59 @@ pub fn is_excused_by(kind: &str, deleted: &ObjectMeta, other: &ObjectMeta, now: 
         && is_lasting(kind, other)
         && (matches!(kind, "PersistentVolumeClaim" | "Secret") || is_new)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const PVC: &str = "PersistentVolumeClaim";
+
+    fn at(seconds: i64) -> Time {
+        Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)
+    }
+
+    fn metadata(fields: Value) -> ObjectMeta {
+        serde_json::from_value(fields).unwrap()
+    }
+
+    fn owned_by(kind: &str) -> Value {
+        json!({"ownerReferences": [{"apiVersion": "v1", "kind": kind, "name": "o", "uid": "o"}]})
+    }
+
+    #[test]
+    fn only_the_deletion_of_a_lasting_object_can_be_a_hit() {
+        for (kind, fields, expected) in [
+            ("Secret", json!({"name": "db"}), true),
+            ("Secret", json!({"name": "sh.helm.release.v1.shop.v1"}), false),
+            ("Secret", json!({"annotations": {"helm.sh/hook": "pre-upgrade"}}), false),
+            ("Secret", owned_by("Certificate"), false),
+            ("StatefulSet", owned_by("Database"), false),
+            (PVC, owned_by("StatefulSet"), true),
+            (PVC, owned_by("Pod"), false),
+            (PVC, owned_by("Job"), false),
+        ] {
+            assert_eq!(is_lasting(kind, &metadata(fields.clone())), expected, "{kind} {fields}");
+        }
+    }
+
+    #[test]
+    fn a_remaining_object_or_a_renamed_workload_excuses_a_deletion() {
+        let created = |name: &str, seconds| json!({"name": name, "creationTimestamp": at(seconds)});
+        let deleted = metadata(created("web", 100));
+        for (kind, other, expected) in [
+            ("Secret", created("other", 0), true),
+            (PVC, created("other", 0), true),
+            (PVC, created("web", 999), false),
+            (PVC, owned_by("Pod"), false),
+            (PVC, json!({"name": "other", "deletionTimestamp": at(999)}), false),
+            ("Deployment", created("renamed", 700), true),
+            ("Deployment", created("other", 699), false),
+            ("Deployment", created("web", 999), false),
+        ] {
+            let found = is_excused_by(kind, &deleted, &metadata(other.clone()), at(1000));
+            assert_eq!(found, expected, "{kind} {other}");
+        }
+    }
+}

@@ -22,7 +22,8 @@ use self::switch::Switch;
 use super::watch::{Fleet, follow};
 use crate::cluster::objects::breaker::BreakerState;
 use crate::cluster::{
-    Context, EventRecord, ObjectVersion, Result, Shutdown, events, patch_if_unchanged, write_status,
+    Context, Error, EventRecord, Loop, ObjectVersion, Result, Shutdown, events, patch_if_unchanged,
+    repeat, write_status,
 };
 use crate::kinds::format::quoted;
 use crate::kinds::{
@@ -38,10 +39,13 @@ struct Controller {
     counter: Counter,
     fleet: Fleet,
     switch: Switch,
+    policy: watch::Receiver<Option<DeletionPolicy>>,
+    /// Whether the stored state was read.
+    is_loaded: bool,
 }
 
 pub(super) async fn run(ctx: Context, fleet: Fleet, suspects: Arc<Suspects>, down: Shutdown) {
-    let (sender, mut policy) = watch::channel(None);
+    let (sender, policy) = watch::channel(None);
     let selector = Some(format!("metadata.name={}", names::DEFAULT_POLICY));
     follow(
         None,
@@ -53,39 +57,53 @@ pub(super) async fn run(ctx: Context, fleet: Fleet, suspects: Arc<Suspects>, dow
             Event::Init | Event::InitDone => {}
         },
     );
-    let work = async {
-        fleet.wait_for_sync().await;
-        if fleet.rows().policies.get(names::DEFAULT_POLICY).is_some() {
-            _ = policy.wait_for(Option::is_some).await;
-        }
-        let stored = loop {
-            match BreakerState::read(&ctx.client).await {
-                Ok(stored) => break stored,
-                Err(error) => tracing::warn!("cannot start the circuit breaker: {error}"),
-            }
-            tokio::time::sleep(TICK).await;
-        };
-        let switch = Switch::new(stored.is_some());
-        let counter = Counter { state: stored.unwrap_or_default(), ..Counter::default() };
-        let mut controller =
-            Controller { ctx, suspects: suspects.clone(), counter, fleet: fleet.clone(), switch };
-        loop {
-            let live = policy.borrow_and_update().clone();
-            if let Some(error) =
-                controller.reconcile(live.as_ref()).await.err().filter(|it| !it.is_conflict())
-            {
-                tracing::warn!("the circuit breaker failed; retrying: {error}");
-            }
-            tokio::select! { () = suspects.added.notified() => {}, Ok(()) = policy.changed() => {}, () = tokio::time::sleep(TICK) => {} }
-        }
+    let controller = Controller {
+        ctx: ctx.clone(),
+        suspects,
+        counter: Counter::default(),
+        fleet,
+        switch: Switch::new(false),
+        policy,
+        is_loaded: false,
     };
-    tokio::select! { () = work => {}, () = down.wait() => {} }
+    repeat(ctx, controller, down).await;
+}
+
+impl Loop for Controller {
+    const NAME: &str = "breaker";
+    const MAX_BACKOFF: Duration = TICK;
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        if !self.is_loaded {
+            self.load().await?;
+        }
+        let policy = self.policy.borrow_and_update().clone();
+        self.enforce(policy.as_ref()).await?;
+        Ok(TICK)
+    }
+
+    async fn woken(&mut self) {
+        tokio::select! { () = self.suspects.added.notified() => {}, Ok(()) = self.policy.changed() => {} }
+    }
 }
 
 impl Controller {
-    async fn reconcile(&mut self, policy: Option<&DeletionPolicy>) -> Result<()> {
+    async fn load(&mut self) -> Result<()> {
+        self.fleet.wait_for_sync().await;
+        if self.fleet.rows().policies.get(names::DEFAULT_POLICY).is_some() {
+            _ = self.policy.wait_for(Option::is_some).await;
+        }
+
+        let stored = BreakerState::read(&self.ctx.client).await?;
+        self.switch = Switch::new(stored.is_some());
+        self.counter.state = stored.unwrap_or_default();
+        self.is_loaded = true;
+        Ok(())
+    }
+
+    async fn enforce(&mut self, policy: Option<&DeletionPolicy>) -> Result<()> {
         let settings = policy.and_then(|it| it.spec.breaker());
-        self.count(settings).await;
+        let counted = self.count(settings).await;
         // The alert comes before the writes, which may fail.
         let (metrics, trip) =
             (self.ctx.metrics.of::<metrics::BreakerMetrics>(), &self.counter.state.trip);
@@ -93,16 +111,21 @@ impl Controller {
         metrics.since.set(trip.as_ref().map_or(0, |it| it.since.utc().timestamp()));
         self.ctx.trip.lock().clone_from(trip);
 
-        self.switch.set(&self.ctx, &self.fleet, &self.counter.state, settings).await;
-        let Some(policy) = policy else { return Ok(()) };
-        match policy.annotations().get(names::ANNOTATION_UNFREEZE) {
-            Some(order) => self.reset(policy, order).await,
-            None => self.report(policy).await,
+        let switched = self.switch.set(&self.ctx, &self.fleet, &self.counter.state, settings).await;
+        let is_broken = matches!(self.switch.works, Some((ConditionStatus::False, ..)));
+        metrics.freeze_broken.set(is_broken.into());
+
+        if let Some(policy) = policy {
+            match policy.annotations().get(names::ANNOTATION_UNFREEZE) {
+                Some(order) => self.reset(policy, order).await?,
+                None => self.report(policy).await?,
+            }
         }
+        switched.and(counted)
     }
 
     /// Checks the waiting deletions. It returns as soon as the breaker trips.
-    async fn count(&mut self, settings: Option<&crate::kinds::Breaker>) {
+    async fn count(&mut self, settings: Option<&crate::kinds::Breaker>) -> Result<()> {
         let (ctx, mut all) = (&self.ctx, self.suspects.take());
         self.counter.update(settings, ctx.now());
         all.retain(|it| settings.is_some() && self.counter.counts(&it.site));
@@ -110,17 +133,20 @@ impl Controller {
             (tokio::time::timeout(observe::TIMEOUT, observe::is_hit(ctx, &it)).await, it)
         };
         let mut checks = stream::iter(all).map(check).buffer_unordered(MAX_IN_FLIGHT);
+        let mut outcome = Ok(());
         while let Some((result, suspect)) = checks.next().await {
-            match result {
-                Ok(Ok(is_hit)) => {
-                    self.counter.hits.extend(is_hit.then(|| (suspect.site, ctx.now())))
+            match result.unwrap_or(Err(Error::Timeout { seconds: observe::TIMEOUT.as_secs() })) {
+                Ok(is_hit) => self.counter.hits.extend(is_hit.then(|| (suspect.site, ctx.now()))),
+                Err(error) => {
+                    self.suspects.put_back(suspect);
+                    outcome = Err(error);
                 }
-                _ => self.suspects.put_back(suspect),
             }
             if self.counter.update(settings, ctx.now()) && self.counter.state.trip.is_some() {
-                return;
+                break;
             }
         }
+        outcome
     }
 
     /// Removes the order first, so that a stale copy of it can never reset a later trip.

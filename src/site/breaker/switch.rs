@@ -42,18 +42,17 @@ impl Switch {
         fleet: &Fleet,
         state: &BreakerState,
         settings: Option<&Breaker>,
-    ) {
+    ) -> Result<()> {
         let may_freeze =
             state.is_frozen() || settings.is_some_and(|it| it.mode == BreakerMode::Freeze);
         let is_due = Instant::now() >= self.write_due && may_freeze;
         let role = role(state, settings, may_freeze);
         if self.written.as_ref().map_or(settings.is_some(), |last| *last != role || is_due) {
             if let Err(error) = write(ctx, &role, may_freeze).await {
-                tracing::warn!("cannot write the state of the circuit breaker; retrying: {error}");
                 self.works = may_freeze.then(|| {
                     (ConditionStatus::False, Reason::FreezeNotEnforced, error.to_string())
                 });
-                return;
+                return Err(error);
             }
             (self.written, self.write_due, self.probe_due) =
                 (Some(role), Instant::now() + INTERVAL, Instant::now() + SETTLE);
@@ -65,6 +64,7 @@ impl Switch {
             self.probe_due =
                 Instant::now() + if *status == ConditionStatus::True { INTERVAL } else { RETRY };
         }
+        Ok(())
     }
 }
 

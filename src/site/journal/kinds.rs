@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::metrics::JournalMetrics;
 use super::recorder::Recorder;
 use super::watch;
-use crate::cluster::Result;
 use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::gaps::{Gap, Position};
+use crate::cluster::objects::gaps::{API_REMOVED, Gap, Position};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::transient::is_undoable_kind;
+use crate::cluster::{Loop, Result};
 use crate::kinds::names::DEFAULT_POLICY;
 use crate::site::breaker;
 use crate::site::inventory::Inventories;
@@ -31,17 +32,37 @@ const COMMON: [&str; 10] = [
     "StatefulSet.apps",
 ];
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
+const TICK: Duration = Duration::from_millis(500);
 
-/// Dropping an entry stops its watch.
-#[derive(Default)]
-pub struct Watches(HashMap<String, (Kind, JoinSet<()>)>);
+pub struct Watches {
+    recorder: Arc<Recorder>,
+    inventories: Inventories,
+    /// Dropping an entry stops its watch.
+    running: HashMap<String, (Kind, JoinSet<()>)>,
+}
+
+impl Loop for Watches {
+    const NAME: &str = watch::NAME;
+    const MAX_BACKOFF: Duration = Duration::from_secs(3);
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        let queued = self.recorder.queue.lock().bytes;
+        self.recorder.ctx.metrics.of::<JournalMetrics>().queued.set(queued as i64);
+
+        self.recorder.load().await?;
+        self.update().await?;
+        self.recorder.ctx.failures().retain(Self::NAME, |kind, _| self.running.contains_key(kind));
+        Ok(TICK)
+    }
+}
 
 impl Watches {
-    pub async fn update(
-        &mut self,
-        recorder: &Arc<Recorder>,
-        inventories: &Inventories,
-    ) -> Result<()> {
+    pub fn new(recorder: Arc<Recorder>, inventories: Inventories) -> Self {
+        Self { recorder, inventories, running: HashMap::new() }
+    }
+
+    async fn update(&mut self) -> Result<()> {
+        let Self { recorder, inventories, running } = self;
         let windows: std::collections::BTreeMap<_, _> = recorder
             .fleet
             .rows()
@@ -59,7 +80,7 @@ impl Watches {
             .flatten()
             .any(|it| it.breaker().is_some());
         if !has_bin && !has_breaker {
-            self.0.clear();
+            running.clear();
             *recorder.coverage.lock() = Default::default();
             return Ok(());
         }
@@ -70,7 +91,7 @@ impl Watches {
             inventories.count_all();
         }
         coverage.set_policies(windows, now);
-        let mut old = std::mem::take(&mut self.0);
+        let mut old = std::mem::take(running);
         for kind in served
             .namespaced_data()
             .chain(served.cluster_scoped_data())
@@ -101,12 +122,12 @@ impl Watches {
             };
             let watch =
                 old.remove(&name).filter(|(watched, _)| watched == kind).unwrap_or_else(start);
-            self.0.insert(name, watch);
+            running.insert(name, watch);
         }
         let gone =
-            Vec::from_iter(coverage.kinds.extract_if(.., |name, _| !self.0.contains_key(name)));
+            Vec::from_iter(coverage.kinds.extract_if(.., |name, _| !running.contains_key(name)));
         for (name, last) in gone {
-            coverage.add(Gap::new(last.time, now, "an API was removed").of_kind(&name));
+            coverage.add(Gap::new(last.time, now, API_REMOVED).of_kind(&name));
         }
         Ok(())
     }

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use kube::core::DeserializeGuard;
 use parking_lot::Mutex;
 use serde_json::Value;
+use tokio::sync::{OnceCell, watch};
 
 use super::metrics::JournalMetrics;
 use super::queue::Queue;
-use crate::cluster::Context;
 use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::transient::is_undoable;
+use crate::cluster::{Context, Result};
 use crate::kinds::{DeletionPhase, Site, names};
 use crate::site::breaker::Suspects;
 use crate::site::watch::Fleet;
@@ -29,9 +30,24 @@ pub struct Recorder {
     pub suspects: Arc<Suspects>,
     pub coverage: Mutex<Coverage>,
     pub queue: Mutex<Queue>,
+    /// The coverage that the previous leader has saved.
+    pub initial: OnceCell<Coverage>,
+    /// The latest coverage that is to be saved. Everything before its positions is in the store or in a gap.
+    pub to_save: watch::Sender<Option<Coverage>>,
 }
 
 impl Recorder {
+    /// Reads the saved coverage once. Nothing may be recorded before that.
+    pub async fn load(&self) -> Result<&Coverage> {
+        let load = || async {
+            self.fleet.wait_for_sync().await;
+            let saved = super::saved::load(&self.ctx.client).await?;
+            self.coverage.lock().clone_from(&saved);
+            Ok(saved)
+        };
+        self.initial.get_or_try_init(load).await
+    }
+
     pub async fn record(&self, live: &Value) {
         let Some(key) = ObjectKey::of(live).filter(|key| is_undoable(key, live)) else { return };
         let site = self.site_of(&key, live);

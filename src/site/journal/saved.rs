@@ -1,11 +1,14 @@
 //! Keeps the watch positions and the gaps in a ConfigMap, because they are valid only for this cluster's etcd.
 
+use std::time::Duration;
+
 use kube::Client;
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
-use crate::cluster::Result;
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::untyped;
+use crate::cluster::{Loop, Result};
 use crate::kinds::names;
 
 const KEY: &str = "coverage.v1.json";
@@ -21,6 +24,28 @@ pub async fn load(client: &Client) -> Result<Coverage> {
     Ok(serde_json::from_str(live["data"][KEY].as_str().unwrap_or_default()).unwrap_or_default())
 }
 
-pub async fn save(client: &Client, coverage: &Coverage) -> Result<()> {
-    untyped::put(client, &config_map(coverage)).await
+/// Saves in a loop of its own, so that a busy API server does not delay the next flush. An older position only repeats
+/// some objects.
+pub struct Saver {
+    pub client: Client,
+    pub to_save: watch::Receiver<Option<Coverage>>,
+}
+
+impl Loop for Saver {
+    const NAME: &str = "journal-position";
+    const TIMEOUT: Duration = Duration::from_secs(20);
+    const MAX_BACKOFF: Duration = Duration::from_secs(3);
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        let object = self.to_save.borrow_and_update().as_ref().map(config_map);
+        if let Some(object) = object {
+            untyped::put(&self.client, &object).await?;
+        }
+        Ok(Duration::MAX)
+    }
+
+    async fn woken(&mut self) {
+        // This cannot fail, because the recorder owns the sender.
+        _ = self.to_save.changed().await;
+    }
 }

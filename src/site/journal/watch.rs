@@ -10,7 +10,7 @@ use kube::api::{DynamicObject, ListParams, WatchEvent, WatchParams};
 use serde_json::Value;
 
 use super::recorder::Recorder;
-use crate::cluster::describe;
+use crate::cluster::During;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{Gap, Position};
 use crate::kinds::names;
@@ -20,6 +20,9 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// The API server sends a bookmark every minute, so a longer silence means a dead connection.
 const MAX_SILENCE: Duration = Duration::from_secs(90);
+
+/// The subjects of its failures are kinds.
+pub const NAME: &str = "journal-watches";
 
 pub const INTERRUPTED: &str = "a watch could not resume after an outage or restart";
 
@@ -41,13 +44,8 @@ pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
         };
         watch.position(|it| it.is_connected = false);
         pause = if result.is_ok() { RETRY.0 } else { RETRY.1.min(pause * 2) };
-        if let Err(error) = result {
-            tracing::warn!(
-                kind = watch.name,
-                "the journal's watch failed; restarting it: {}",
-                describe(&error)
-            );
-        }
+        let error = result.during("watch its deletions").err();
+        watch.recorder.ctx.failures().record(NAME, &watch.name, error.as_ref());
         tokio::time::sleep(pause).await;
     }
 }
@@ -111,6 +109,7 @@ impl Watch {
             if !is_current && version.is_some() && target.is_none() {
                 target = self.latest_version().await?.parse::<u64>().ok();
             }
+            self.recorder.ctx.failures().record(NAME, &self.name, None);
             is_current |= version.as_ref().is_none_or(|it| it.parse().ok() >= target);
             let now = self.recorder.ctx.now();
             self.position(|it| {

@@ -7,7 +7,7 @@ mod decide;
 mod of_site;
 mod without_site;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use kube::{Api, ResourceExt};
 use self::of_site::Holds;
 use super::watch::{Fleet, follow};
 use crate::cluster::objects::legal_holds::shows_hold;
-use crate::cluster::{Context, Shutdown, events};
+use crate::cluster::{Context, Loop, Result, Shutdown, events, repeat};
 use crate::kinds::names;
 use crate::store::Store;
 
@@ -29,6 +29,10 @@ const RETRY: Duration = Duration::from_secs(10);
 /// some. Purges and expiry read the store themselves.
 const RELOAD: Duration = Duration::from_secs(600);
 
+const NAME: &str = "legal-hold";
+/// The subject of a failure that concerns no Site.
+const RECORDS: &str = "all records";
+
 pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
     let has_orders = Arc::new(AtomicBool::new(true));
     let (api, signal) = (
@@ -37,33 +41,62 @@ pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
     );
     let orders = events(api, Some(format!("metadata.name={}", names::LEGAL_HOLDS)));
     follow(None, orders, &down, move |_| signal.store(true, Ordering::Relaxed));
-    let mut holds = Holds { ctx, store, fleet, records: HashMap::new(), backups: HashMap::new() };
-    let work = async {
-        holds.fleet.wait_for_sync().await;
-        let (mut reload, mut is_loaded, mut checked) = (Instant::now(), false, HashMap::new());
-        loop {
-            if Instant::now() >= reload {
-                is_loaded = holds.load().await;
-                reload = Instant::now() + if is_loaded { RELOAD } else { RETRY };
-                has_orders.store(true, Ordering::Relaxed);
-            }
-            if is_loaded
-                && has_orders.swap(false, Ordering::Relaxed)
-                && let Err(error) = without_site::reconcile(&mut holds).await
-            {
-                tracing::warn!("{error}; retrying");
-                reload = Instant::now() + RETRY;
-            }
-            check_sites(&mut holds, &mut checked).await;
-            tokio::time::sleep(TICK).await;
-        }
+    let holds =
+        Holds { ctx: ctx.clone(), store, fleet, records: HashMap::new(), backups: HashMap::new() };
+    let work = LegalHolds {
+        holds,
+        has_orders,
+        reload: Instant::now(),
+        is_loaded: false,
+        checked: HashMap::new(),
     };
-    tokio::select! { () = work => {}, () = down.wait() => {} }
+    repeat(ctx, work, down).await;
+}
+
+struct LegalHolds {
+    holds: Holds,
+    has_orders: Arc<AtomicBool>,
+    reload: Instant,
+    is_loaded: bool,
+    checked: HashMap<String, (Option<String>, Instant)>,
+}
+
+impl Loop for LegalHolds {
+    const NAME: &str = NAME;
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        self.holds.fleet.wait_for_sync().await;
+
+        let is_due = Instant::now() >= self.reload;
+        if is_due || self.is_loaded && self.has_orders.swap(false, Ordering::Relaxed) {
+            let error = self.check_records(is_due).await.err();
+            self.holds.ctx.failures().record(NAME, RECORDS, error.as_ref());
+            if error.is_some() {
+                self.reload = Instant::now() + RETRY;
+            }
+        }
+
+        check_sites(&mut self.holds, &mut self.checked).await;
+        Ok(TICK)
+    }
+}
+
+impl LegalHolds {
+    async fn check_records(&mut self, reloads: bool) -> Result<()> {
+        if reloads {
+            self.is_loaded = false;
+            self.holds.load().await?;
+            self.is_loaded = true;
+            self.reload = Instant::now() + RELOAD;
+        }
+        without_site::reconcile(&mut self.holds).await
+    }
 }
 
 /// `checked` has the resourceVersion at which each Site was last reconciled, and when it is due again without a change.
 async fn check_sites(holds: &mut Holds, checked: &mut HashMap<String, (Option<String>, Instant)>) {
     let now = holds.ctx.now();
+    let mut held = HashSet::from([RECORDS.to_owned()]);
     for cached in holds.fleet.sites() {
         let Ok(site) = &cached.0 else { continue };
         if !shows_hold(site)
@@ -72,17 +105,18 @@ async fn check_sites(holds: &mut Holds, checked: &mut HashMap<String, (Option<St
             continue;
         }
         let (name, version) = (site.name_any(), site.resource_version());
+        held.insert(name.clone());
         if checked.get(&name).is_some_and(|(old, due)| *old == version && Instant::now() < *due) {
             continue;
         }
-        let pause = match holds.reconcile(&name).await {
+        let result = holds.reconcile(&name).await;
+        holds.ctx.failures().record(NAME, &name, result.as_ref().err());
+        let pause = match result {
             Ok(true) => RELOAD,
-            Err(error) if !error.is_conflict() => {
-                tracing::warn!(site = name, "{error}; retrying");
-                RETRY
-            }
+            Err(error) if !error.is_conflict() => RETRY,
             _ => POLL,
         };
         checked.insert(name, (version, Instant::now() + pause));
     }
+    holds.ctx.failures().retain(NAME, |name, _| held.contains(name));
 }

@@ -41,15 +41,11 @@ pub fn failed(error: impl ToString) -> Error {
 }
 
 impl Holds {
-    /// Returns false if the store is unavailable.
-    pub async fn load(&mut self) -> bool {
-        let all = self
-            .store
-            .legal_holds()
-            .await
-            .inspect_err(|error| tracing::debug!(%error, "cannot read the legal holds"));
-        all.map(|all| self.records.extend(all.good.into_iter().map(|it| (it.id.clone(), it))))
-            .is_ok()
+    pub async fn load(&mut self) -> Result<()> {
+        let all = self.store.legal_holds().await;
+        let all = all.map_err(|error| Error::other("read the legal holds", error))?;
+        self.records.extend(all.good.into_iter().map(|it| (it.id.clone(), it)));
+        Ok(())
     }
 
     pub async fn record(&mut self, record: HoldRecord) -> Result<HoldRecord> {

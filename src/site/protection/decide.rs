@@ -148,6 +148,19 @@ pub fn scheduled(site: &Site, note: Option<&(Reason, String)>, status: &mut Site
     );
 }
 
+/// Sets `Protected` while the Site has less protection than its policy asks for.
+pub fn protected(
+    site: &Site,
+    shortfall: Option<&(Reason, String)>,
+    status: &mut SiteStatus,
+    now: Time,
+) {
+    let type_ = ConditionType::Protected;
+    let Some((reason, message)) = shortfall else { return status.conditions.unset(type_) };
+    let generation = site.metadata.generation;
+    status.conditions.set(type_, ConditionStatus::False, *reason, message, generation, now);
+}
+
 /// Sets `DataRestored` and `LossDetected` from the status fields that other controllers write.
 pub fn losses(site: &Site, status: &mut SiteStatus, now: Time) {
     let generation = site.metadata.generation;

@@ -1,6 +1,8 @@
 //! Reports Sites whose data is at risk: conditions on each Site, and metrics for the fleet.
 
 pub mod decide;
+mod in_force;
+pub(super) mod monitor;
 
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::Store;
@@ -30,6 +32,8 @@ metrics! {
         lost_requests: Gauge = "sites_with_lost_request",
         /// Sites whose legal hold was removed without an explicit lift
         omitted_holds: Gauge = "sites_with_omitted_legal_hold",
+        /// Sites for which the recycle bin does not work, by reason: VolumeNotRetained or JournalStalled
+        unprotected: Family<ByReason, Gauge> = "sites_unprotected",
     } {
         sites: Mutex<Option<Store<DeserializeGuard<Site>>>>,
     }
@@ -57,6 +61,10 @@ impl ControllerMetrics for ProtectionMetrics {
         for reason in [Reason::BackupOverdue, Reason::NoSchedule] {
             let sites = count(ConditionType::BackupCurrent, Some(reason));
             self.not_current.get_or_create(&ByReason { reason: reason.as_str() }).set(sites);
+        }
+        for reason in [Reason::VolumeNotRetained, Reason::JournalStalled] {
+            let sites = count(ConditionType::Protected, Some(reason));
+            self.unprotected.get_or_create(&ByReason { reason: reason.as_str() }).set(sites);
         }
         self.omitted_holds
             .set(count(ConditionType::LegalHoldInForce, Some(Reason::LegalHoldOmitted)));

@@ -43,3 +43,44 @@ pub fn notes(
     }
     notes
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A request for the Site with this ID and name, made on this day of January.
+    fn record(id: &str, day: u8, state: &str) -> ScheduledRecord {
+        let request = json!({
+                    "format": "", "name": "r", "uid": "u", "action": "Delete", "kind": "Site", "state": state,
+                    "reason": "", "approvals": [], "requestTime": format!("2026-01-0{day}T00:00:00Z"),
+                    "targets": [{"id": id, "isDone": false}],
+        });
+        let record = json!({
+                    "format": "", "request": request, "notBeforeTime": "2027-01-01T00:00:00Z", "sites": {id: id},
+        });
+        serde_json::from_value(record).unwrap()
+    }
+
+    #[test]
+    fn a_lost_request_is_reported_until_a_later_one_replaces_it() {
+        let lost = Some(Reason::ScheduledRequestLost);
+        for (id, day, state, expected) in [
+            ("acme", 6, "Approved", Some(Reason::Scheduled)),
+            ("acme", 6, "Cancelled", None),
+            ("acme", 6, "Completed", None),
+            ("acme", 6, "Refused", lost),
+            ("acme", 4, "Cancelled", lost),
+            ("bolt", 6, "Approved", lost),
+        ] {
+            let missing = [record("acme", 5, "Approved")];
+            let other = record(id, day, state);
+            let found = match state {
+                "Approved" => notes(&[other], &missing, &[]),
+                _ => notes(&[], &missing, &[other.request]),
+            };
+            assert_eq!(found.get("acme").map(|it| it.0), expected, "{id} {day} {state}");
+        }
+    }
+}

@@ -12,7 +12,7 @@ use kube::{Api, ResourceExt};
 use tokio::sync::Notify;
 
 use super::watch::{Fleet, follow};
-use crate::cluster::{Context, During, Error, Result, Shutdown, events};
+use crate::cluster::{Context, During, Error, Loop, Result, Shutdown, events, repeat};
 use crate::kinds::{ConditionType, Conditions, DeletionRequest, Reason};
 use crate::store::Store;
 use crate::store::history::{RequestRecord, ScheduledRecord};
@@ -27,21 +27,31 @@ pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
     let (api, signal) =
         (Api::<PartialObjectMeta<DeletionRequest>>::all(ctx.client.clone()), changed.clone());
     follow(None, events(api, Some(APPROVED.to_owned())), &down, move |_| signal.notify_one());
-    let work = async {
-        let mut lost = Lost::default();
-        loop {
-            let result = update(&ctx, &store, &fleet, &mut lost)
-                .await
-                .inspect_err(|error| tracing::info!("{error}; retrying"));
-            tokio::time::sleep(PAUSE).await;
-            _ = tokio::time::timeout(
-                if result.is_ok() { RELOAD } else { RETRY },
-                changed.notified(),
-            )
-            .await;
-        }
-    };
-    tokio::select! { () = work => {}, () = down.wait() => {} }
+    let scheduled = Scheduled { ctx: ctx.clone(), store, fleet, changed, lost: Lost::default() };
+    repeat(ctx, scheduled, down).await;
+}
+
+struct Scheduled {
+    ctx: Context,
+    store: Store,
+    fleet: Fleet,
+    changed: Arc<Notify>,
+    lost: Lost,
+}
+
+impl Loop for Scheduled {
+    const NAME: &str = "scheduled-requests";
+    const MAX_BACKOFF: Duration = RETRY;
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        update(&self.ctx, &self.store, &self.fleet, &mut self.lost).await?;
+        Ok(RELOAD)
+    }
+
+    async fn woken(&mut self) {
+        tokio::time::sleep(PAUSE).await;
+        self.changed.notified().await;
+    }
 }
 
 /// The last answer of the store, which applies while it is unavailable.

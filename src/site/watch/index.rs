@@ -31,6 +31,8 @@ pub struct Rows {
     pub terminating: Table<()>,
     /// The condition `DeletionScheduled` by Site, once the requests have been read.
     pub scheduled: Option<HashMap<String, (crate::kinds::Reason, String)>>,
+    /// The reason and the message of `Protected=False`, by Site.
+    pub unprotected: HashMap<String, (crate::kinds::Reason, String)>,
     ids: HashMap<String, BTreeSet<EntityRef>>,
     claims: HashMap<String, BTreeSet<String>>,
     apps_in: HashMap<String, BTreeSet<String>>,

@@ -75,6 +75,11 @@ impl Access {
         self.state().permit = permit;
     }
 
+    /// Whether this process has confirmed its claim, and has seen no other owner since.
+    pub fn has_claimed(&self) -> bool {
+        matches!(self.state().permit, Permit::Until(..))
+    }
+
     pub fn set_other_cluster(&self, other: OtherCluster) {
         self.state().other_cluster = other;
     }

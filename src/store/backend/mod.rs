@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod connect;
+mod directory;
 pub mod options;
 pub mod upload;
 
@@ -15,6 +16,7 @@ use object_store::{
 };
 
 use self::access::Access;
+use self::directory::Directory;
 use self::options::Options;
 use crate::cluster::objects::digest::digest_of;
 use crate::store::crypto::encryption::Encryption;
@@ -36,6 +38,8 @@ pub struct Store {
     pub(in crate::store) access: Arc<Access>,
     /// False for a directory, which looks empty when it is not mounted.
     pub(in crate::store) is_bucket: bool,
+    /// The directory as it was when the store was opened.
+    pub(in crate::store) directory: Option<Arc<Directory>>,
 }
 
 impl Store {
@@ -64,6 +68,7 @@ impl Store {
             keys: Arc::new(options.keys),
             encryption: Arc::new(options.encryption),
             is_bucket: url.scheme() != "file",
+            directory: Directory::of(&url).map(Arc::new),
             ..Self::over(objects, &options.url)
         })
     }
@@ -77,6 +82,7 @@ impl Store {
             encryption: Arc::default(),
             access: Arc::default(),
             is_bucket: false,
+            directory: None,
         }
     }
 
@@ -190,6 +196,11 @@ impl Store {
             // A bucket cannot be unmounted, and listing a missing one fails.
             let listed = self.objects.list_with_delimiter(None).await;
             return listed.map(|_| true).map_err(|error| self.unreadable(error));
+        }
+        if self.access.has_claimed()
+            && self.directory.as_ref().is_some_and(|it| it.is_still_mounted())
+        {
+            return Ok(true);
         }
         // A late upload can create `sites/` in an unmounted directory, so a writer requires an
         // ownership claim.

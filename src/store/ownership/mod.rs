@@ -76,6 +76,16 @@ impl Store {
         self.access.set_other_cluster(OtherCluster::Unknown);
     }
 
+    /// Whether this cluster has written a claim, and the store has none. Reprieve never deletes one.
+    pub async fn has_lost_claim(&self) -> Result<bool, StoreError> {
+        if !self.access.has_claimed() || !self.list(layout::CLAIMS).await?.is_empty() {
+            return Ok(false);
+        }
+        self.check_available().await?;
+        // A directory that was only unmounted may have returned since the first list.
+        Ok(self.list(layout::CLAIMS).await?.is_empty())
+    }
+
     /// Returns the result of the last ownership check.
     pub fn other_cluster(&self) -> OtherCluster {
         self.access.other_cluster()
@@ -120,7 +130,12 @@ impl Ownership {
     /// Checks which cluster owns the store, and writes a claim or a heartbeat if it is this one.
     /// `command` is the owner that an administrator has asked to replace. In read-only mode nothing
     /// is written, and [`Role::Owner`] only means that no other cluster would prevent writing.
-    pub async fn reconcile(&mut self, command: Option<&str>) -> Result<Role, StoreError> {
+    /// `record_loss` runs before a claim that has vanished is written again.
+    pub async fn reconcile(
+        &mut self,
+        command: Option<&str>,
+        record_loss: impl Future<Output = Result<(), crate::cluster::Error>>,
+    ) -> Result<Role, StoreError> {
         let (started, wall) = (Instant::now(), SystemTime::now());
         // A failed check resets the timer, because the owner may also have been unable to reach the
         // store.
@@ -161,6 +176,10 @@ impl Ownership {
         if role != Role::Owner {
             self.store.access.set_permit(Permit::Refused(role.message()));
         } else if !self.store.is_read_only() {
+            if !has_claim && self.seen.is_some() {
+                self.store.check_available().await?;
+                record_loss.await.map_err(|error| self.store.write_error(error))?;
+            }
             let own_term = term.filter(|_| name == Some(self.cluster.as_str()));
             self.confirm(own_term, has_claim).await?;
             let valid = self.takeover_after / 2;

@@ -19,15 +19,15 @@ fn start(shared: &Store, cluster: &str, seen: Option<SeenOwner>) -> (Store, Owne
 async fn owner(shared: &Store, cluster: &str) -> (Store, Ownership) {
     let (store, mut ownership) = start(shared, cluster, None);
     assert!(store.check_writable().is_err(), "nothing is written before the first check");
-    assert_eq!(ownership.reconcile(None).await.unwrap(), Role::Owner);
+    assert_eq!(ownership.reconcile(None, async { Ok(()) }).await.unwrap(), Role::Owner);
     (store, ownership)
 }
 
 /// Reconciles as if the takeover time had passed since the last check.
 async fn after_silence(ownership: &mut Ownership) -> Role {
-    ownership.reconcile(None).await.unwrap();
+    ownership.reconcile(None, async { Ok(()) }).await.unwrap();
     ownership.silent_since = ownership.silent_since.map(|since| since - TAKEOVER);
-    ownership.reconcile(None).await.unwrap()
+    ownership.reconcile(None, async { Ok(()) }).await.unwrap()
 }
 
 fn standby(owner: &str) -> Role {
@@ -59,7 +59,7 @@ async fn second_cluster_with_other_keys_cannot_modify_the_store() {
     let (first, _) = owner(&signed_by("signing", &shared), "a").await;
     let backup = listed(&written(&first, 2).await);
     let (second, mut b) = start(&signed_by("other", &shared), "b", None);
-    assert!(matches!(b.reconcile(None).await.unwrap(), Role::Waiting { .. }));
+    assert!(matches!(b.reconcile(None, async { Ok(()) }).await.unwrap(), Role::Waiting { .. }));
     let before = files(&shared).await;
     for refused in [
         second.write("sites/site-1/c.u.jsonl.zst", &header()).map(drop),
@@ -81,7 +81,7 @@ async fn a_recovering_cluster_takes_over_and_keeps_its_notes_across_a_restart() 
     let shared = memory();
     let key = owner(&shared, "a").await.0.page_key().await.unwrap();
     let (second, mut b) = start(&shared, "b", None);
-    b.reconcile(None).await.unwrap();
+    b.reconcile(None, async { Ok(()) }).await.unwrap();
     assert_eq!(second.record_restore_selection("r-1", &7).await.unwrap(), 7);
     assert_eq!(second.page_key().await.unwrap(), key);
     second.record_restored(&restored()).await.unwrap();
@@ -104,16 +104,16 @@ async fn a_running_owner_is_replaced_only_on_command() {
     let shared = memory();
     let (first, mut a) = owner(&shared, "a").await;
     let (_, mut b) = start(&shared, "b", None);
-    b.reconcile(None).await.unwrap();
-    a.reconcile(None).await.unwrap();
+    b.reconcile(None, async { Ok(()) }).await.unwrap();
+    a.reconcile(None, async { Ok(()) }).await.unwrap();
     assert_eq!(after_silence(&mut b).await, standby("a"));
 
     let (second, mut b) = start(&shared, "b", b.seen().cloned());
     assert_eq!(after_silence(&mut b).await, standby("a"), "the role survives a restart");
-    assert_eq!(b.reconcile(Some("c")).await.unwrap(), standby("a"));
+    assert_eq!(b.reconcile(Some("c"), async { Ok(()) }).await.unwrap(), standby("a"));
     let mut upload = first.write(LOCATION, &header()).unwrap();
     upload.add(&entry(0)).await.unwrap();
-    assert_eq!(b.reconcile(Some("a")).await.unwrap(), Role::Owner);
+    assert_eq!(b.reconcile(Some("a"), async { Ok(()) }).await.unwrap(), Role::Owner);
     second.check_writable().unwrap();
 
     assert_eq!(
@@ -130,20 +130,20 @@ async fn removed_owner_files_do_not_change_the_owner() {
     let (first, mut a) = owner(&shared, "a").await;
     delete(&shared, &layout::claim(1)).await;
     let (_, mut b) = start(&shared, "b", None);
-    assert!(matches!(b.reconcile(None).await.unwrap(), Role::Waiting { .. }));
-    assert_eq!(a.reconcile(None).await.unwrap(), Role::Owner);
-    assert_eq!(b.reconcile(None).await.unwrap(), standby("a"));
+    assert!(matches!(b.reconcile(None, async { Ok(()) }).await.unwrap(), Role::Waiting { .. }));
+    assert_eq!(a.reconcile(None, async { Ok(()) }).await.unwrap(), Role::Owner);
+    assert_eq!(b.reconcile(None, async { Ok(()) }).await.unwrap(), standby("a"));
 
     delete(&shared, &layout::claim(1)).await;
     delete(&shared, layout::HEARTBEAT).await;
-    assert_eq!(b.reconcile(None).await.unwrap(), standby("a"));
-    assert_eq!(a.reconcile(None).await.unwrap(), Role::Owner);
+    assert_eq!(b.reconcile(None, async { Ok(()) }).await.unwrap(), standby("a"));
+    assert_eq!(a.reconcile(None, async { Ok(()) }).await.unwrap(), Role::Owner);
     first.check_writable().unwrap();
 
     // The remembered owner does not apply to another store.
     let other = Store { url: "memory:///other".into(), ..memory() };
     let (_, mut b) = start(&other, "b", b.seen().cloned());
-    assert_eq!(b.reconcile(None).await.unwrap(), Role::Owner);
+    assert_eq!(b.reconcile(None, async { Ok(()) }).await.unwrap(), Role::Owner);
 }
 
 #[tokio::test]
@@ -154,9 +154,9 @@ async fn heartbeats_are_seen_where_a_file_cannot_be_overwritten() {
     let shared = Store::open(&format!("file://{}", directory.path().display())).await.unwrap();
     let (_, mut a) = owner(&shared, "a").await;
     let (_, mut b) = start(&shared, "b", None);
-    b.reconcile(None).await.unwrap();
-    a.reconcile(None).await.unwrap();
-    assert_eq!(b.reconcile(None).await.unwrap(), standby("a"));
+    b.reconcile(None, async { Ok(()) }).await.unwrap();
+    a.reconcile(None, async { Ok(()) }).await.unwrap();
+    assert_eq!(b.reconcile(None, async { Ok(()) }).await.unwrap(), standby("a"));
 }
 
 #[tokio::test]
@@ -164,18 +164,18 @@ async fn an_outage_stops_the_owner_and_does_not_count_as_silence() {
     let shared = memory();
     let (first, mut a) = start(&shared, "a", None);
     a.takeover_after = Duration::from_millis(100);
-    a.reconcile(None).await.unwrap();
+    a.reconcile(None, async { Ok(()) }).await.unwrap();
     tokio::time::sleep(Duration::from_millis(60)).await;
     assert!(first.check_writable().unwrap_err().is_transient());
 
     let (second, mut b) = start(&shared, "b", None);
-    b.reconcile(None).await.unwrap();
+    b.reconcile(None, async { Ok(()) }).await.unwrap();
     b.silent_since = b.silent_since.map(|since| since - TAKEOVER);
     b.store = Store { objects: unmounted().objects, ..second.clone() };
-    assert!(b.reconcile(None).await.is_err());
+    assert!(b.reconcile(None, async { Ok(()) }).await.is_err());
     assert!(files(&b.store).await.is_empty(), "an unmounted directory is not claimed");
     b.store = second;
-    assert!(matches!(b.reconcile(None).await.unwrap(), Role::Waiting { .. }));
+    assert!(matches!(b.reconcile(None, async { Ok(()) }).await.unwrap(), Role::Waiting { .. }));
 }
 
 #[tokio::test]
@@ -185,7 +185,7 @@ async fn longer_takeover_time_of_the_owner_applies() {
     let (_, mut b) = start(&shared, "b", None);
     b.takeover_after = Duration::ZERO;
     let waiting = Role::Waiting { owner: "a".into(), silence: TAKEOVER };
-    assert_eq!(b.reconcile(None).await.unwrap(), waiting);
+    assert_eq!(b.reconcile(None, async { Ok(()) }).await.unwrap(), waiting);
 }
 
 #[tokio::test]
@@ -196,7 +196,7 @@ async fn read_only_mode_writes_nothing_and_serves_a_restore() {
     let store = Store { access: Arc::new(Access::read_only()), ..shared.clone() };
     let mut ownership = Ownership::new(&store, "b", TAKEOVER, None);
     after_silence(&mut ownership).await;
-    ownership.reconcile(Some("a")).await.unwrap();
+    ownership.reconcile(Some("a"), async { Ok(()) }).await.unwrap();
     assert!(store.check_writable().is_err());
 
     store.verify(LOCATION, expected()).await.unwrap();

@@ -31,9 +31,13 @@ spec:
       docs/uninstall.md
     messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because it contains the operator and the backup keys. To stop the operator: kubectl scale deployment reprieve -n reprieve-system --replicas=0. To uninstall, follow docs/uninstall.md'"
     reason: Forbidden
+  - expression: oldObject.metadata.name != 'reprieve-data' || variables.isConfirmed
+    message: the namespace of Reprieve's movers cannot be deleted
+    messageExpression: "'namespace reprieve-data cannot be deleted, because backups and restores of volume data run in it. ' + variables.keep + 'If you have turned data.enabled off, first run: kubectl annotate namespace reprieve-data reprieve.dev/allow-deletion=true'"
+    reason: Forbidden
   - expression: "!('reprieve.dev/legal-hold' in oldObject.metadata.?annotations.orValue({}))"
     message: the namespace is under a legal hold
-    messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' cannot be deleted, because of a legal hold. ' + variables.keep + 'To list the holds: kubectl reprieve legal-hold'"
     reason: Forbidden
   - expression: "'reprieve.dev/site' in variables.labels || !('reprieve.dev/drill' in variables.labels) || variables.isOperator"
     message: only the operator can delete a drill's scratch namespace
@@ -41,11 +45,17 @@ spec:
     reason: Forbidden
   - expression: "!('reprieve.dev/site' in variables.labels) || (variables.isOperator && variables.purge != '')"
     message: only the operator can delete a site namespace, when it purges the Site
-    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. To write a request, see: kubectl explain deletionrequest.spec. To find the Site ID: kubectl get site ' + variables.labels['reprieve.dev/site']"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. ' + variables.keep + 'To delete it with its data, write a request: kubectl explain deletionrequest.spec. To find the Site ID: kubectl get site ' + variables.labels['reprieve.dev/site']"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
     name: isOperator
+  - expression: "'If a Helm chart has dropped it, keep it and upgrade again: kubectl annotate ' + (request.kind.kind == 'CustomResourceDefinition' ? 'crd' : request.kind.kind.lowerAscii()) + ' ' + oldObject.metadata.name + (request.kind.kind == 'Namespace' || request.?namespace.orValue('') == '' ? '' : ' -n ' + request.namespace) + ' helm.sh/resource-policy=keep (for Argo CD and Flux, see docs/adopt.md). '"
+    name: keep
+  - expression: >-
+      oldObject.metadata.?annotations[?'reprieve.dev/allow-deletion'].orValue('') ==
+      'true'
+    name: isConfirmed
   - expression: oldObject.metadata.?labels.orValue({})
     name: labels
   - expression: oldObject.metadata.?annotations.orValue({})[?'reprieve.dev/purge'].orValue('')

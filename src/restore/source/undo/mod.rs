@@ -20,7 +20,7 @@ use crate::kinds::format::listed;
 use crate::kinds::{Reason, RestoreSpec, Site, Time, UndoSource};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::{Earlier, failure};
-use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError, bin, layout};
+use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError, bin, emptied, layout};
 
 const MAX_IN_FLIGHT: usize = 8;
 /// Later deletions in one Site count as a gap, which bounds the memory.
@@ -51,10 +51,13 @@ pub async fn choose(
             format!("{error}; `kubectl reprieve bin restore` needs no store"),
         ));
     }
-    let Some(coverage) = ctx.journal.settled().await else {
+    let Some(mut coverage) = ctx.journal.settled().await else {
         let why = "the latest deletions are not in the backup store yet; see the operator's log";
         return Err(SourceError::Waiting(Reason::StoreUnavailable, why.to_owned()));
     };
+    if let Some(time) = emptied::observe(ctx, store).await.map_err(unavailable)? {
+        coverage.add(emptied::gap(time));
+    }
     let is_wanted = |site: &Site| source.ids.as_ref().is_none_or(|ids| ids.contains(&site.spec.id));
     let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
         .await
@@ -212,6 +215,14 @@ impl Undo<'_> {
                     .read(self.store, &entry.location, expected, Origin::Backup, is_in_gap)
                     .await,
             )?;
+        }
+
+        // An undo of named objects asks for no others.
+        if !has_backup
+            && self.spec.include.is_none()
+            && let Some(gap) = self.coverage.fault_of(&identity.name, since, now)
+        {
+            choice.failures.push(notices::uncovered(&identity, &gap));
         }
 
         let versions = &archives.versions;

@@ -47,6 +47,16 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
         .collect()
 }
 
+/// Fails a Site for which neither the journal nor a backup can say what it has lost.
+pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreFailure {
+    let why = format!(
+        "objects that were deleted between {from} and {to} may stay lost, because {cause} and the \
+         Site has no backup from that time or before. Check the Site, and deploy it again if \
+         something is missing"
+    );
+    failure(&site.name, None, Reason::JournalGap, why)
+}
+
 /// The gaps of one Site.
 pub struct SiteGaps {
     pub site: String,
