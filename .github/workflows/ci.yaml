@@ -34,8 +34,8 @@ jobs:
         with:
           path: ~/.cache/reprieve
           key: tools-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('tools/**/go.sum') }}
-      # The real node and the movers need root.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+      # The movers need root. This runner cannot start the real node, which needs Debian 12 and cgroup v1.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" MORE_SKIPS=.ci/allowed-skips-github .ci/run
       - run: sudo chown -R "$USER" ~/.cache ~/go
       - name: Check the workflows
         run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.7

@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use crate::support::user::{User, condition, expect_condition};
 use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
@@ -130,7 +131,7 @@ fn objects(live: &Value) -> Vec<String> {
 #[ignore = "cargo test-all operations"]
 async fn app_applies_manifests_and_reports_its_status() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("install Reprieve");
+    install(&sandbox).await;
     let mut operator = sandbox.start_operator(&[]).await.expect("start the operator");
     let fixture = Fixture { admin: User::admin(&sandbox) };
     let steps: [(&str, Step); 8] = [
@@ -480,8 +481,16 @@ async fn restart_does_not_rewrite_unchanged_objects(
     let new = writes(sandbox).split_off(before);
     // Unchanged objects must not be written again. Failed manifests are retried.
     let unexpected = |r: &&String| {
-        // Writes to Sites are inventory updates.
-        let expected = ["/drift/", "/bad/", "/whose/", "/rights/", "/sites/"];
+        // Writes to Sites are inventory updates. The breaker and the journal save their own state.
+        let expected = [
+            "/drift/",
+            "/bad/",
+            "/whose/",
+            "/rights/",
+            "/sites/",
+            "/reprieve-breaker?",
+            "/reprieve-journal?",
+        ];
         !expected.iter().any(|fragments| r.contains(fragments))
     };
     let unexpected: Vec<&String> = new.iter().filter(unexpected).collect();

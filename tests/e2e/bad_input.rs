@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use crate::support::user::{
     APP, REPRIEVE, SITE, Snapshot, User, expect_condition, http, request, sample,
 };
@@ -231,7 +232,7 @@ fn waits_for_an_unavailable_api_server() {
 async fn invalid_input_is_reported_and_changes_nothing() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     waits_for_missing_crds(&sandbox);
-    sandbox.install().await.expect("install Reprieve");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("start the operator");
     let admin = User::admin(&sandbox);
     let alice = User::with_role(&sandbox, "alice", "reprieve-requester");

@@ -5,6 +5,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use crate::support::user::{User, all_steps, condition, expect_condition, http};
 use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
@@ -101,7 +102,7 @@ impl Fixture {
 #[ignore = "cargo test-all operations"]
 async fn site_manages_namespaces_and_reports_its_status() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("install Reprieve");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("start the operator");
     let admin = User::admin(&sandbox);
     let mut fixture = Fixture { sandbox, operator, admin };

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use reprieve::cluster::objects::disks::identity::Disks;
+use reprieve::cluster::objects::disks::volume::Volume;
 use reprieve::cluster::objects::hold_record::merge;
-use reprieve::hold::volumes::{held, retain, with_claim};
-use reprieve::kinds::{BackupPurpose, Time};
+use reprieve::hold::gate::Action;
+use reprieve::hold::volumes::{edit_for, held, retain, with_claim};
+use reprieve::kinds::{BackupPurpose, Time, names};
 use serde_json::{Value, json};
 
 use super::backups::Store;
@@ -175,6 +178,30 @@ impl Cluster {
         });
     }
 
+    /// Offers every volume of the bin to the gate, also the one that is bound.
+    fn expire_bin(&mut self) {
+        let disks = Disks::of(self.volumes.values());
+        for volume in self.volumes.values_mut() {
+            let summary = Volume::of(volume);
+            if summary.bin_seconds().is_none() || summary.holders.len() > 1 {
+                continue;
+            }
+
+            let mut announced = volume.clone();
+            let annotation = &mut announced["metadata"]["annotations"][names::ANNOTATION_FORMER];
+            let mut record: Value = serde_json::from_str(&text(annotation)).expect("a record");
+            record["releaseTime"] = json!(self.now);
+            *annotation = json!(record.to_string());
+
+            let other = disks.shared_with(volume);
+            let action =
+                Action::Expire { disk: &announced, shared_with: other.as_deref(), now: self.now };
+            if let Some(edit) = edit_for(action) {
+                merge(volume, edit.patch);
+            }
+        }
+    }
+
     fn replace_disk(&mut self) {
         self.disks.clear();
         self.provision(Files::new());
@@ -233,6 +260,7 @@ impl System for Cluster {
                 self.store.record_purge(self.site_uid.take().expect("a Site"), ran, self.now);
                 self.lose_namespace();
             }
+            Event::ExpireBin => self.expire_bin(),
             Event::Expire => self.expire(),
             Event::DamagePack => self.store.damage(),
         }

@@ -105,6 +105,10 @@ impl<S: System> Model<S> {
                 self.last_of_lost_cluster = before.claim.as_ref().and_then(|it| it.disk.clone());
                 self.backups.iter_mut().for_each(|it| it.has_snapshot &= !with_storage);
             }
+            Event::ExpireBin if self.setup.retains => self.check_disks(&before),
+            Event::ExpireBin => {
+                self.check(self.seen.claim == before.claim, "the bin has released a disk in use")
+            }
             Event::CreateClaim => self.is_claim_recovered = false,
             Event::DamagePack => {
                 self.has_damage = true;

@@ -60,6 +60,7 @@ fn possible<S: System>(model: &Model<S>, step: u32, random: &mut Rng) -> Vec<(u3
         (serves, 1, Event::LoseCluster { with_storage: setup.is_static || random.bool() }),
         (serves && has_claim, 1, Event::Purge),
         (true, 2, Event::Expire),
+        (serves && setup.bin, 3, Event::ExpireBin),
         (setup.store, 1, Event::DamagePack),
     ];
     let events = events.into_iter().filter(|(is_possible, ..)| *is_possible);

@@ -60,6 +60,8 @@ pub enum Event {
     Purge,
     /// Runs a sweep at a time when every backup that a user took is due.
     Expire,
+    /// Releases the volumes that only the recycle bin keeps.
+    ExpireBin,
     /// Flips a bit in the data of the newest generation.
     DamagePack,
 }

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use crate::support::install::install;
 use reprieve::cluster::objects::apply_order::rank;
 use reprieve::cluster::objects::discovery::discover;
 use reprieve::cluster::objects::pages::{CollectError, Freshness};
@@ -319,7 +320,7 @@ async fn fails_when_objects_cannot_be_listed(fixture: &Fixture) {
 #[ignore = "cargo test-all workflows"]
 async fn archive_contains_the_whole_site_in_restore_order() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("install Reprieve");
+    install(&sandbox).await;
     let identity = std::fs::read_to_string(IDENTITY).unwrap();
     let recipient = identity.lines().find_map(|l| l.strip_prefix("# public key: ")).unwrap();
     let flags = [format!("--age-recipient={recipient}"), format!("--age-identity-file={IDENTITY}")];

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::support::install::install;
 use reprieve::sandbox::proxy::{Call, Fault, Rule, Verb};
 use reprieve::sandbox::{Operator, Proxy, Sandbox};
 use serde_json::{Value, json};
@@ -68,7 +69,7 @@ async fn operator(sandbox: &Sandbox, proxy: &Proxy, flags: &[&str]) -> Operator 
 impl Fleet {
     async fn start() -> Option<Self> {
         let sandbox = Sandbox::for_test(REPRIEVE).await?;
-        sandbox.install().await.expect("install Reprieve");
+        install(&sandbox).await;
         let (proxy, admin) =
             (sandbox.start_proxy().expect("start the proxy"), User::admin(&sandbox));
         let operator = operator(&sandbox, &proxy, &[]).await;

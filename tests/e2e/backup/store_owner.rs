@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::install::install;
 use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
@@ -33,7 +34,7 @@ async fn start_sharing_store(first: &Sandbox) -> Sandbox {
     let second = Sandbox::for_test(REPRIEVE).await.expect("start a second cluster");
     fs::remove_dir(second.store_dir()).expect("remove its empty store");
     std::os::unix::fs::symlink(first.store_dir(), second.store_dir()).expect("link the store");
-    second.install().await.expect("install Reprieve");
+    install(&second).await;
     second
 }
 
@@ -72,7 +73,7 @@ fn expect_backup_refused(admin: &User, name: &str) {
 }
 
 async fn set_up_with_backup(sandbox: &Sandbox) -> (User, Operator) {
-    sandbox.install().await.expect("install Reprieve");
+    install(sandbox).await;
     let (admin, operator) = (User::admin(sandbox), start(sandbox, &[]).await);
     // The Site has no schedule, so only the test creates backups.
     let site = json!({

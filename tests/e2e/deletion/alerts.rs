@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::support::alertmanager::{self, Alertmanager, Mode, Stub};
+use crate::support::install::install;
 use crate::support::user::{Snapshot, User, condition, expect_condition, http, request};
 use reprieve::sandbox::{Operator, Sandbox, audit};
 use serde_json::{Value, json};
@@ -52,7 +53,7 @@ async fn run_scenarios<const N: usize>(
 ) -> Option<(Sandbox, Operator, Stage)> {
     alertmanager::binary()?;
     let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
-    sandbox.install().await.expect("install succeeds");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let stage = Stage::new(&sandbox);
     let threads = scenarios.map(|scenario| {

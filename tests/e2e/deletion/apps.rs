@@ -5,6 +5,7 @@
 //! All steps share one cluster, because it takes seconds to start.
 
 use crate::support::cluster::TestCluster;
+use crate::support::install::policy_without_bin;
 use crate::support::user::{
     APP, SITE, Snapshot, all_steps, condition, expect, expect_condition, sample,
 };
@@ -301,7 +302,7 @@ async fn held_and_cancelled(stage: &TestCluster) {
     });
     until_replicas(stage, "wiki", 2);
     let volume = stage.admin.get("pv disk-wiki");
-    expect("policy", "Delete", &volume["spec"]["persistentVolumeReclaimPolicy"], &volume);
+    expect("policy", "Delete", &policy_without_bin(&volume), &volume);
     let now = stage.snapshot("acme").await;
     before.expect_untouched(&now, "I7: after holding and releasing an App");
     delayed_deletion_status_is_removed(stage).await;

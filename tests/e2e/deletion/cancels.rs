@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use chrono::{DateTime, TimeDelta, Utc};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -61,7 +62,7 @@ struct Race {
 #[ignore = "cargo test-all deletion"]
 async fn cancels_around_the_first_delete() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("install succeeds");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let started = Instant::now();
     let stage = Stage::new(&sandbox);

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use crate::support::user::{APP, REPRIEVE, SITE, User, expect_condition, http, request, sample};
 use reprieve::cli::rules::rules;
 use reprieve::sandbox::{Operator, Sandbox};
@@ -64,7 +65,7 @@ fn documented_script_computes_the_example_digest() {
 #[ignore = "cargo test-all workflows"]
 async fn dry_run_reports_the_plan_and_refusals() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
-    sandbox.install().await.expect("install succeeds");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let admin = User::admin(&sandbox);
     let alice = User::with_role(&sandbox, "alice", "reprieve-requester");

@@ -9,6 +9,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use crate::support::user::{
     APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, grant, http, sample,
 };
@@ -84,7 +85,7 @@ spec:
 impl Stage {
     async fn start() -> Option<Self> {
         let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
-        sandbox.install().await.expect("install succeeds");
+        install(&sandbox).await;
         // The optional steps kill the operator twenty times, and wait for its Lease each time. With
         // a still shorter Lease, a busy API server makes the operator exit.
         let short_lease = [

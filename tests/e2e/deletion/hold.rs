@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::TestCluster;
+use crate::support::install::turn_off_bin;
 use crate::support::user::{SITE, condition, expect, expect_condition, sample};
 use reprieve::kinds::names;
 use reprieve::sandbox::proxy::{Call, Fault, Rule};
@@ -229,6 +230,8 @@ fn expect_volumes_retained(stage: &TestCluster, when: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn hold_retains_volumes_and_release_reverts_every_change() {
     let Some(mut stage) = TestCluster::start().await else { return };
+    // The bin would retain every volume, and hide whether the hold does.
+    turn_off_bin(&stage.sandbox);
     // Inject conflicts, as if a controller wrote a status between the release of a workload and the
     // cleanup of its managedFields.
     let proxy = stage.sandbox.start_proxy().expect("a proxy");

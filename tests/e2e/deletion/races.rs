@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::deletion::alerts::Stage;
+use crate::support::install::install;
 use crate::support::user::{Snapshot, User, condition};
 use chrono::{DateTime, Utc};
 use kube::Api;
@@ -27,7 +28,7 @@ const STEP: Duration = Duration::from_millis(200);
 #[ignore = "cargo test-all deletion"]
 async fn late_cancellations_and_weakened_policies_are_safe() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("install succeeds");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let stage = Stage::new(&sandbox);
     let carol = User::with_role(&sandbox, "carol", "reprieve-approver");

@@ -6,6 +6,7 @@
 //!
 //! The results are checked against the live objects and the API server's audit log.
 
+use crate::support::install::install;
 use chrono::{DateTime, TimeDelta, Utc};
 use reprieve::kinds::names::OPERATOR_USER;
 use reprieve::sandbox::{Sandbox, audit};
@@ -18,7 +19,7 @@ use crate::support::user::{Snapshot, condition, request};
 #[ignore = "cargo test-all deletion"]
 async fn approvals_and_requests_cannot_be_replayed() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("install succeeds");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let stage = Stage::new(&sandbox);
     let waves = json!({"waves": {"first": 1, "maxPercent": 1, "pauseSeconds": 3600}});

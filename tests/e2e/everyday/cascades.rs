@@ -9,6 +9,9 @@ use crate::support::checks::elements;
 async fn a_crd_with_objects_in_a_site_is_deleted_only_on_purpose() {
     let Some(office) = Office::start().await else { return };
     let admin = &office.admin;
+    admin
+        .kubectl(r#"patch dpol default --type=merge -p {"spec":{"protectCrds":false}}"#)
+        .expect_ok();
     office.site("acme", 1, false);
     for (kind, plural, namespace) in [("Key", "keys", "acme"), ("Toy", "toys", "default")] {
         let version = json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
@@ -35,7 +38,16 @@ async fn a_crd_with_objects_in_a_site_is_deleted_only_on_purpose() {
     delete("keys").expect_ok();
     protect(true);
     let allow = "annotate crd keys.example.com reprieve.dev/allow-deletion=true";
-    delete("keys").expect_denied(&[allow]);
+    delete("keys")
+        .expect_denied(&["annotate crd keys.example.com helm.sh/resource-policy=keep", allow]);
+    for object in ["namespace acme", "site acme"] {
+        let denial = admin.kubectl(&format!("delete {object}")).err;
+        let first = denial.split("kubectl ").nth(1).unwrap_or_default();
+        assert!(
+            first.starts_with(&format!("annotate {object} helm.sh/resource-policy=keep")),
+            "{denial}"
+        );
+    }
     delete("toys").expect_ok();
     admin.kubectl(allow).expect_ok();
     delete("keys").expect_ok();

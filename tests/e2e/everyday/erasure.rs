@@ -35,7 +35,7 @@ impl Office {
 async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     let Some(office) = Office::start().await else { return };
     let (admin, dave) = (&office.admin, office.user("dave"));
-    office.sandbox.turn_on_recycle_bin().await.expect("turn the bin on");
+
     admin.wait_until(
         "configmap reprieve-journal -n reprieve-system",
         "a journal",

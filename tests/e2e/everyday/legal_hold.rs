@@ -3,6 +3,8 @@
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::install::install;
+use crate::support::install::turn_off_bin;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
@@ -11,7 +13,9 @@ use super::{Office, SIGNING_KEY};
 use crate::plugin::PluginUser;
 use crate::support::audit::expect_invariants;
 use crate::support::expiry::Housekeeper;
-use crate::support::user::{REPRIEVE, User, condition, expect_condition, request};
+use crate::support::user::{
+    REPRIEVE, User, condition, expect_condition, http, request, wait_for_reconciles,
+};
 
 const PAGE: &str = "docs/legal-hold.md";
 const LIFT: &str = r#"patch site acme --type=merge -p {"spec":{"legalHold":null}}"#;
@@ -106,7 +110,9 @@ async fn nothing_is_deleted_or_expires_under_a_hold() {
         .expect_ok();
     admin
         .wait_until("dreq late", "stalled", |live| condition(live, "Stalled").contains("subpoena"));
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    wait_for_reconciles(&admin, "late", || {
+        http(office.operator.listen(), "/metrics").expect("metrics").1
+    });
     assert!(admin.get("namespace acme")["metadata"]["deletionTimestamp"].is_null());
     admin.get("configmap older -n acme");
     office.run("lawyer", "legal-hold acme --lift", 0, &[]);
@@ -133,6 +139,8 @@ fn add_volume(admin: &User) {
 #[ignore = "cargo test-all operations"]
 async fn a_hold_preserves_the_site_until_each_hold_is_lifted_on_purpose() {
     let Some(office) = Office::start().await else { return };
+    // The bin would retain every volume, and hide whether the legal hold does.
+    turn_off_bin(&office.sandbox);
     let admin = &office.admin;
     office.site("acme", 4711, false);
     add_volume(admin);
@@ -293,7 +301,7 @@ async fn a_site_stays_in_service_until_its_date() {
     // Another cluster restores the Site from the same store.
     office.run("oncall", "backup acme", 0, &[]);
     let new = Sandbox::for_test(REPRIEVE).await.expect("a second cluster");
-    new.install().await.expect("install Reprieve");
+    install(&new).await;
     std::fs::create_dir_all(new.store_dir()).expect("create its store");
     let copy = Command::new("cp")
         .arg("-r")

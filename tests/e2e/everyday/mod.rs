@@ -3,6 +3,7 @@
 
 mod cascades;
 mod erasure;
+mod health;
 mod large;
 mod legal_hold;
 mod release;
@@ -11,6 +12,7 @@ mod undo;
 
 use std::path::Path;
 
+use crate::support::install::install;
 use reprieve::sandbox::Sandbox;
 use serde_json::Value;
 
@@ -52,7 +54,7 @@ impl std::ops::Deref for Office {
 impl Office {
     async fn start() -> Option<Self> {
         let sandbox = Sandbox::for_test(REPRIEVE).await?;
-        sandbox.install().await.expect("install Reprieve");
+        install(&sandbox).await;
         let operator = sandbox.start_operator(&[SIGNING_KEY]).await.expect("start the operator");
         let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
         PEOPLE.iter().for_each(|(name, role)| grant(&sandbox, name, role));

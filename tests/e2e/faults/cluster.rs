@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use reprieve::cluster::objects::discovery::{Kinds, discover};
@@ -39,7 +40,7 @@ impl FaultCluster {
     /// Starts the cluster with these operator flags.
     pub async fn start_with(flags: &[&str]) -> Option<Self> {
         let sandbox = Sandbox::for_test(REPRIEVE).await?;
-        sandbox.install().await.expect("install Reprieve");
+        install(&sandbox).await;
         let proxy = sandbox.start_proxy().expect("start a proxy");
         let kubeconfig =
             proxy.kubeconfig(&sandbox.operator_kubeconfig()).expect("write the kubeconfig");

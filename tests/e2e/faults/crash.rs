@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use crate::support::install::turn_off_bin;
 use chrono::DateTime;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::batch::v1::CronJob;
@@ -62,6 +63,10 @@ impl CrashPoints {
                 }
                 other => other.clone(),
             }
+        }
+        // The journal saves other watch positions after each start.
+        if call.name == "reprieve-journal" {
+            return call.brief();
         }
         format!("{} {}", call.brief(), normalize(&call.body))
     }
@@ -317,6 +322,8 @@ async fn held_fields(
 #[ignore = "cargo test-all crashes"]
 async fn hold_survives_a_crash_after_every_write() {
     let Some(mut cluster) = FaultCluster::start().await else { return };
+    // The bin would retain every volume, and hide whether the hold does.
+    turn_off_bin(&cluster.sandbox);
     let started = Instant::now();
     let step = |what: &str, crashes: usize| {
         eprintln!("{:6.1} s {what}: {crashes} crashes", started.elapsed().as_secs_f64());

@@ -9,6 +9,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::support::install::install;
 use reprieve::sandbox::{Sandbox, skipped};
 use serde_json::{Value, json};
 
@@ -91,7 +92,7 @@ struct Fixture {
 async fn works_with_argo_cd_and_flux() {
     let (Some(argocd), Some(flux)) = (build_tool("argocd"), build_tool("flux")) else { return };
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
-    sandbox.install().await.expect("Reprieve installs");
+    install(&sandbox).await;
     let mut fixture = Fixture {
         admin: User::admin(&sandbox),
         bob: User::with_role(&sandbox, "bob", "reprieve-approver"),

@@ -312,7 +312,7 @@ pub async fn delete(c: &Cluster) {
     let admin: Api<Site> = Api::all(c.admin.clone());
     merge_status(&sites, "doomed", phase("Held")).await.expect("the operator sets the phase Held");
     let message = denied(p, sites.delete("doomed", &DeleteParams::default()).await);
-    assert!(message.contains("kubectl get dreq r"), "{message}");
+    assert!(message.contains("kubectl patch dreq r"), "{message}");
     denied(p, admin.delete("doomed", &DeleteParams::default()).await);
     merge_status(&sites, "doomed", phase("Purging"))
         .await

@@ -22,6 +22,7 @@ mod watch;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
@@ -110,7 +111,7 @@ async fn enforces_every_rule_on_a_real_api_server() {
     for crd in [fixtures::CONTENTS_CRD, fixtures::SNAPSHOTS_CRD] {
         user::User::admin(&sandbox).apply(crd).expect_ok();
     }
-    sandbox.install().await.expect("Reprieve installs");
+    install(&sandbox).await;
     let mut c = Cluster::new(sandbox).await.expect("the identities are created");
     live_objects_match_without_warnings(&c).await;
     entities::finalizers(&c).await;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use crate::support::install::install;
 use kube::api::{Api, DeleteParams};
 use reprieve::guard::{self, policy};
 use reprieve::kinds::Site;
@@ -28,7 +29,7 @@ async fn enforces_every_rule_with_static_policies() {
     for crd in [super::fixtures::CONTENTS_CRD, super::fixtures::SNAPSHOTS_CRD] {
         crate::support::user::User::admin(&sandbox).apply(crd).expect_ok();
     }
-    sandbox.install().await.expect("Reprieve installs while the static policies are enforced");
+    install(&sandbox).await;
     let mut c = Cluster::new(sandbox).await.expect("the identities are created");
 
     // Both copies are enforced, and the API server names the static one.

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use kube::Client;
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
@@ -169,7 +170,7 @@ impl Fixture {
 #[ignore = "cargo test-all operations"]
 async fn detects_changes_to_the_guard() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
-    sandbox.install().await.expect("Reprieve installs");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let mut fixture = Fixture {
         admin: User::admin(&sandbox),

@@ -10,6 +10,7 @@ mod restores;
 
 use std::time::Instant;
 
+use crate::support::install::install;
 use crate::support::user::{SITE, USERS, User, WAIT_TIMEOUT, all_steps, condition, http, sample};
 use reprieve::kinds::names;
 use reprieve::sandbox::audit::AuditRecord;
@@ -92,7 +93,7 @@ fn states(statuses: &Value) -> Vec<String> {
 impl Fixture {
     async fn start() -> Option<Self> {
         let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
-        sandbox.install().await.expect("install Reprieve");
+        install(&sandbox).await;
         let proxy = sandbox.start_proxy().expect("start the proxy");
         let kubeconfig =
             proxy.kubeconfig(&sandbox.operator_kubeconfig()).expect("write the proxy's kubeconfig");

@@ -15,7 +15,7 @@ use crate::tools::{cargo, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-const RELEASES: [&str; 4] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e"];
+const RELEASES: [&str; 5] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df1"];
 
 /// The releases share most dependencies, so they take turns in one target directory.
 static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -100,6 +100,12 @@ async fn upgrades_from_the_fourth_release() {
     upgrade_from(RELEASES[3]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn upgrades_from_the_fifth_release() {
+    upgrade_from(RELEASES[4]).await;
+}
+
 async fn upgrade_from(commit: &str) {
     let Some((source, binary)) = released(commit) else { return };
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
@@ -112,6 +118,8 @@ async fn upgrade_from(commit: &str) {
     // Get the token first, because the guard denies token requests for the operator.
     let account = sandbox.service_account_kubeconfig("reprieve-system", "reprieve").await;
     ["deploy/admission", "deploy/sandbox"].into_iter().for_each(install);
+    // The CRDs of a release without these settings drop them.
+    sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
     let operator = start(&sandbox, &binary, &account.expect("a token"));
 
     let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
@@ -146,6 +154,7 @@ async fn upgrade_from(commit: &str) {
     let manifests = run_checked(Command::new(REPRIEVE).args(["manifests", &store]));
     admin.apply(&manifests).expect_ok();
     let _operator = Pod::start(&sandbox);
+    sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
     let upgraded = admin.get("site held");
     assert_eq!(upgraded["metadata"]["uid"], held["metadata"]["uid"]);
     assert_eq!(upgraded["status"]["state"], "PendingDeletion", "{upgraded}");

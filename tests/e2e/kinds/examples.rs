@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use crate::support::install::install;
 use reprieve::kinds::{crds, names};
 use reprieve::sandbox::Sandbox;
 use serde_json::Value;
@@ -82,7 +83,7 @@ async fn every_example_has_its_documented_result() {
     assert_ne!(site_policy, policy.name(), "the operator would contact the example's Alertmanager");
 
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
-    sandbox.install().await.expect("Reprieve installs");
+    install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let admin = User::admin(&sandbox);
 

@@ -5,6 +5,7 @@
 //! `REPRIEVE_TEST_SEED=7 cargo test-all mistakes:: --nocapture` runs another
 //! sequence.
 
+use crate::support::install::install;
 use reprieve::sandbox::Sandbox;
 
 use crate::support::checks;
@@ -96,7 +97,7 @@ async fn random_actions_and_mistakes_lose_no_data() {
     let seed = Seed::from_environment();
     print_uncaptured(&format!("mistakes: {SEED_VARIABLE}={}", seed.0));
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
-    sandbox.install().await.expect("install Reprieve");
+    install(&sandbox).await;
     let keyring = Keyring::new(&sandbox.dir().join("keys"));
     let operator = keyring.start_operator(&sandbox).await;
     let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));

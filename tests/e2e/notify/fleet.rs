@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::install::install;
 use chrono::{DateTime, Utc};
 use reprieve::sandbox::Sandbox;
 use reprieve::sandbox::proxy::{Fault, Rule, Verb};
@@ -39,7 +40,7 @@ async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
     let (sites, cadence) = if all_steps() { (400, 30) } else { (24, 10) };
     let Some(first) = Sandbox::for_test(REPRIEVE).await else { return };
     let step = crate::support::user::steps();
-    first.install().await.expect("install succeeds");
+    install(&first).await;
     let pages = tempfile::tempdir().expect("a temporary directory");
     let url = format!("--pages-url=file://{}", pages.path().display());
     let flags = [url.as_str(), "--pages-address=https://status.example.com"];
@@ -80,7 +81,7 @@ async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
     let second = Sandbox::for_test(REPRIEVE).await.expect("another cluster");
     copy_dir(&first.store_dir(), &second.store_dir());
     drop(first);
-    second.install().await.expect("install succeeds");
+    install(&second).await;
     let proxy = second.start_proxy().expect("a proxy");
     let kubeconfig = proxy.kubeconfig(&second.operator_kubeconfig()).expect("a kubeconfig");
     let mut operator =

@@ -12,6 +12,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
+use crate::support::user::metric;
 use crate::support::user::{APP, REPRIEVE, SITE, User, grant, http, sample};
 use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
@@ -38,7 +40,7 @@ impl Fixture {
 #[ignore = "cargo test-all operations"]
 async fn operator_handles_failover_startup_errors_and_shutdown() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
-    sandbox.install().await.expect("Reprieve installs");
+    install(&sandbox).await;
     let alice = User::with_role(&sandbox, "alice", "reprieve-requester");
     let mut fixture = Fixture {
         admin: User::admin(&sandbox),
@@ -92,13 +94,6 @@ fn until_ready(listen: SocketAddr, code: u16, fragments: &[&str], limit: Duratio
         );
         std::thread::sleep(Duration::from_millis(50));
     }
-}
-
-/// Returns the value of a metric, if it is exported.
-fn metric(operator: &Operator, name: &str) -> Option<f64> {
-    let (_, text) = http(operator.listen(), "/metrics")?;
-    let line = text.lines().find(|line| line.starts_with(&format!("{name} ")))?;
-    line.rsplit(' ').next()?.parse().ok()
 }
 
 /// Returns the audit events for responses to the operator's ServiceAccount.

@@ -174,7 +174,7 @@ async fn backups_report_each_problem_and_leak_nothing() {
 #[ignore = "cargo test-all snapshots"]
 async fn restores_never_create_an_empty_volume() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let Some(stage) = Stage::without_bin(None, &[]).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     // Like many cloud disks, these volumes are larger than their PVCs request.
     let class = json!({

@@ -93,7 +93,7 @@ async fn a_lost_disk_never_beats_a_copy() {
         (tempfile::tempdir().expect("a directory"), [WITH_DATA, QUICK_TAKEOVER].concat());
     let Some(old) = Stage::start(Some(storage.path()), &values).await else { return };
     old.create_class("kept", json!({"reclaimPolicy": "Retain"}));
-    old.set_bin(3600);
+
     let sites = ["intact", "lost", "emptied", "binned", "binned-lost", "binned-plain"];
     let volumes = sites.map(|site| {
         let class = if site.starts_with("binned") { "standard" } else { "kept" };
@@ -119,7 +119,7 @@ async fn a_lost_disk_never_beats_a_copy() {
     std::fs::remove_file(emptied.join("data/text")).expect("empty a disk");
 
     let new = Stage::start(Some(storage.path()), &values).await.expect("a second node");
-    new.set_bin(3600);
+
     new.create_class("kept", json!({"reclaimPolicy": "Retain"}));
     let report = new.restorer.expect_line(
         "restore all",

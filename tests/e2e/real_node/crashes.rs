@@ -1,10 +1,12 @@
 //! Kills the operator after its writes during backups, a rollback and a restore, and then expires the
 //! backups. The storage system must have exactly the snapshots that the backups need.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
+use crate::support::install::install;
 use reprieve::sandbox::Proxy;
-use reprieve::sandbox::proxy::{Fault, Rule};
+use reprieve::sandbox::proxy::{Call, Fault, Rule, Verb};
 use serde_json::{Value, json};
 
 use super::stage::{Stage, handles};
@@ -14,6 +16,11 @@ use crate::support::user::{expect_condition, steps};
 
 /// How many writes each process may make. Some steps need several writes to make progress.
 const WRITES: [usize; 8] = [1, 1, 1, 1, 2, 1, 1, 5];
+/// A new process reports a Restore's progress from the start again, and more often the slower the cluster is. These
+/// reports can use up any fixed number of writes, so each round that reaches no new object adds this many to its last one.
+const MORE_WRITES: usize = 3;
+/// Imitates a loaded machine.
+const SLOW_READ: Duration = Duration::from_millis(300);
 pub const SHORT_LEASE: [&str; 3] = [
     "--leader-elect-lease-duration=3s",
     "--leader-elect-renew-deadline=2s",
@@ -29,7 +36,12 @@ pub async fn with_crashes(
     is_done: impl Fn(&Value) -> bool,
 ) -> Value {
     let kubeconfig = proxy.kubeconfig(&stage.sandbox.operator_kubeconfig()).expect("a kubeconfig");
-    for (crashes, writes) in WRITES.into_iter().cycle().take(200).enumerate() {
+    let mut written = HashSet::new();
+    let mut fruitless = 0;
+    for (crashes, mut writes) in WRITES.into_iter().cycle().take(200).enumerate() {
+        if (crashes + 1) % WRITES.len() == 0 {
+            writes += MORE_WRITES * (fruitless / WRITES.len());
+        }
         let live = stage.admin.try_get(what).unwrap_or_default();
         if is_done(&live) {
             eprintln!("         {what}: done after {crashes} crashes");
@@ -51,6 +63,12 @@ pub async fn with_crashes(
                 .when(move |call| is_relevant(&call.resource, &call.subresource))
                 .nth(writes),
         );
+        if what.starts_with("restore") {
+            let is_slow =
+                |call: &Call| call.verb == Verb::Get && call.resource.starts_with("volumesnapshot");
+            proxy.add(Rule::new(Fault::Delay(SLOW_READ)).when(is_slow));
+        }
+        let earlier = proxy.writes().len();
         let mut operator = stage
             .sandbox
             .start_operator_as(&kubeconfig, &[&SHORT_LEASE, args].concat())
@@ -65,6 +83,17 @@ pub async fn with_crashes(
         }
         operator.process_mut().kill().expect("kill the operator");
         proxy.release();
+
+        let mut own = proxy.writes().split_off(earlier);
+        own.retain(|call| is_relevant(&call.resource, &call.subresource));
+        let known = written.len();
+        written.extend(own.iter().map(|call| format!("{:?} {}", call.verb, call.uri)));
+        fruitless = if written.len() > known { 0 } else { fruitless + 1 };
+        if fruitless > 0 && writes > 2 {
+            let own: Vec<_> = own.iter().map(Call::brief).collect();
+            eprintln!("         {what}: process {crashes} reached no new object: {own:?}");
+        }
+
         // The next process need not wait for the Lease to expire.
         stage
             .admin
@@ -83,7 +112,7 @@ pub async fn with_crashes(
 async fn no_crash_loses_data_or_leaks_a_snapshot() {
     let step = steps();
     let Some(stage) = Stage::bare(None).await else { return };
-    stage.sandbox.install().await.expect("install Reprieve");
+    install(&stage.sandbox).await;
     let start = async || stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let operator = start().await;
     stage.create_site("acme", &json!({"data": {"snapshots": true, "snapshotTimeoutSeconds": 600}}));

@@ -12,5 +12,5 @@ mod recovery;
 mod rollback;
 mod rollback_obstacles;
 mod seeded;
-mod stage;
+pub mod stage;
 mod tenant;

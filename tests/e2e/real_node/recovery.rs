@@ -12,7 +12,7 @@ use crate::support::user::{expect_condition, steps};
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_come_back_after_a_purge_and_after_a_lost_namespace() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let Some(stage) = Stage::without_bin(None, &[]).await else { return };
     step("the chart is installed");
     let [acme, bolt, cork] = Database::create(&stage, ["acme", "bolt", "cork"]);
     let volumes = [&acme, &bolt, &cork].map(Database::volume);
@@ -67,7 +67,7 @@ async fn rows_come_back_after_a_purge_and_after_a_lost_namespace() {
 #[ignore = "cargo test-all snapshots"]
 async fn rows_come_back_after_a_deleted_pvc() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let Some(stage) = Stage::without_bin(None, &[]).await else { return };
     let [acme, bolt] = Database::create(&stage, ["acme", "bolt"]);
     let (of_acme, of_bolt) = (acme.committed(), bolt.committed());
     stage.back_up("acme", "acme-1");

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::stage::{Stage, handles};
 use super::tenant::{Database, Rows};
 use crate::support::checks::text;
+use crate::support::install::policy_without_bin;
 use crate::support::user::{condition, expect_condition, steps};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,10 +84,7 @@ async fn rows_come_back_after_drop_table() {
     });
     acme.wait_until_up();
     assert_eq!(acme.volume(), damaged);
-    assert_eq!(
-        admin.get(&format!("pv {}", damaged.0))["spec"]["persistentVolumeReclaimPolicy"],
-        "Delete"
-    );
+    assert_eq!(policy_without_bin(&admin.get(&format!("pv {}", damaged.0))), "Delete");
 
     step("the rollback brings back the rows of the backup, and keeps the damaged volume");
     let output =

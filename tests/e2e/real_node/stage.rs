@@ -63,10 +63,18 @@ impl Stage {
         Some(Self { admin: User::admin(&sandbox), restorer, sandbox })
     }
 
-    /// Starts the node and installs the Helm chart with these extra arguments.
+    /// Starts the node and installs the Helm chart with these extra arguments, and with the protections of the README's policy.
     pub async fn start(storage: Option<&Path>, helm_args: &[&str]) -> Option<Self> {
         let stage = Self::bare(storage).await?;
         stage.sandbox.install_chart(helm_args).await.expect("install the chart");
+        stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+        Some(stage)
+    }
+
+    /// Like [`Self::start`], for a test that needs a disk to be deleted with its PVC, or that changes a volume's policy.
+    pub async fn without_bin(storage: Option<&Path>, helm_args: &[&str]) -> Option<Self> {
+        let stage = Self::start(storage, helm_args).await?;
+        stage.set_bin(0);
         Some(stage)
     }
 
@@ -186,6 +194,14 @@ impl Stage {
             self.admin
                 .wait_until(&format!("pvc -n {name}"), "none", |list| list["items"] == json!([]));
         }
+    }
+
+    /// Reads the metrics of the operator that the chart has installed.
+    pub fn metrics(&self) -> String {
+        let lease = self.admin.get("lease reprieve -n reprieve-system");
+        let pod = text(&lease["spec"]["holderIdentity"]).split('_').next().unwrap_or_default();
+        let path = format!("/api/v1/namespaces/reprieve-system/pods/{pod}:8080/proxy/metrics");
+        self.admin.kubectl(&format!("get --raw {path}")).expect_ok().to_owned()
     }
 
     pub fn disks(&self) -> PathBuf {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use futures::stream::{self, StreamExt as _};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
@@ -107,7 +108,7 @@ fn creates(records: &[AuditRecord], code: u16) -> impl Iterator<Item = &AuditRec
 impl Fixture {
     async fn start() -> Option<Self> {
         let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
-        sandbox.install().await.expect("the installation succeeds");
+        install(&sandbox).await;
         let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
         Some(Self { admin: User::admin(&sandbox), client: sandbox.admin(), operator, sandbox })
     }
@@ -224,7 +225,7 @@ impl Fixture {
             !left.iter().any(|n| n.name_any().starts_with("fleet-") && !stuck(n))
         })
         .await;
-        self.sandbox.install().await.expect("the guard is reinstalled");
+        install(&self.sandbox).await;
         self.operator.process_mut().restart().expect("the operator restarts");
         self.operator.wait_until_ready().await.expect("the operator becomes ready");
     }

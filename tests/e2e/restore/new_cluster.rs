@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::support::install::install;
 use crate::support::user::{
     APP, SITE, Snapshot, User, condition, copy_dir, expect, expect_condition, request, sample,
 };
@@ -51,7 +52,7 @@ fn key_flag() -> String {
 }
 
 pub async fn start(sandbox: &Sandbox) -> Operator {
-    sandbox.install().await.expect("the installation succeeds");
+    install(sandbox).await;
     sandbox.start_operator(&[&key_flag()]).await.expect("the operator starts")
 }
 

@@ -1,5 +1,6 @@
 //! A test cluster with a running operator, one requester and two approvers.
 
+use crate::support::install::install;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 
@@ -20,7 +21,7 @@ pub struct TestCluster {
 impl TestCluster {
     pub async fn start() -> Option<Self> {
         let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
-        sandbox.install().await.expect("install Reprieve");
+        install(&sandbox).await;
         let operator = sandbox.start_operator(&[]).await.expect("start the operator");
         let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
         Some(Self { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox })

@@ -8,5 +8,6 @@ pub mod doc_commands;
 pub mod expiry;
 pub mod files;
 pub mod gateway;
+pub mod install;
 pub mod s3;
 pub mod user;

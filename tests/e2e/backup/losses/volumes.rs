@@ -6,6 +6,7 @@ use super::{Fixture, expect_entry};
 use crate::deletion::snapshots::standin::StandIn;
 use crate::deletion::snapshots::{CRDS, claim, of_claim, stateful_set};
 use crate::support::checks::{elements, text};
+use crate::support::install::turn_off_bin;
 
 const DATA: &str = "pvc data-db-0 -n acme";
 
@@ -71,6 +72,8 @@ impl Scenario {
 #[ignore = "cargo test-all workflows"]
 async fn does_not_verify_a_site_without_its_volume_data() {
     let Some(fixture) = Fixture::start().await else { return };
+    // The volumes must be lost with their PVCs.
+    turn_off_bin(&fixture.cluster.sandbox);
     let step = crate::support::user::steps();
     CRDS.iter().for_each(|crd| fixture.cluster.admin.set_up(crd));
     fixture.kubectl("wait --for=condition=Established crd --all --timeout=60s");

@@ -8,6 +8,7 @@ pub mod standin;
 
 use std::time::Instant;
 
+use crate::support::install::turn_off_bin;
 use chrono::TimeDelta;
 use reprieve::kinds::names;
 use serde_json::{Value, json};
@@ -129,6 +130,8 @@ impl Fixture {
 #[ignore = "cargo test-all workflows"]
 async fn restores_a_pvc_with_a_lost_volume_from_its_snapshot() {
     let Some(cluster) = TestCluster::start().await else { return };
+    // The volumes must be lost with their PVCs.
+    turn_off_bin(&cluster.sandbox);
     let driver = StandIn::start(cluster.sandbox.admin());
     let fixture = Fixture { cluster, driver };
     let step = crate::support::user::steps();

@@ -13,6 +13,7 @@ mod fleet;
 use std::time::Duration;
 
 use crate::support::cluster::TestCluster;
+use crate::support::install::turn_off_bin;
 use crate::support::user::{SITE, all_steps, sample};
 use serde_json::{Value, json};
 
@@ -20,6 +21,8 @@ use serde_json::{Value, json};
 #[ignore = "cargo test-all workflows"]
 async fn volumes_are_retained_until_an_announced_release() {
     let Some(stage) = TestCluster::start().await else { return };
+    // The bin would retain every volume, and hide whether the request does.
+    turn_off_bin(&stage.sandbox);
     let step = crate::support::user::steps();
     // The `hold` test and the large fleet cover every combination of policies.
     fleet::purge_restore_and_drill(&stage, 5, 1, 2).await;
@@ -41,6 +44,8 @@ async fn volumes_are_retained_until_an_announced_release() {
 #[ignore = "cargo test-all deletion"]
 async fn purges_and_restores_fifty_sites_with_volumes() {
     let Some(stage) = TestCluster::start().await else { return };
+    // The bin would retain every volume, and hide whether the request does.
+    turn_off_bin(&stage.sandbox);
     fleet::purge_restore_and_drill(&stage, 50, 10, 10).await;
     assert_eq!(crate::support::audit::expect_invariants(&stage.sandbox), 50);
     stage.sandbox.stop().expect("the sandbox stops");

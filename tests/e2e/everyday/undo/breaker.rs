@@ -59,6 +59,11 @@ async fn a_freeze_stops_administrators_and_purges_until_a_person_lifts_it() {
     office.kubectl("delete clusterrolebinding careless");
     doctor(&office, "a freeze works");
 
+    // The restart of the API server below leaves a gap in the journal, which only a backup can cover.
+    for site in ["acme", "bolt", "cork"] {
+        office.run("oncall", &format!("backup {site}"), 0, &[]);
+    }
+
     let (before, undo) = (["acme", "bolt"].map(|it| office.database(it)), super::undo_from_now());
     office.script("acme");
     office.hold("leaving", "Site", &["site-4"], 20);

@@ -38,7 +38,8 @@ async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
     office.run("oncall", "undo --since=2999-01-01 --yes", 3, &["TimeNotCome", "--since"]);
     run("--site=app-1 --yes", 3, &["no existing Site"]);
     run("--object=secret/typo --yes", 3, &["none of the selected"]);
-    run("", 1, &["Secret/bolt/db", "bolt-disk", "add --yes"]);
+    run("", 3, &["Secret/bolt/db", "cork: objects that were deleted", "Nothing was changed"]);
+    run("--site=bolt", 1, &["Secret/bolt/db", "bolt-disk", "add --yes"]);
     assert!(!office.has("secret db -n bolt"));
 
     run("--object=secret/bolt/db --yes", 0, &["1 of 1 sites", "could not resume", "from a backup"]);
@@ -47,13 +48,18 @@ async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
     assert!(!office.has("sts db -n acme"));
     run(
         "--yes",
-        0,
-        &["purged their App", "only the PVCs among them can be restored, in 1 Site: cork"],
+        3,
+        &[
+            "may stay lost",
+            "2 of 3 sites verified",
+            "purged their App",
+            "only the PVCs among them can be restored, in 1 Site: cork",
+        ],
     );
     assert_eq!(["acme", "bolt"].map(|site| office.database(site)), before);
     assert_eq!(office.admin.get("pvc data-db-0 -n cork")["spec"]["volumeName"], "cork-disk");
 
-    office.follow("oncall", "docs/undo.md", "");
+    office.run("oncall", "undo --since 30m --site acme --yes", 0, &[]);
     assert!(!office.has("deployment web -n acme") && !office.has("secret shop -n acme"));
     office.run("auditor", "history site-3", 0, &["undo-"]);
 }

@@ -36,6 +36,8 @@ async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
     }
     assert!(office.has("quota rare -n acme") && !office.has("configmap unwanted -n acme"));
 
+    office.follow("oncall", "docs/undo.md", "");
+
     for n in 0..12 {
         let metadata = json!({"name": format!("flood-{n}"), "namespace": "bolt"});
         office.admin.create(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"a": "a".repeat(700_000)}})).expect_ok();

@@ -12,19 +12,19 @@ use serde_json::Value;
 
 use super::Office;
 
-const DATABASE: &str = include_str!("../../../../src/sandbox/demo/database.yaml");
+pub(super) const DATABASE: &str = include_str!("../../../../src/sandbox/demo/database.yaml");
 
 /// Returns the start of a command that undoes only what happens from now on.
-fn undo_from_now() -> String {
+pub(super) fn undo_from_now() -> String {
     std::thread::sleep(Duration::from_millis(1100));
     format!("undo --since={}", chrono::Utc::now().format("%FT%TZ"))
 }
 
 impl Office {
-    /// Turns the recycle bin on, and creates Sites that have a database and no backup of it. Their IDs start at `site-1`.
-    async fn with_databases(sites: &[&str]) -> Option<Self> {
+    /// Creates Sites that have a database and no backup of it. Their IDs start at `site-1`.
+    pub(super) async fn with_databases(sites: &[&str]) -> Option<Self> {
         let office = Self::start().await?;
-        office.sandbox.turn_on_recycle_bin().await.expect("turn the bin on");
+
         for (site, number) in sites.iter().zip(1..) {
             let spec = format!("{{id: site-{number}, tenant: {{name: {site}}}}}");
             office.admin.set_up(&format!("{{apiVersion: reprieve.dev/v1alpha1, kind: Site, metadata: {{name: {site}}}, spec: {spec}}}"));
@@ -45,15 +45,15 @@ impl Office {
     }
 
     #[track_caller]
-    fn kubectl(&self, line: &str) {
+    pub(super) fn kubectl(&self, line: &str) {
         self.admin.kubectl(line).expect_ok();
     }
 
-    fn script(&self, site: &str) {
+    pub(super) fn script(&self, site: &str) {
         self.kubectl(&format!("delete sts,secret,pvc --all -n {site}"));
     }
 
-    async fn restart_operator(&mut self) {
+    pub(super) async fn restart_operator(&mut self) {
         self.0.operator.process_mut().restart().expect("the operator starts");
         self.0.operator.wait_until_ready().await.expect("the operator is ready");
         self.kubectl("delete lease reprieve -n reprieve-system");
@@ -78,7 +78,7 @@ impl Office {
         });
     }
 
-    fn has(&self, object: &str) -> bool {
+    pub(super) fn has(&self, object: &str) -> bool {
         self.admin.try_get(object).is_ok()
     }
 

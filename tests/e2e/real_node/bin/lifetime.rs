@@ -9,6 +9,7 @@ use crate::plugin::PluginUser;
 use crate::real_node::crashes::{SHORT_LEASE, with_crashes};
 use crate::real_node::stage::{Stage, eventually};
 use crate::real_node::tenant::{create_files, in_files, mount};
+use crate::support::install::install;
 use crate::support::user::{User, expect_condition, grant, steps};
 
 /// Creates a Site whose file has its name. Returns its volume and disk once the bin holds them.
@@ -24,7 +25,7 @@ pub(super) fn tenant(stage: &Stage, site: &str) -> (String, String) {
 #[ignore = "cargo test-all operations"]
 async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
     let (step, Some(stage)) = (steps(), Stage::bare(None).await) else { return };
-    stage.sandbox.install().await.expect("install Reprieve");
+    install(&stage.sandbox).await;
     let start =
         async || stage.sandbox.start_operator(&SHORT_LEASE).await.expect("start the operator");
     let operator = start().await;
@@ -92,7 +93,7 @@ async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
 #[ignore = "cargo test-all node-crashes"]
 async fn no_volume_is_lost_if_the_operator_is_killed_at_each_write() {
     let Some(stage) = Stage::bare(None).await else { return };
-    stage.sandbox.install().await.expect("install Reprieve");
+    install(&stage.sandbox).await;
     let operator = stage.sandbox.start_operator(&SHORT_LEASE).await.expect("start the operator");
     stage.set_bin(3600);
     let (volume, _) = tenant(&stage, "acme");

@@ -7,6 +7,7 @@ use super::lifetime::tenant;
 use crate::plugin::PluginUser;
 use crate::real_node::stage::{Stage, eventually};
 use crate::real_node::tenant::{in_files, mount};
+use crate::support::install::install;
 use crate::support::user::{grant, steps};
 
 const KEPT: &str = "/metadata/labels/reprieve.dev~1kept";
@@ -37,7 +38,7 @@ fn move_disk(stage: &Stage, old: &str) {
 async fn a_moved_disk_keeps_its_files_and_every_other_disk_leaves_the_bin() {
     let Some(stage) = Stage::bare(None).await else { return };
     let step = steps();
-    stage.sandbox.install().await.expect("install Reprieve");
+    install(&stage.sandbox).await;
     let _operator = stage.sandbox.start_operator(&[]).await.expect("start the operator");
     stage.set_bin(30);
     grant(&stage.sandbox, "olga", "reprieve-policy-admin");

@@ -14,6 +14,7 @@ use crate::support::user::{condition, http};
 async fn the_printed_command_returns_every_file_that_was_deleted_during_downtime() {
     const READ_ALL: &str = "cd /files && cat *";
     let Some(stage) = Stage::bare(None).await else { return };
+    // The bin is turned on later, for volumes that are already bound.
     stage.sandbox.install().await.expect("install Reprieve");
     let start =
         async || stage.sandbox.start_operator(&SHORT_LEASE).await.expect("start the operator");

@@ -31,7 +31,7 @@ fn kill_everything(stage: &Stage) {
 #[ignore = "cargo test-all data"]
 async fn a_volume_in_use_is_read_only_on_request() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let admin = &stage.admin;
     admin.kubectl("delete volumesnapshotclass standard").expect_ok();
     stage.create_site("acme", &store_only());
@@ -84,7 +84,7 @@ async fn a_volume_in_use_is_read_only_on_request() {
 async fn kills_are_retried_and_a_missing_key_is_named() {
     let step = steps();
     let Some(stage) =
-        Stage::start(None, &[&WITH_DATA[..], &["--set", "data.movers=1"]].concat()).await
+        Stage::without_bin(None, &[&WITH_DATA[..], &["--set", "data.movers=1"]].concat()).await
     else {
         return;
     };

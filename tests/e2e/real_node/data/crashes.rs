@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use crate::support::install::install;
 use reprieve::sandbox::binaries;
 use serde_json::{Value, json};
 
@@ -40,7 +41,9 @@ fn install_gateway(stage: &Stage) {
 async fn no_crash_loses_data_or_leaks_a_mover() {
     let step = steps();
     let Some(stage) = Stage::bare(None).await else { return };
-    stage.sandbox.install().await.expect("install Reprieve");
+    install(&stage.sandbox).await;
+    // The restore must need a mover.
+    stage.set_bin(0);
     install_gateway(&stage);
     let restic = format!("--restic={}", binaries::restic().expect("restic").display());
     let args = [r#"--mover-settings={"image":"reprieve:sandbox"}"#, &restic];

@@ -14,7 +14,7 @@ use crate::support::user::{condition, expect_condition, steps};
 #[ignore = "cargo test-all volumes"]
 async fn damage_costs_only_the_damaged_file() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_site("acme", &store_only());
     create_files(&stage, "acme", "standard", "first");
@@ -60,7 +60,7 @@ async fn damage_costs_only_the_damaged_file() {
 #[ignore = "cargo test-all volumes"]
 async fn a_partial_backup_is_usable_and_a_wipe_holds_the_last_good_one() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_site("acme", &store_only());
     create_static_volume(&stage, "acme", "disk");
@@ -102,7 +102,7 @@ async fn a_partial_backup_is_usable_and_a_wipe_holds_the_last_good_one() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all volumes"]
 async fn a_snapshot_that_the_driver_cannot_confirm_does_not_win_over_a_copy() {
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     stage.create_site("acme", &json!({"data": {"snapshots": true, "store": true}}));
     create_files(&stage, "acme", "standard", "good");
     let backup = stage.back_up("acme", "good");
@@ -123,7 +123,7 @@ async fn a_snapshot_that_the_driver_cannot_confirm_does_not_win_over_a_copy() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all volumes"]
 async fn the_next_backup_continues_a_first_copy_that_timed_out() {
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let gateway = |replicas: u32| {
         let command =
             format!("scale deployment reprieve-gateway -n reprieve-system --replicas={replicas}");

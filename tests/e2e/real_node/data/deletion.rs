@@ -80,7 +80,15 @@ async fn no_tenant_is_purged_before_its_data_is_in_the_store() {
     scale(0);
     stage.approve("offboard");
     admin.wait_until("jobs -n reprieve-data", "two movers", |list| list["items"][1].is_object());
-    std::thread::sleep(std::time::Duration::from_secs(30));
+    admin.wait_until("pods -n reprieve-data", "a running mover", |list| {
+        list["items"][0]["status"]["phase"] == "Running"
+    });
+    crate::support::user::wait_for_reconciles(admin, "offboard", || stage.metrics());
+    assert!(admin.get("dreq offboard")["status"]["retention"].is_null(), "the window has begun");
+    crate::real_node::stage::eventually("doctor to name the gateway", || {
+        String::from_utf8_lossy(&stage.restorer.output(&["doctor"]).stdout)
+            .contains("a ready Pod of reprieve-gateway")
+    });
     assert_eq!(admin.get("dreq offboard")["status"]["state"], "Held");
     assert!(admin.try_get("pvc files -n bolt").is_ok());
     scale(1);

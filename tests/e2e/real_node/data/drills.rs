@@ -79,7 +79,7 @@ async fn a_whole_database_passes_the_drill_and_a_torn_one_fails() {
 #[ignore = "cargo test-all data"]
 async fn a_dump_is_stored_and_is_loaded_only_on_request() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let [external] = Database::create(&stage, ["rds"]);
     stage.create_site("acme", &json!({"data": null}));
     let secret = "create secret generic database -n acme --from-literal=PGHOST=db.rds";

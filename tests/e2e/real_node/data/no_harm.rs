@@ -6,14 +6,15 @@ use super::{WITH_DATA, store_only};
 use crate::real_node::stage::{Stage, eventually};
 use crate::real_node::tenant::{claim, create_files, create_static_volume, in_files, scale_files};
 use crate::support::files::paths_below;
+use crate::support::install::policy_without_bin;
 use crate::support::user::{condition, steps};
 
 fn policy(stage: &Stage, volume: &str) -> Value {
-    stage.admin.get(&format!("pv {volume}"))["spec"]["persistentVolumeReclaimPolicy"].take()
+    policy_without_bin(&stage.admin.get(&format!("pv {volume}")))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all volumes"]
+#[ignore = "cargo test-all operations"]
 async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
@@ -60,7 +61,7 @@ async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all volumes"]
+#[ignore = "cargo test-all operations"]
 async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
@@ -96,10 +97,10 @@ async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all volumes"]
+#[ignore = "cargo test-all operations"]
 async fn a_mover_leaves_the_available_volume_of_another_tenant_alone() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     for site in ["acme", "bolt"] {
         stage.create_site(site, &store_only());
@@ -150,7 +151,7 @@ async fn a_mover_leaves_the_available_volume_of_another_tenant_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all volumes"]
+#[ignore = "cargo test-all operations"]
 async fn no_workload_starts_on_a_volume_whose_fill_was_cancelled() {
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
     stage.create_site("acme", &json!({"data": {"store": true, "withoutSnapshot": "Live"}}));

@@ -18,7 +18,7 @@ fn wait_for_backups(stage: &Stage) {
 #[ignore = "cargo test-all volumes"]
 async fn the_printed_commands_bring_deleted_files_back() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     let count = || in_files(&stage, "acme", "ls /files | wc -l");
     let follow = |message: &str| {
@@ -77,7 +77,7 @@ async fn the_printed_commands_bring_deleted_files_back() {
 #[ignore = "cargo test-all volumes"]
 async fn the_pvcs_of_a_pod_come_from_one_backup_and_from_about_one_time() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let Some(stage) = Stage::without_bin(None, &[]).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_site("acme", &json!({}));
     for name in ["files", "wal"] {
@@ -129,7 +129,7 @@ async fn the_pvcs_of_a_pod_come_from_one_backup_and_from_about_one_time() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all volumes"]
 async fn a_pvc_that_waits_for_its_first_pod_spoils_neither_a_backup_nor_a_purge() {
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let restorer = &stage.restorer;
     stage.create_site("acme", &json!({}));
     create_files(&stage, "acme", "standard", "older");

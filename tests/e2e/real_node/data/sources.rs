@@ -16,7 +16,7 @@ use crate::support::user::{condition, expect_condition, steps};
 #[ignore = "cargo test-all volumes"]
 async fn a_running_site_gets_its_data_back_from_the_store() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_site("acme", &store_only());
     create_files(&stage, "acme", "standard", "good");
@@ -86,7 +86,7 @@ async fn a_running_site_gets_its_data_back_from_the_store() {
 #[ignore = "cargo test-all volumes"]
 async fn only_an_empty_static_volume_is_filled() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_site("acme", &json!({"data": {"store": true, "withoutSnapshot": "Live"}}));
     let disk = create_static_volume(&stage, "acme", "disk");
@@ -130,7 +130,7 @@ async fn only_an_empty_static_volume_is_filled() {
 #[ignore = "cargo test-all volumes"]
 async fn a_controller_gets_a_newer_volume_only_after_it_is_saved() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let Some(stage) = Stage::without_bin(None, &[]).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     admin.set_up(DATABASE_CRD);
     stage.create_site("acme", &json!({}));
@@ -180,7 +180,7 @@ async fn a_controller_gets_a_newer_volume_only_after_it_is_saved() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all volumes"]
 async fn one_command_keeps_the_terminating_pvcs_of_all_replicas() {
-    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let Some(stage) = Stage::without_bin(None, &[]).await else { return };
     let (admin, restorer) = (&stage.admin, &stage.restorer);
     stage.create_site("acme", &json!({}));
     admin.set_up(REPLICAS);

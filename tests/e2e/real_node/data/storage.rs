@@ -11,7 +11,7 @@ use crate::support::user::steps;
 #[ignore = "cargo test-all data"]
 async fn retaining_classes_quotas_and_several_volumes_change_nothing() {
     let step = steps();
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
     let admin = &stage.admin;
     stage.create_class("kept", json!({"reclaimPolicy": "Retain"}));
     stage.create_site("acme", &store_only());

@@ -162,6 +162,18 @@ impl Node {
         wait(reprieve::backup::housekeeping::run_once(&ctx, &self.store()));
     }
 
+    /// The window cannot be shortened for a volume that is in the bin, so this orders the release.
+    fn empty_bin(&self) {
+        let admin = crate::plugin::PluginUser(self.stage().sandbox.admin_kubeconfig());
+        for volume in elements(&self.stage().admin.get("pv")["items"]) {
+            let record = text(&volume["metadata"]["annotations"]["reprieve.dev/former"]);
+            if volume["status"]["phase"] == "Released" && record.contains(r#"["bin"]"#) {
+                let name = text(&volume["metadata"]["name"]);
+                admin.expect_line(&format!("bin empty acme --volume={name} --yes"), 0, &[]);
+            }
+        }
+    }
+
     fn damage_pack(&self) {
         let Some(copy) = self.entries().into_iter().flat_map(|it| it.data).next_back() else {
             return;
@@ -264,6 +276,7 @@ impl System for Node {
                 let name = self.new_name("purge");
                 self.stage().purge(&name, &["acme"]);
             }
+            Event::ExpireBin => self.empty_bin(),
             Event::Expire => self.expire(),
             Event::DamagePack => self.damage_pack(),
         }

@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{TestCluster, back_up, create_site, delete_namespaces, restore, spec_for_sites};
+use crate::support::install::install;
 use crate::support::user::{USERS, User, condition, expect, expect_condition, request};
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
@@ -362,7 +363,7 @@ fn purged_site_requires_include_purged(stage: &TestCluster) {
 #[ignore = "cargo test-all restore"]
 async fn restores_owners_with_owner_reference_enforcement() {
     let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
-    sandbox.install().await.expect("the installation succeeds");
+    install(&sandbox).await;
     let plugin = "--enable-admission-plugins=OwnerReferencesPermissionEnforcement";
     let strict = sandbox.start_api_server(&[plugin]).await.expect("the API server starts");
     let kubeconfig = strict.kubeconfig(&sandbox.operator_kubeconfig()).expect("a kubeconfig");

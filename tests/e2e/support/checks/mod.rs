@@ -272,7 +272,11 @@ impl Run {
     #[track_caller]
     fn report(&self, outcome: Result<(), String>) {
         for reason in &self.skipped {
-            skipped(reason);
+            // `.ci/allowed-skips` allows some reasons only for single tests.
+            skipped(&format!(
+                "{reason} (in {})",
+                std::thread::current().name().unwrap_or("a thread")
+            ));
         }
         if let Err(problem) = outcome {
             let ended = self

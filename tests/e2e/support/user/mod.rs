@@ -545,3 +545,30 @@ pub fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
         }
     }
 }
+
+/// Returns the value of a metric, if the operator exports it. `series` includes the labels.
+pub fn metric(operator: &reprieve::sandbox::Operator, series: &str) -> Option<f64> {
+    let (_, text) = http(operator.listen(), "/metrics")?;
+    text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// Changes a DeletionRequest until the operator has completed three more reconciles of requests. `metrics` reads its page.
+pub fn wait_for_reconciles(admin: &User, request: &str, metrics: impl Fn() -> String) {
+    let count = || -> u64 {
+        let page = metrics();
+        let series = page
+            .lines()
+            .filter(|it| it.starts_with(r#"reprieve_reconciliations_total{room="deletion""#));
+        series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+    };
+
+    let enough = count() + 3;
+    let mut changes = 0;
+    crate::real_node::stage::eventually("three reconciles", || {
+        changes += 1;
+        admin
+            .kubectl(&format!("annotate dreq {request} --overwrite example.com/change={changes}"))
+            .expect_ok();
+        count() >= enough
+    });
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::oracle::{Content, Oracle, Point, is_whole};
 use super::site::{Answer, Disks, Site};
 use crate::plugin::printed_commands;
+use crate::real_node::stage::eventually;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Action {
@@ -21,6 +22,12 @@ pub enum Action {
     RestoreFromStore,
     RestoreObject,
     RestoreFromBin,
+    /// Deletes the PVCs under a short window, and waits until their volumes have left the bin.
+    ExpireBin,
+    /// Deletes the PVCs, and runs `bin empty` for their volumes.
+    EmptyBin,
+    /// Trips a freeze by deleting the PVCs, and tries to empty the bin.
+    Freeze,
     /// Runs `undo` from the time at which the workload last ran.
     UndoDeletions,
     /// Deletes the PVCs under the running Pod, and runs `undo`.
@@ -89,7 +96,14 @@ impl<'a> Sequence<'a> {
         let has_claims = self.disks.is_some();
         let runs = has_claims && self.site.has_workload();
         let is_whole = self.disks.as_ref().is_some_and(|it| is_whole(&it.content));
+        let has_bin = self.site.setup.bin;
+        let is_in_bin = self.binned.is_some() && self.has_namespace && !has_claims;
+        // A backup keeps the volumes that it has seen damaged, or that a purge has retained.
+        let can_leave_bin = has_bin && runs && self.site.is_kept_only_by_bin();
         let weights = [
+            (ExpireBin, 2, can_leave_bin),
+            (EmptyBin, 1, can_leave_bin),
+            (Freeze, 1, has_bin && runs),
             (Write, 5, runs && is_whole),
             (Wipe, 4, runs && is_whole),
             (BackUp, if is_whole { 3 } else { 8 }, runs && !self.oracle.is_wipe_known),
@@ -101,8 +115,8 @@ impl<'a> Sequence<'a> {
             (RestoreAt, 2, true),
             (RestoreFromStore, 2, !has_claims),
             (RestoreObject, 3, self.has_namespace && !runs),
-            (RestoreFromBin, 6, self.site.setup.bin && self.has_namespace && !has_claims),
-            (UndoDeletions, 6, self.site.setup.bin && self.has_namespace && !runs),
+            (RestoreFromBin, 6, is_in_bin),
+            (UndoDeletions, 6, is_in_bin || has_bin && has_claims && !runs),
             (UndoTermination, 2, self.site.setup.bin && runs),
             (RollBack, 1, runs),
             (RollBackTo, 1, runs),
@@ -146,6 +160,13 @@ impl<'a> Sequence<'a> {
             Action::DeleteClaims => {
                 self.site.delete("deployment");
                 self.site.delete("pvc");
+                self.lose_claims(true);
+            }
+            Action::ExpireBin | Action::EmptyBin => {
+                self.give_up_disks(matches!(action, Action::ExpireBin))
+            }
+            Action::Freeze => {
+                self.site.freeze();
                 self.lose_claims(true);
             }
             Action::LoseNamespace => {
@@ -257,6 +278,22 @@ impl<'a> Sequence<'a> {
         }
     }
 
+    /// The disks must be deleted, unless their class retains them.
+    fn give_up_disks(&mut self, by_expiry: bool) {
+        if by_expiry {
+            self.site.expire_volumes()
+        } else {
+            self.site.empty_bin()
+        }
+
+        if !self.site.setup.retains {
+            let disks = self.disks.take().expect("the PVCs existed");
+            eventually("the deletion of the disks", || disks.paths.iter().all(|it| !it.exists()));
+        }
+        self.lose_claims(true);
+        self.binned = None;
+    }
+
     fn lose_claims(&mut self, has_namespace: bool) {
         if let Some(disks) = self.disks.clone().filter(|_| self.site.setup.bin) {
             assert_eq!(
@@ -280,9 +317,12 @@ impl<'a> Sequence<'a> {
         if self.disks.is_none() {
             assert!(is_success, "an intact backup was not restored: {text}");
             self.has_namespace = true;
-            let latest =
-                self.binned.clone().filter(|_| point.is_none() && !flags.contains("--from"));
-            return self.expect(&latest.map_or(self.oracle.allowed(point), |it| vec![it]), &text);
+            let allowed = match &self.binned {
+                _ if point.is_some() || flags.contains("--from") => self.oracle.allowed(point),
+                Some(binned) => vec![binned.clone()],
+                None => self.oracle.latest(),
+            };
+            return self.expect(&allowed, &text);
         }
         let is_known_wrong = point.is_some() && self.oracle.is_wipe_known;
         assert!(

@@ -3,6 +3,7 @@
 //! `REPRIEVE_TEST_SEED=100..110 cargo test-all fleet::random --nocapture` runs ten other sequences.
 
 mod actions;
+mod bin;
 mod oracle;
 mod site;
 
@@ -21,9 +22,7 @@ async fn run(sequences: Vec<(u64, Setup, &[Action])>) {
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
     let policy = json!({"spec": {"backup": {"storeData": true, "dataBeforePurge": true}}});
     stage.patch("deletionpolicy/default", &policy.to_string());
-    let mut with_bin = stage.admin.get("deletionpolicy default");
-    (with_bin["metadata"], with_bin["spec"]["recycleBin"]) = (json!({"name": "bin"}), json!({}));
-    stage.admin.create(&with_bin).expect_ok();
+    crate::support::user::grant(&stage.sandbox, bin::OWNER, "reprieve-policy-admin");
     let (stage, guard, runtime) = (&stage, &RwLock::new(()), &tokio::runtime::Handle::current());
     let perform = move |seed, setup, actions: &[Action]| {
         let _runtime = runtime.enter();
@@ -85,6 +84,11 @@ async fn fixed_sequences_return_the_right_bytes() {
                 DeleteClaims,
                 UndoDeletions,
             ],
+        ),
+        (
+            5,
+            Setup { bin: true, ..setup(true, false, false) },
+            &[Write, ExpireBin, Restore, Write, Freeze, UndoDeletions, EmptyBin],
         ),
     ])
     .await;

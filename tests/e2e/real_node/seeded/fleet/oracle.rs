@@ -45,7 +45,11 @@ impl Oracle {
 
     /// Returns what a successful recovery from this backup, or from the default one, may give.
     pub fn allowed(&self, point: Option<&Point>) -> Vec<Content> {
-        let saved = point.map_or(self.recent.clone(), |it| vec![it.content.clone()]);
-        [saved, self.retained.clone()].concat()
+        point.map_or(self.recent.clone(), |it| vec![it.content.clone()])
+    }
+
+    /// Returns what a restore without a time or a source may give. Only that may use a disk with newer files.
+    pub fn latest(&self) -> Vec<Content> {
+        [self.recent.clone(), self.retained.clone()].concat()
     }
 }

@@ -13,7 +13,7 @@ use crate::real_node::tenant::{claim, mount_all};
 use crate::support::checks::{elements, text};
 use crate::support::user::condition;
 
-const CLAIMS: [&str; 2] = ["files", "wal"];
+pub const CLAIMS: [&str; 2] = ["files", "wal"];
 
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
@@ -26,9 +26,9 @@ pub struct Setup {
 }
 
 pub struct Site<'a> {
-    stage: &'a Stage,
-    /// Locked for writing while a policy of the guard is removed, which would cancel a deletion.
-    guard: &'a RwLock<()>,
+    pub stage: &'a Stage,
+    /// Locked for writing while a policy of the guard is removed, which would cancel a deletion, and during a freeze.
+    pub guard: &'a RwLock<()>,
     pub name: String,
     pub setup: Setup,
     last_id: Cell<u32>,
@@ -65,7 +65,11 @@ impl<'a> Site<'a> {
             "volumeBindingMode": if setup.waits_for_pod { "WaitForFirstConsumer" } else { "Immediate" },
         });
         stage.create_class(&name, class);
-        stage.create_site(&name, &json!({"data": {"snapshots": setup.snapshots, "store": true}, "policyRef": {"name": if setup.bin { "bin" } else { "default" }}}));
+        let mut policy = stage.admin.get("deletionpolicy default");
+        policy["metadata"] = json!({"name": name});
+        policy["spec"]["recycleBin"] = if setup.bin { json!({}) } else { Value::Null };
+        stage.admin.create(&policy).expect_ok();
+        stage.create_site(&name, &json!({"data": {"snapshots": setup.snapshots, "store": true}, "policyRef": {"name": name}}));
         for pvc in CLAIMS {
             stage.admin.create(&claim(&name, pvc, &name)).expect_ok();
         }

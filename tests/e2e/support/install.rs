@@ -1,0 +1,27 @@
+//! The common set-up of the tests: Reprieve with the protections that the README's policy turns on.
+
+use super::checks::text;
+use super::user::User;
+use reprieve::sandbox::Sandbox;
+use serde_json::{Value, json};
+
+/// Installs Reprieve with the recycle bin, the guard for CRDs and the alerting circuit breaker.
+pub async fn install(sandbox: &Sandbox) {
+    sandbox.install().await.expect("install Reprieve");
+    sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+}
+
+/// For a test of what protects a volume when the bin does not.
+pub fn turn_off_bin(sandbox: &Sandbox) {
+    let patch = r#"patch dpol default --type=merge -p {"spec":{"recycleBin":null}}"#;
+    User::admin(sandbox).kubectl(patch).expect_ok();
+}
+
+/// Returns the reclaim policy that a volume would have without the recycle bin.
+pub fn policy_without_bin(volume: &Value) -> Value {
+    let record = text(&volume["metadata"]["annotations"]["reprieve.dev/former"]);
+    match serde_json::from_str::<Value>(record) {
+        Ok(mut record) if record["requests"] == json!(["bin"]) => record["reclaimPolicy"].take(),
+        _ => volume["spec"]["persistentVolumeReclaimPolicy"].clone(),
+    }
+}
