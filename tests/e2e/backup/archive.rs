@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use crate::support::install::install;
+use crate::support::install::{delete_crd, install};
 use reprieve::cluster::objects::apply_order::rank;
 use reprieve::cluster::objects::discovery::discover;
 use reprieve::cluster::objects::pages::{CollectError, Freshness};
@@ -285,7 +285,7 @@ async fn fails_when_objects_cannot_be_listed(fixture: &Fixture) {
 
     // Deleting a kind during the read must fail it, because the backup would be incomplete.
     let mut walk = fixture.begin_walk().await;
-    fixture.admin.kubectl("delete crd planets.example.com").expect_ok();
+    delete_crd(&fixture.admin, "planets.example.com");
     while walk.next().await.is_ok_and(|next| next.is_some()) {}
     let error = walk.changes(None).await.unwrap_err();
     assert!(

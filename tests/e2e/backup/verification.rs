@@ -650,9 +650,16 @@ async fn handles_missing_sources_and_a_store_outage(client: &Client, store_dir: 
     assert!(backup.status.unwrap().location.is_some());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 #[ignore = "cargo test-all workflows"]
-async fn restores_a_lost_site_unchanged() {
+fn restores_a_lost_site_unchanged() {
+    // The controllers run in this process, so they need the stack that the operator gives them.
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.thread_stack_size(8 << 20).enable_all().build().expect("a runtime");
+    runtime.block_on(restore_in_process());
+}
+
+async fn restore_in_process() {
     if let Some(why) = binaries::unavailable() {
         eprintln!("skipped: {why}");
         return;

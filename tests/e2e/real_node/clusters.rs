@@ -16,7 +16,10 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     let step = steps();
     let storage = tempfile::tempdir().expect("a directory");
     let start = || Stage::start(Some(storage.path()), &QUICK_TAKEOVER);
-    let Some(first) = start().await else { return };
+    // A user sets some volumes to `Retain`, which changes nothing while the bin has them.
+    let Some(first) = Stage::without_bin(Some(storage.path()), &QUICK_TAKEOVER).await else {
+        return;
+    };
     let [acme, bolt] = Database::create(&first, ["acme", "bolt"]);
     let volumes = [acme.volume(), bolt.volume()];
     let retain = r#"{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}"#;

@@ -16,8 +16,9 @@ use crate::support::user::{expect_condition, steps};
 
 /// How many writes each process may make. Some steps need several writes to make progress.
 const WRITES: [usize; 8] = [1, 1, 1, 1, 2, 1, 1, 5];
-/// A new process reports a Restore's progress from the start again, and more often the slower the cluster is. These
-/// reports can use up any fixed number of writes, so each round that reaches no new object adds this many to its last one.
+/// Each new process tests a Restore's snapshots again before it marks the Site, with three writes for each. Under load, the
+/// Site's status changes meanwhile, so the mark conflicts, and reporting that takes another write. No fixed number is
+/// enough for every Restore, so each round that reaches no new object adds this many writes to its last process.
 const MORE_WRITES: usize = 3;
 /// Imitates a loaded machine.
 const SLOW_READ: Duration = Duration::from_millis(300);

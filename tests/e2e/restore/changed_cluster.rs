@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::restore::lost_sites::{LOST, backup, restore};
 use crate::support::cluster::TestCluster;
+use crate::support::install::delete_crd;
 use crate::support::user::{User, condition, expect, expect_condition};
 
 /// Returns the Lamp CRD with these spec fields.
@@ -135,5 +136,5 @@ pub async fn restores_as_much_as_possible(stage: &TestCluster) {
     let lamp = admin.get(&format!("lamp desk -n {LOST}"));
     expect("the lamp", "40", &lamp["spec"]["watt"], &lamp);
     admin.kubectl(&format!("delete lamp desk -n {LOST}")).expect_ok();
-    admin.kubectl("delete crd lamps.example.com").expect_ok();
+    delete_crd(admin, "lamps.example.com");
 }

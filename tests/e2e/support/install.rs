@@ -17,6 +17,12 @@ pub fn turn_off_bin(sandbox: &Sandbox) {
     User::admin(sandbox).kubectl(patch).expect_ok();
 }
 
+/// Deletes a CRD on purpose. The guard refuses a plain deletion once the inventory has found the kind in a Site.
+pub fn delete_crd(admin: &User, name: &str) {
+    admin.kubectl(&format!("annotate crd {name} reprieve.dev/allow-deletion=true")).expect_ok();
+    admin.kubectl(&format!("delete crd {name}")).expect_ok();
+}
+
 /// Returns the reclaim policy that a volume would have without the recycle bin.
 pub fn policy_without_bin(volume: &Value) -> Value {
     let record = text(&volume["metadata"]["annotations"]["reprieve.dev/former"]);

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::{Fixture, expect_entry, reprieve_object};
 use crate::support::checks::{elements, text};
 use crate::support::expiry::Housekeeper;
+use crate::support::install::delete_crd;
 use crate::support::user::{User, condition, expect_condition};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,7 +141,7 @@ fn holds_the_backup_after_an_incomplete_restore(fixture: &Fixture) {
     fixture.site("half", 6);
     create_database(fixture, "half");
     fixture.back_up("half", "half-good");
-    fixture.kubectl("delete crd databases.example.com");
+    delete_crd(&fixture.cluster.admin, "databases.example.com");
     expect_entry(
         &fixture.restore("half-1", "site site-half", 3),
         "failures",

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::{
     FLEET_TIMEOUT, Fixture, OBJECTS, SITES, all, creates, has_future_estimate, name, restore,
 };
+use crate::support::install::delete_crd;
 use crate::support::user::{expect_condition, http};
 
 /// The Site whose archive is damaged.
@@ -148,7 +149,7 @@ pub async fn broken_sites_do_not_block_others(fixture: &mut Fixture) {
     let middle = bad.len() / 2;
     bad[middle] ^= 0xff;
     fs::write(&archive, bad).expect("the archive is written");
-    fixture.admin.kubectl("delete crd widgets.example.invalid").expect_ok();
+    delete_crd(&fixture.admin, "widgets.example.invalid");
     recreate_with_quota(fixture, &name(LIMITED));
     overfill(fixture);
     let policy = json!({
