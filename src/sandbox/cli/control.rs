@@ -206,7 +206,15 @@ pub(super) fn restart(target: &Target<'_>, names: &[String]) -> Result<()> {
             Condition::Stopped => println!("Starting {}.", entry.name),
         }
     }
-    lifecycle::start_stopped(&target.dir, &mut state, &which)?;
+
+    // The controller manager exits if it has to wait for the API server for more than ten seconds.
+    let (last, first): (Vec<_>, Vec<_>) =
+        which.into_iter().partition(|name| name == Program::ControllerManager.name());
+    // An empty list would start every component.
+    if !first.is_empty() {
+        lifecycle::start_stopped(&target.dir, &mut state, &first)?;
+    }
+
     let is_running = |name: &str| {
         let entry = state.processes.iter().find(|entry| entry.name == name);
         entry.is_some_and(|e| e.process(&target.dir).condition() == Condition::Running)
@@ -215,6 +223,10 @@ pub(super) fn restart(target: &Target<'_>, names: &[String]) -> Result<()> {
         let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
         runtime.block_on(wait_until_ready(&target.dir))?;
         println!("kube-apiserver is ready.");
+    }
+
+    if !last.is_empty() {
+        lifecycle::start_stopped(&target.dir, &mut state, &last)?;
     }
     Ok(())
 }
