@@ -22,6 +22,16 @@ pub fn own_go_program(dir: &str) -> Result<PathBuf, String> {
     build(dir, &["go.mod", "go.sum", "main.go"], &package, "")
 }
 
+/// Returns the source directory of a module that `tools/<dir>` pins, and downloads it if necessary.
+pub fn go_source(dir: &str, module: &str) -> PathBuf {
+    let mut go = Command::new("go");
+    go.args(["mod", "download", "-json", module]).env("GOWORK", "off");
+    go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tools").join(dir));
+
+    let found: serde_json::Value = run_checked(&mut go).parse().expect("Go prints JSON");
+    found["Dir"].as_str().expect("the module has a directory").into()
+}
+
 fn build(dir: &str, pins: &[&str], package: &str, tags: &str) -> Result<PathBuf, String> {
     let name = package.rsplit('/').next().unwrap_or(package);
     cached(dir, pins, tags, name, |module, partial| {

@@ -9,7 +9,7 @@ set -euo pipefail
 # docs/internals/testing.md describes each part.
 PARTS=(
     standard operations workflows integrations deletion restore crashes faults model snapshots data
-    volumes node-crashes upgrades packaging kubernetes-1.33 kubernetes-1.35
+    volumes controllers node-crashes upgrades packaging kubernetes-1.33 kubernetes-1.35
 )
 
 is_in() {

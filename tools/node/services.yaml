@@ -24,4 +24,10 @@
 - {name: kube-proxy, command: [kube-proxy, --config, /run/node/config/kube-proxy.yaml]}
 - {name: coredns, command: [coredns, -conf, /run/node/config/Corefile]}
 - {name: import-postgres, once: true, command: [ctr, -n, k8s.io, images, import, /run/node/parts/postgres.tar]}
-- {name: import-reprieve, once: true, command: [ctr, -n, k8s.io, images, import, /run/node/sandbox/reprieve.tar]}
+# CloudNativePG reads the version of PostgreSQL from the tag.
+- name: tag-postgres
+  once: true
+  command: [sh, -ec, 'name=$(ctr -n k8s.io images ls -q | grep /postgres:sandbox); ctr -n k8s.io images tag "$name" "${name%:*}:18"']
+- name: import-programs
+  once: true
+  command: [sh, -ec, 'for image in /run/node/sandbox/*.tar; do ctr -n k8s.io images import "$image"; done']

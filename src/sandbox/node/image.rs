@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
 
+use super::options::ProgramImage;
 use crate::cli::image::root::{append, certificates};
 use crate::cluster::objects::digest::digest_of;
 use crate::sandbox::binaries::restic;
@@ -58,6 +59,21 @@ pub fn operator(reprieve: &Path, to: &Path) -> Result<()> {
     append(&mut layer.tar, "etc/ssl/certs/ca-certificates.crt", 0o644, certificates().as_bytes())?;
     let config = json!({ "Entrypoint": ["/reprieve"], "Cmd": ["run"], "User": "65532" });
     layer.write("reprieve:sandbox", &config, to)
+}
+
+/// Writes the image of a program into a directory.
+pub fn program(image: &ProgramImage, dir: &Path) -> Result<()> {
+    let (first, others) = image.paths.split_first().context("the program has no path")?;
+    let mut layer = Layer::new();
+    layer.add(&image.program, Path::new(first))?;
+    layer.add_libraries(&image.program)?;
+    for path in others {
+        layer.add_special(path, EntryType::Link, 0o755, Some(first))?;
+    }
+
+    let config = json!({ "Entrypoint": [format!("/{first}")], "User": "65532", "WorkingDir": "/" });
+    let name = &image.name;
+    layer.write(&format!("{name}:sandbox"), &config, &dir.join(format!("{name}.tar")))
 }
 
 struct Layer {

@@ -56,15 +56,32 @@ pub struct RealNode {
     /// with the sandbox, and several sandboxes can share it. Defaults to a directory inside the
     /// sandbox.
     pub storage: Option<PathBuf>,
+    pub(in crate::sandbox) images: Vec<ProgramImage>,
+}
+
+/// A container image with one program of this machine.
+#[derive(Clone, Debug)]
+pub struct ProgramImage {
+    pub name: String,
+    pub program: PathBuf,
+    /// The paths of the program in the image, relative to its root.
+    pub paths: Vec<String>,
 }
 
 impl Default for RealNode {
     fn default() -> Self {
-        Self { checkout: env!("CARGO_MANIFEST_DIR").into(), storage: None }
+        Self { checkout: env!("CARGO_MANIFEST_DIR").into(), storage: None, images: vec![] }
     }
 }
 
 impl RealNode {
+    /// Gives the node the image `NAME:sandbox`. It has the program at each of these paths, which
+    /// are relative to the image's root, and the libraries that the program needs.
+    pub fn add_image(&mut self, name: &str, program: PathBuf, paths: &[&str]) {
+        let paths = paths.iter().map(|path| (*path).to_owned()).collect();
+        self.images.push(ProgramImage { name: name.to_owned(), program, paths });
+    }
+
     /// Returns the reason why this machine cannot run a real node, in one line.
     pub fn unavailable(&self) -> Option<String> {
         support::missing(&self.checkout)

@@ -38,6 +38,9 @@ pub fn prepare(
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     image::operator(reprieve, &layout.root.join("reprieve.tar"))?;
+    for added in &node.images {
+        image::program(added, &layout.root)?;
+    }
     Ok(Directories {
         checkout: node.checkout.canonicalize()?,
         parts,

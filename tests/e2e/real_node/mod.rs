@@ -4,6 +4,7 @@
 mod bad_input;
 mod bin;
 mod clusters;
+mod controllers;
 mod crashes;
 mod data;
 mod install;

@@ -43,6 +43,11 @@ impl Stage {
     pub async fn bare(storage: Option<&Path>) -> Option<Self> {
         let mut node = RealNode::default();
         node.storage = storage.map(Path::to_owned);
+        Self::on(node).await
+    }
+
+    /// Like [`Self::bare`], with these options.
+    pub async fn on(node: RealNode) -> Option<Self> {
         if let Some(reason) = node.unavailable() {
             skipped(&reason);
             return None;

@@ -1,0 +1,7 @@
+//! Recoveries beside the real CloudNativePG, Flux and Helm.
+
+mod cloudnative_pg;
+mod deleted_cluster;
+mod flux;
+mod pruned;
+mod tenant;

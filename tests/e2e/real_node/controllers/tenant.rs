@@ -1,0 +1,161 @@
+//! A tenant with a CloudNativePG database, and the check that ends each of its recoveries.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use crate::real_node::stage::{Stage, eventually};
+use crate::real_node::tenant::{Database, Rows, in_files};
+use crate::support::checks::{elements, text};
+use crate::support::user::CommandResult;
+
+const START_TIMEOUT: Duration = Duration::from_secs(400);
+
+/// Deploys manifests as the tenant's tool does, and panics if that fails.
+type Deploy<'a> = Box<dyn Fn(&str) + 'a>;
+
+pub struct Tenant<'a> {
+    pub stage: &'a Stage,
+    pub site: &'a str,
+    deploy: Deploy<'a>,
+    version: Cell<u32>,
+}
+
+impl<'a> Tenant<'a> {
+    /// Creates a tenant that is deployed with a server-side apply.
+    pub fn applied(stage: &'a Stage, site: &'a str) -> Self {
+        Self::create(stage, site, |manifests| _ = stage.admin.apply(manifests).expect_ok())
+    }
+
+    /// Creates the Site and its objects, and returns once its client is writing.
+    pub fn create(stage: &'a Stage, site: &'a str, deploy: impl Fn(&str) + 'a) -> Self {
+        let tenant = Self { stage, site, deploy: Box::new(deploy), version: Cell::new(1) };
+        stage.create_site(site, &json!({}));
+        tenant.deploy();
+        tenant.wait_until_healthy();
+
+        eventually("the table", || tenant.sql("db-rw", "create table orders (id text)").ok);
+        in_files(stage, site, "echo first > /files/text");
+        tenant.client().wait_for_writes();
+        tenant
+    }
+
+    pub fn deploy(&self) {
+        let manifests = include_str!("tenant.yaml").replace("TENANT", self.site);
+        (self.deploy)(&manifests.replace("VERSION", &self.version.get().to_string()));
+    }
+
+    pub fn client(&self) -> Database<'a> {
+        Database { stage: self.stage, site: self.site }
+    }
+
+    #[track_caller]
+    pub fn kubectl(&self, line: &str) {
+        self.stage.admin.kubectl(&format!("{line} -n {}", self.site)).expect_ok();
+    }
+
+    #[track_caller]
+    pub fn get(&self, what: &str) -> Value {
+        self.stage.admin.get(&format!("{what} -n {}", self.site))
+    }
+
+    #[track_caller]
+    pub fn wait_until(&self, what: &str, expected: &str, holds: impl Fn(&Value) -> bool) {
+        let what = format!("{what} -n {}", self.site);
+        self.stage.admin.wait_until_within(START_TIMEOUT, &what, expected, holds);
+    }
+
+    #[track_caller]
+    pub fn wait_until_healthy(&self) {
+        self.wait_until("pods -l cnpg.io/podRole=instance", "two ready Pods", |list| {
+            let is_ready = |pod: &&Value| {
+                pod["status"]["containerStatuses"][0]["ready"] == true
+                    && pod["metadata"]["deletionTimestamp"].is_null()
+            };
+            elements(&list["items"]).iter().filter(is_ready).count() == 2
+        });
+        self.wait_until("cluster db", "healthy", |live| {
+            live["status"]["phase"] == "Cluster in healthy state"
+        });
+    }
+
+    pub fn wait_until_database_is_gone(&self) {
+        self.wait_until("pvc -l cnpg.io/cluster=db", "none", |list| list["items"] == json!([]));
+    }
+
+    /// Returns the command that undoes what happens in this Site from now on.
+    pub fn undo_from_now(&self) -> String {
+        std::thread::sleep(Duration::from_millis(1100));
+        format!("undo --site={} --since={}", self.site, chrono::Utc::now().format("%FT%TZ"))
+    }
+
+    /// Runs the plugin with the role `reprieve-restorer`.
+    #[track_caller]
+    pub fn reprieve(&self, line: &str, code: i32, fragments: &[&str]) -> String {
+        let output = self.stage.restorer.expect_line(line, code, fragments);
+        eprintln!("$ kubectl reprieve {line}\n{output}");
+        output
+    }
+
+    /// Logs in to a Service with the password that the tenant's Secret has now.
+    pub fn sql(&self, service: &str, statement: &str) -> CommandResult {
+        let secret = self.get("secret db-app");
+        let password = STANDARD.decode(text(&secret["data"]["password"])).expect("base64");
+        let password = String::from_utf8_lossy(&password);
+        let login = format!("host={service} user=app password={password} connect_timeout=5");
+
+        let exec = ["exec", "-n", self.site, "deployment/files", "--"];
+        self.stage.admin.run(&[&exec[..], &["psql", &login, "-Atc", statement]].concat(), "")
+    }
+
+    pub fn rows(&self, service: &str) -> Rows {
+        let mut rows = Rows::new();
+        eventually(&format!("a login to {service} with the tenant's Secret"), || {
+            let result = self.sql(service, "select id from orders");
+            rows = result.out.lines().map(str::to_owned).collect();
+            result.ok || result.err.contains("does not exist")
+        });
+        rows
+    }
+
+    /// Checks that the tenant has all its data, and that its ordinary work goes on.
+    #[track_caller]
+    pub fn expect_recovered(&self) {
+        self.expect_recovered_with(&self.client().committed());
+    }
+
+    /// Like [`Self::expect_recovered`], for a recovery that promises only these rows.
+    #[track_caller]
+    pub fn expect_recovered_with(&self, acknowledged: &Rows) {
+        assert!(!acknowledged.is_empty(), "the client has written nothing");
+        let lost = acknowledged.difference(&self.rows("db-rw")).count();
+        assert_eq!(lost, 0, "{}: rows lost, of {}", self.site, acknowledged.len());
+        assert_eq!(in_files(self.stage, self.site, "cat /files/text"), "first");
+
+        let new = self.client().wait_for_writes();
+        eventually("the new rows on the replica", || self.rows("db-ro").is_superset(&new));
+
+        self.version.update(|version| version + 1);
+        let version = self.version.get();
+        self.deploy();
+        eventually("the changed setting", || {
+            self.sql("db-rw", "show work_mem").out.trim() == format!("{version}MB")
+        });
+
+        self.stage.back_up(self.site, &format!("{}-{version}", self.site));
+        eprintln!("         {}: all {} rows are there", self.site, acknowledged.len());
+    }
+}
+
+/// Shows what CloudNativePG made of a failed recovery.
+impl Drop for Tenant<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let line = format!("get cluster,pods,pvc,jobs,restores -n {}", self.site);
+            eprintln!("{}", self.stage.admin.kubectl(&line).out);
+        }
+    }
+}
