@@ -4,29 +4,10 @@
 use serde_json::{Value, json};
 
 use crate::cluster::objects::hold_record::{Mark, can_be_marked, value_at};
+use crate::cluster::objects::third_party::{Keep, rules_for};
 use crate::kinds::ExternalKind;
 
-/// Groups that match a built-in pattern but only configure the cluster, with their subgroups.
-const NOT_EXTERNAL: [&str; 12] = [
-    "core.cnrm.cloud.google.com",
-    "acn.azure.com",
-    "arc.azure.com",
-    "clusterconfig.azure.com",
-    "serviceoperator.azure.com",
-    "apiextensions.crossplane.io",
-    "fn.crossplane.io",
-    "ops.crossplane.io",
-    "pkg.crossplane.io",
-    "protection.crossplane.io",
-    "secrets.crossplane.io",
-    "pkg.upbound.io",
-];
-
-/// Kinds in a Crossplane provider's group that are not managed resources.
-const PROVIDER_CONFIGURATION: [&str; 4] =
-    ["ProviderConfig", "ClusterProviderConfig", "ProviderConfigUsage", "StoreConfig"];
-
-/// A way to make a controller keep the external data of an object, or stop its Pods.
+/// A way to make a controller keep the external data of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mechanism {
     /// An annotation or a field. Each of the values has the effect, and the hold sets the first.
@@ -40,14 +21,13 @@ pub enum Mechanism {
 
 /// Whether objects of this kind own data outside the cluster, according to the built-in table.
 pub fn owns_external_data(group: &str, kind: &str) -> bool {
-    !built_in(group, kind).is_empty()
+    rules_for(group, kind).is_external
 }
 
 /// All mechanisms that apply to a kind: the built-in ones and those of the matching policy entries. Empty
 /// if the kind owns no external data. An entry never replaces another, so adding one removes no protection.
 pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mechanism> {
-    let mut all = built_in(group, kind);
-    all.extend(of_operator(group, kind));
+    let mut all: Vec<_> = rules_for(group, kind).keep.iter().map(from_table).collect();
     for entry in entries {
         let in_group = match entry.group.strip_prefix("*.") {
             Some(parent) => is_below(group, parent),
@@ -65,39 +45,13 @@ pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mech
     all
 }
 
-/// Kinds whose finalizer deletes data through a server that keeps running, so that retaining a volume does not help.
-fn of_operator(group: &str, kind: &str) -> Option<Mechanism> {
-    Some(match (group, kind) {
-        ("postgresql.cnpg.io", "Database") => field("spec.databaseReclaimPolicy", json!("retain")),
-        ("k8s.mariadb.com", "Database") => field("spec.cleanupPolicy", json!("Skip")),
-        ("kafka.strimzi.io", "KafkaTopic") => annotation("strimzi.io/managed", &["false"]),
-        ("pxc.percona.com", "PerconaXtraDBClusterBackup") => Mechanism::Unknown,
-        _ => return None,
-    })
-}
-
-fn built_in(group: &str, kind: &str) -> Vec<Mechanism> {
-    let below = |parent: &str| is_below(group, parent);
-    let crossplane = below("crossplane.io") || below("upbound.io");
-    if NOT_EXTERNAL.iter().any(|other| group == *other || below(other)) {
-        vec![]
-    } else if below("services.k8s.aws") {
-        vec![annotation("services.k8s.aws/deletion-policy", &["retain"])]
-    } else if below("cnrm.cloud.google.com") {
-        vec![annotation("cnrm.cloud.google.com/deletion-policy", &["abandon"])]
-    } else if below("azure.com") {
-        vec![annotation(
-            "serviceoperator.azure.com/reconcile-policy",
-            &["detach-on-delete", "skip"],
-        )]
-    } else if !crossplane || PROVIDER_CONFIGURATION.contains(&kind) {
-        vec![]
-    } else if group.contains(".m.") {
-        // The namespaced managed resources of v2 have no deletionPolicy.
-        vec![Mechanism::ManagementPolicies { default_deletes: true }]
-    } else {
-        let orphan = field("spec.deletionPolicy", json!("Orphan"));
-        vec![orphan, Mechanism::ManagementPolicies { default_deletes: false }]
+fn from_table(keep: &Keep) -> Mechanism {
+    match *keep {
+        Keep::Set(setting) => Mechanism::Setting { path: setting.path(), values: setting.values() },
+        Keep::ManagementPolicies { default_deletes } => {
+            Mechanism::ManagementPolicies { default_deletes }
+        }
+        Keep::Impossible => Mechanism::Unknown,
     }
 }
 
@@ -115,14 +69,14 @@ fn is_below(group: &str, parent: &str) -> bool {
     group.strip_suffix(parent).is_some_and(|rest| rest.ends_with('.'))
 }
 
-pub(super) fn annotation(key: &str, values: &[&str]) -> Mechanism {
+fn annotation(key: &str, values: &[&str]) -> Mechanism {
     Mechanism::Setting {
         path: ["metadata", "annotations", key].map(str::to_owned).into(),
         values: values.iter().map(|value| json!(value)).collect(),
     }
 }
 
-pub(super) fn field(path: &str, value: Value) -> Mechanism {
+fn field(path: &str, value: Value) -> Mechanism {
     Mechanism::Setting { path: path.split('.').map(str::to_owned).collect(), values: vec![value] }
 }
 

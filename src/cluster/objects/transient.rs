@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::key::ObjectKey;
+use super::third_party::{End, rules_of};
 
 /// Status fields in which run-once custom resources record their end time.
 const ENDED_AT: [&str; 10] = [
@@ -19,46 +20,18 @@ const ENDED_AT: [&str; 10] = [
     "terminationTime",
 ];
 
-/// Run-once kinds that report their end in a status field: group, kind, field and final values.
-const ENDED_BY: [(&str, &str, &str, &[&str]); 8] = [
-    ("acme.cert-manager.io", "Challenge", "state", &["valid", "invalid", "expired", "errored"]),
-    ("acme.cert-manager.io", "Order", "state", &["valid", "invalid", "expired", "errored"]),
-    ("argoproj.io", "AnalysisRun", "phase", &["Successful", "Failed", "Error", "Inconclusive"]),
-    ("argoproj.io", "Experiment", "phase", &["Successful", "Failed", "Error", "Inconclusive"]),
-    ("operators.coreos.com", "InstallPlan", "phase", &["Complete", "Failed"]),
-    ("pgv2.percona.com", "PerconaPGBackup", "state", &["Succeeded", "Failed"]),
-    ("psmdb.percona.com", "PerconaServerMongoDBBackup", "state", &["ready", "error"]),
-    ("pxc.percona.com", "PerconaXtraDBClusterBackup", "state", &["Succeeded", "Failed"]),
-];
-
-/// Run-once kinds that report their end with a true condition: group, kind and condition types.
-const ENDED_WHEN: [(&str, &str, &[&str]); 10] = [
-    ("batch", "Job", &["Complete", "Failed"]),
-    ("cert-manager.io", "CertificateRequest", &["Ready", "Denied", "InvalidRequest"]),
-    ("k8s.mariadb.com", "Backup", &["Complete"]),
-    ("k8s.mariadb.com", "SqlJob", &["Complete"]),
-    ("k8up.io", "Archive", &["Completed"]),
-    ("k8up.io", "Backup", &["Completed"]),
-    ("k8up.io", "Check", &["Completed"]),
-    ("k8up.io", "Prune", &["Completed"]),
-    ("pgv2.percona.com", "PerconaPGUpgrade", &["Succeeded"]),
-    ("postgres-operator.crunchydata.com", "PGUpgrade", &["Succeeded"]),
-];
-
 /// Whether this status shows that an object which runs once has ended.
 pub fn is_finished_run(key: &ObjectKey, status: &Value) -> bool {
-    let by = ENDED_BY.iter().find(|(group, kind, ..)| key.is(group, kind));
-    if let Some((_, _, field, values)) = by {
-        return status[*field].as_str().is_some_and(|value| values.contains(&value));
+    let is_among = |value: &Value, all: &[&str]| all.iter().any(|wanted| value == wanted);
+    match rules_of(key).end {
+        Some(End::Field(field, values)) => is_among(&status[field], values),
+        Some(End::Condition(types)) => {
+            let mut conditions = status["conditions"].as_array().into_iter().flatten();
+            conditions.any(|it| is_among(&it["type"], types) && it["status"] == "True")
+                || !status["failureTime"].is_null()
+        }
+        None => ENDED_AT.iter().any(|field| status[*field].is_string()),
     }
-    let when = ENDED_WHEN.iter().find(|(group, kind, _)| key.is(group, kind));
-    if let Some((_, _, types)) = when {
-        let conditions = status["conditions"].as_array().into_iter().flatten();
-        let ends = |c: &Value| c["type"].as_str().is_some_and(|type_| types.contains(&type_));
-        return conditions.into_iter().any(|c| ends(c) && c["status"] == "True")
-            || !status["failureTime"].is_null();
-    }
-    ENDED_AT.iter().any(|field| status[*field].is_string())
 }
 
 /// Whether this kind asks another operator to restore one of its backups.

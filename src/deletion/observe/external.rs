@@ -13,7 +13,7 @@ use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, Kinds, object_path};
 use crate::cluster::objects::external::{Mechanism, mechanisms};
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
-use crate::cluster::objects::pause::pause_setting;
+use crate::cluster::objects::third_party::rules_for;
 use crate::cluster::{Context, During, Error, Result, chain, is_not_found};
 use crate::deletion::facts::Facts;
 use crate::deletion::facts::entity::LiveEntity;
@@ -95,7 +95,7 @@ async fn list_all(
         if found.is_empty() && claims.contains(&(group.clone(), name.clone())) {
             found.push(Mechanism::Unknown);
         }
-        if !found.is_empty() || pause_setting(group, name).is_some() {
+        if !found.is_empty() || rules_for(group, name).stop.is_some() {
             lists.push(list(ctx, kind, found, namespaces));
         }
     }

@@ -151,30 +151,6 @@ pub fn status_of(key: &ObjectKey, live: Live, generation: i64) -> Value {
     status
 }
 
-/// Returns the documented field path and value that pause the controller of a kind. Pausing keeps
-/// the controller from acting before the status is restored.
-pub fn pause(key: &ObjectKey) -> Option<(&'static [&'static str], Value)> {
-    const PAUSED: &[&str] = &["spec", "paused"];
-    const SUSPEND: &[&str] = &["spec", "suspend"];
-    const STRIMZI: &[&str] = &["metadata", "annotations", "strimzi.io/pause-reconciliation"];
-    const CNPG: &[&str] = &["metadata", "annotations", "cnpg.io/reconciliationLoop"];
-    const ELASTIC: &[&str] = &["metadata", "annotations", "eck.k8s.elastic.co/managed"];
-    const RABBIT: &[&str] = &["metadata", "labels", "rabbitmq.com/pauseReconciliation"];
-    Some(match (key.group.as_str(), key.kind.as_str()) {
-        ("batch", "Job") => (SUSPEND, json!(true)),
-        ("argoproj.io", "Rollout") => (PAUSED, json!(true)),
-        ("k8s.mariadb.com" | "enterprise.mariadb.com", "MariaDB" | "MaxScale") => {
-            (SUSPEND, json!(true))
-        }
-        ("kafka.strimzi.io", _) => (STRIMZI, json!("true")),
-        ("postgresql.cnpg.io", "Cluster") => (CNPG, json!("disabled")),
-        ("rabbitmq.com", "RabbitmqCluster") => (RABBIT, json!("true")),
-        (group, _) if group.ends_with(".k8s.elastic.co") => (ELASTIC, json!("false")),
-        (group, _) if group.ends_with(".toolkit.fluxcd.io") => (SUSPEND, json!(true)),
-        _ => return None,
-    })
-}
-
 /// Removes the Pod fields that the API server computes on creation. It rejects values that differ
 /// from its own, for example after a PriorityClass or RuntimeClass has changed.
 pub fn without_computed(object: &mut Value) {

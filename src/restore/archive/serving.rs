@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use super::derived::{ancestors, owner_of};
 use crate::cluster::objects::hold_record::{OriginalState, can_be_marked};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::pause::pause_setting;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::third_party::rules_of;
 use crate::store::RawEntry;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl ServingPods {
             if pod["spec"]["restartPolicy"].as_str().is_none_or(|it| it == "Always") {
                 self.pods.insert(key.clone(), (owner_of(key, &pod), is_current));
             }
-        } else if let Some(path) = pause_setting(&key.group, &key.kind).and_then(|it| it.path())
+        } else if let Some(path) = rules_of(key).stop.map(|stop| stop.path())
             && let Some(record) =
                 entry.live.as_ref().and_then(|live| OriginalState::of(&live.read()?))
             && record.marks.iter().any(|mark| mark.path == path)

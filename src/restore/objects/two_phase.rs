@@ -13,8 +13,9 @@ use super::owners::OwnerPatch;
 use crate::cluster::merge_diff;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{Reason, names};
-use crate::restore::archive::rules::{self, pause};
+use crate::restore::archive::rules;
 use crate::restore::archive::{DesiredObject, Item, transform};
 
 fn mark(body: &mut Value, restore: &str) {
@@ -34,13 +35,12 @@ pub fn use_initial_revision(body: &mut Value, item: &Item, template: &Value, res
 /// Pauses the controller of a custom resource until the status is restored, if the kind supports
 /// that.
 pub fn pause_controller(key: &ObjectKey, body: &mut Value, restore: &str) {
-    let Some((path, value)) = pause(key) else { return };
-    let field = path.iter().fold(&mut *body, |field, step| &mut field[*step]);
+    let Some(pause) = rules_of(key).pause else { return };
     // An object that was already paused stays paused.
-    if *field == value && !rules::is_job(key) {
+    if pause.is_set_on(body) && !rules::is_job(key) {
         return;
     }
-    *field = value;
+    *pause.path().iter().fold(&mut *body, |field, step| &mut field[step]) = pause.value();
     mark(body, restore);
 }
 
@@ -112,9 +112,9 @@ fn second_phase_patch(desired: &DesiredObject<'_>, live: &Value, body: &Value) -
     if desired.key().is("", "ResourceQuota") {
         patch["spec"]["hard"] = body["spec"]["hard"].clone();
     }
-    if let Some((path, _)) = pause(desired.key()) {
-        let paused = path.iter().fold(body, |field, step| &field[*step]);
-        let field = path.iter().fold(&mut patch, |field, step| &mut field[*step]);
+    if let Some(path) = rules_of(desired.key()).pause.map(|pause| pause.path()) {
+        let paused = path.iter().fold(body, |field, step| &field[step]);
+        let field = path.iter().fold(&mut patch, |field, step| &mut field[step]);
         *field = paused.clone();
     }
     patch
@@ -126,7 +126,7 @@ impl ObjectWriter<'_> {
         let key = desired.key();
         // If the second phase changes the spec, it increments the generation.
         let changes = desired.item.initial_revision.is_some()
-            || pause(key).is_some_and(|(path, _)| path.first() == Some(&"spec"));
+            || rules_of(key).pause.is_some_and(|pause| pause.path()[0] == "spec");
         let generation = live["metadata"]["generation"].as_i64().unwrap_or(1);
         if let Some(status) = desired.status(generation + i64::from(changes)) {
             let uid = live["metadata"]["uid"].as_str().unwrap_or_default();

@@ -12,6 +12,7 @@ use super::watch;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{API_REMOVED, Gap, Position};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_for;
 use crate::cluster::objects::transient::is_undoable_kind;
 use crate::cluster::{Loop, Result};
 use crate::kinds::names::DEFAULT_POLICY;
@@ -99,7 +100,9 @@ impl Watches {
         {
             let name = ObjectKey::new(&kind.resource.group, &kind.resource.kind, None, "")
                 .qualified_kind();
+            // The last status of a database says how to start it on its volumes.
             let is_used = COMMON.contains(&&*name)
+                || rules_for(&kind.resource.group, &kind.resource.kind).pods.is_some()
                 || used.contains(&name)
                 || coverage.kinds.contains_key(&name);
             if !(has_bin && is_used

@@ -8,7 +8,7 @@ use crate::cluster::objects::external::Mechanism;
 use crate::cluster::objects::hold_record::{Mark, OriginalState, merge};
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::pause::pause_setting;
+use crate::cluster::objects::third_party::{Setting, rules_of};
 use crate::hold::workload::{Edit, EditWithEvent, MAX_REAPPLIES, changed_while_held};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -109,8 +109,8 @@ impl ExternalObject {
         Some(self.mark(missing, reverted, request_uid))
     }
 
-    fn pause_setting(&self) -> Option<Mechanism> {
-        pause_setting(&self.key.group, &self.key.kind)
+    fn pause_setting(&self) -> Option<Setting> {
+        rules_of(&self.key).stop
     }
 
     /// Whether its Pods stop during the hold, as far as that is known in advance.
@@ -132,7 +132,7 @@ impl ExternalObject {
 
     /// Whether this request has paused it.
     pub(crate) fn is_paused_by(&self, request_uid: &str) -> bool {
-        let path = self.pause_setting().and_then(|setting| setting.path());
+        let path = self.pause_setting().map(Setting::path);
         OriginalState::of(&self.value).is_some_and(|record| {
             record.holders.iter().any(|other| other.request_uid() == Some(request_uid))
                 && record.marks.iter().any(|mark| Some(&mark.path) == path.as_ref())
@@ -167,9 +167,9 @@ impl ExternalObject {
             return Some((self.edit(json!({}), Some(&record)), None));
         }
         // Tenants can write the record, so only the settings of this kind are reverted.
-        let pause = self.pause_setting();
+        let pause = self.pause_setting().map(Setting::path);
         let paths: Vec<_> =
-            self.mechanisms.iter().chain(&pause).filter_map(Mechanism::path).collect();
+            self.mechanisms.iter().filter_map(Mechanism::path).chain(pause).collect();
         let marks = record.marks.into_iter().filter(|mark| paths.contains(&mark.path)).collect();
         let put_back = OriginalState { marks, ..OriginalState::default() }.revert(&self.value);
         let event = changed_while_held(&self.key.to_string(), &put_back.changed);

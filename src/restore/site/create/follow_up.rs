@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use super::inputs::Inputs;
 use crate::cluster::objects::apply_order::{CUSTOM, rank};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::format::listed;
 use crate::kinds::{Reason, RestoreFailure};
-use crate::restore::archive::rules;
 use crate::restore::job::JobScope;
 use crate::restore::site::attempt::{Created, Interrupted};
 
@@ -81,7 +81,7 @@ pub fn briefly_without_status(inputs: Inputs<'_>, created: &Created) -> Vec<Rest
         let is_created = !existed && !created.left_out.contains(key) && !created.kept.contains(key);
         let is_separate =
             writer.kind(&item.api_version, key).is_ok_and(|it| writer.kinds.has_status(it));
-        if is_created && is_separate && key.group.contains('.') && rules::pause(key).is_none() {
+        if is_created && is_separate && key.group.contains('.') && rules_of(key).pause.is_none() {
             by_kind.entry(key.qualified_kind()).or_default().push(key);
         }
     }
