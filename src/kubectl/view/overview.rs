@@ -156,6 +156,13 @@ pub fn progress(restore: &Restore, reader: &Reader) -> String {
         _ if !restore.has_ended() => text += "; no estimate yet",
         _ => {}
     }
+    // The condition starts with the count of Sites, which the text already has.
+    let waiting = status.conditions.get(ConditionType::Reconciling);
+    if restore.spec.source.recycle_bin.is_some()
+        && let Some((_, why)) = waiting.and_then(|it| it.message.split_once("; "))
+    {
+        text += &format!("; {why}");
+    }
     text
 }
 

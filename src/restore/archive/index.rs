@@ -20,6 +20,7 @@ use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::third_party::rules_of;
 use crate::cluster::objects::transient::follows_pods;
 use crate::kinds::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
 use crate::restore::job::{DrillHooks, Earlier, failure};
@@ -96,6 +97,14 @@ impl Index {
             bytes,
             counted_time,
         })
+    }
+
+    /// Expects a Pod of each unknown custom resource that has a PVC, for an archive without Pods.
+    pub fn assume_pods(&mut self) {
+        let owners = self.claims.values().filter_map(|used| used.controller.clone());
+        let serving = Serving { pods: 1, was_paused: false, is_assumed: true };
+        self.serving
+            .extend(owners.filter(|key| rules_of(key).pods.is_none()).map(|key| (key, serving)));
     }
 
     pub fn owner_of(&self, key: &ObjectKey) -> Option<ObjectKey> {

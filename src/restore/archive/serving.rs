@@ -14,6 +14,8 @@ pub struct Serving {
     pub pods: usize,
     /// Whether the hold of a deletion had stopped its Pods.
     pub was_paused: bool,
+    /// Whether only its PVCs suggest that it runs a Pod.
+    pub is_assumed: bool,
 }
 
 #[derive(Default)]
@@ -63,7 +65,7 @@ impl ServingPods {
         }
         let serving = |(key, [before, now]): (ObjectKey, [usize; 2])| {
             let was_paused = self.paused.contains(&key);
-            (key, Serving { pods: before.max(now).max(1), was_paused })
+            (key, Serving { pods: before.max(now).max(1), was_paused, is_assumed: false })
         };
         counts.into_iter().map(serving).collect()
     }

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 use super::diff::{created_by_us, is_unfinished, lacks_managed_fields};
 use crate::cluster::objects::canonical::canonical_form;
-use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::hold_record::can_be_marked;
+use crate::cluster::objects::key::{ObjectKey, group_of};
 use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
 use crate::kinds::{Reason, names};
@@ -36,12 +37,14 @@ impl LiveObject {
             "metadata": { "ownerReferences": metadata["ownerReferences"] },
         }));
         let owners = form["metadata"]["ownerReferences"].as_array();
+        // Nothing else would unpause a custom resource that a cancelled Restore has created.
+        let paused_since = if can_be_marked(group_of(live)) { "" } else { since };
         Self {
             uid: text("uid"),
             resource_version: text("resourceVersion"),
             lacks_owners: owners.map_or(&[][..], Vec::as_slice) != item.owners,
             lacks_fields: created_by_us(live, since) && lacks_managed_fields(live),
-            unfinished: created_by_us(live, since) && is_unfinished(live),
+            unfinished: created_by_us(live, paused_since) && is_unfinished(live),
             site: metadata["labels"][names::LABEL_SITE].as_str().map(str::to_owned),
             id: app_id(live),
         }

@@ -161,6 +161,7 @@ pub struct Seen {
     pub same: bool,
     /// Whether this restore created it.
     pub is_ours: bool,
+    pub has_owners: bool,
 }
 
 /// The result of reading back all objects of a site and comparing them with the backup.

@@ -220,6 +220,7 @@ impl RestoreContext {
         index.drill_pods = reader.drill_pods();
         index.time = Some(time);
         if self.options.is_undo {
+            index.assume_pods();
             // Only a resource from a backup can be older than its volumes.
             for used in index.claims.values_mut() {
                 used.controller

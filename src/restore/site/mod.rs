@@ -21,6 +21,7 @@ pub mod results;
 pub mod revert;
 pub mod safety;
 pub mod stage;
+pub mod started;
 pub mod status;
 pub mod swap;
 pub mod undo;
@@ -237,12 +238,15 @@ impl RestoreContext {
                 }
                 result => result?,
             };
+        let mut not_serving = vec![];
         if verified.left_out == 0 {
-            Box::pin(self.check_restarted(&progress.swaps)).await?;
+            let restarted = swap::restarted(&progress.swaps);
+            not_serving =
+                Box::pin(self.check_started(plan, restarted, progress.wait_expired)).await?;
         }
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();
-        let not_serving = operators::check(&writer, plan, &outcome, progress.wait_expired).await?;
+        not_serving.extend(operators::check(&writer, plan, &outcome, progress.wait_expired).await?);
         let before = plan.notices.clone();
         match recreated::check(self, &writer, job, plan, &outcome).await {
             Ok(failures) => {

@@ -22,7 +22,7 @@ const OBJECT_BYTES: usize = 16 << 10;
 /// the wait has expired.
 pub async fn check(
     writer: &ObjectWriter<'_>,
-    plan: &Plan,
+    plan: &mut Plan,
     created: &Created,
     wait_expired: bool,
 ) -> Result<Vec<RestoreFailure>, Interrupted> {
@@ -60,6 +60,7 @@ pub async fn check(
     let owner =
         |key: &ObjectKey| owners.get(key).cloned().unwrap_or_else(|| plan.index.owner_of(key));
     let mut failures = vec![];
+    let mut notices = vec![];
     for (key, serving) in wanted {
         let below: Vec<_> =
             pods.iter().filter(|(pod, _)| ancestors(pod, &owner).any(|it| it == *key)).collect();
@@ -76,11 +77,17 @@ pub async fn check(
         if !wait_expired && !is_absent {
             return Err(Interrupted::Waiting(Reason::WaitingForReady, format!("{key}: {why}")));
         }
+        if is_absent && serving.is_assumed {
+            let why = "has PVCs, but no Pod; if it should run any, see the log of its operator";
+            notices.push(plan.notice(key, Reason::NotRecreated, why.to_owned()));
+            continue;
+        }
         failures.push(plan.notice(
             key,
             Reason::WaitingForReady,
             format!("restored, but not ready: {why}"),
         ));
     }
+    plan.notices.extend(notices);
     Ok(failures)
 }

@@ -10,8 +10,6 @@ use super::context::RestoreContext;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::readiness::readiness;
-use crate::hold::read::list_workloads;
 use crate::kinds::{
     ConditionType, Conditions, Reason, Restore, RestoreFailure, RollbackClaim, names,
 };
@@ -126,29 +124,10 @@ impl RestoreContext {
         create_if_absent(&Api::all(self.cluster.client.clone()), &next).await?;
         Err(Interrupted::Waiting(Reason::RollingBack, outcome(&next).1))
     }
+}
 
-    /// Waits for the workloads that the rollbacks have started. They may need objects that the undo has only restored since.
-    pub async fn check_restarted(&self, swaps: &[Restore]) -> Result<(), Interrupted> {
-        let paths: BTreeSet<_> = swaps
-            .iter()
-            .flat_map(|it| &it.status)
-            .flat_map(|it| &it.rollback)
-            .flat_map(|it| &it.workloads)
-            .collect();
-        let namespaces: BTreeSet<_> =
-            paths.iter().filter_map(|it| it.split('/').nth(1)).map(str::to_owned).collect();
-        if namespaces.is_empty() {
-            return Ok(());
-        }
-        let all = list_workloads(&self.cluster.client, &namespaces, |held, live| {
-            Some((held.path(), readiness(live).waiting_for()?.to_owned()))
-        })
-        .await?;
-        match all.into_iter().flatten().find(|(path, _)| paths.contains(path)) {
-            Some((path, why)) => {
-                Err(Interrupted::Waiting(Reason::WaitingForReady, format!("{path}: {why}")))
-            }
-            None => Ok(()),
-        }
-    }
+/// Returns the workloads that these rollbacks have stopped and started, as `Kind/namespace/name`.
+pub fn restarted(swaps: &[Restore]) -> BTreeSet<String> {
+    let plans = swaps.iter().filter(|swap| outcome(swap).0).flat_map(|swap| &swap.status);
+    plans.flat_map(|it| &it.rollback).flat_map(|plan| plan.workloads.clone()).collect()
 }

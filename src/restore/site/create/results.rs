@@ -135,6 +135,12 @@ impl<'a> Results<'a> {
             Verdict::Kept(live, reason, why) => {
                 self.add_notice(&key, reason, why);
                 self.count(&key, &live);
+                if self.is_orphan(&key) {
+                    self.queue_for_owner_pass(
+                        key.clone(),
+                        LiveObject { lacks_fields: false, ..live },
+                    );
+                }
                 self.created.kept.insert(key);
             }
             Verdict::LeftOut(reason, why) => self.leave_out(&key, reason, why),
@@ -198,11 +204,21 @@ impl<'a> Results<'a> {
         }
     }
 
+    /// Whether an existing object has no owner, and this Restore creates the object or its owner.
+    fn is_orphan(&self, key: &ObjectKey) -> bool {
+        let Inputs { plan, seen: Some(seen), .. } = self.inputs else { return false };
+        let is_created = |key: &ObjectKey| {
+            plan.item(key).is_some() && seen.get(key).is_none_or(|existing| existing.is_ours)
+        };
+        seen.get(key).is_some_and(|existing| !existing.has_owners)
+            && plan.is_in_running_part(key)
+            && (is_created(key) || plan.index.owner_of(key).is_some_and(|owner| is_created(&owner)))
+    }
+
     /// Queues an object that lacks owner references or `managedFields`, unless it must stay untouched.
     fn queue_for_owner_pass(&mut self, key: ObjectKey, live: LiveObject) {
-        let Inputs { plan, seen, .. } = self.inputs;
-        let untouched =
-            plan.is_in_running_part(&key) && seen.is_some_and(|seen| seen.contains_key(&key));
+        let plan = self.inputs.plan;
+        let untouched = self.created.existed.contains(&key) && !self.is_orphan(&key);
         if self.in_owner_pass || untouched {
             return;
         }

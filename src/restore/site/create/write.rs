@@ -54,7 +54,7 @@ async fn compare_seen(
 ) -> Written {
     let key = desired.key();
     let kind = writer.kind(&desired.item.api_version, key)?;
-    if seen.same {
+    if seen.same || seen.live.unfinished && plan.is_in_running_part(key) {
         return Ok(WriteOutcome::Matches(seen.live.clone()));
     }
     if !plan.is_in_running_part(key) {
@@ -69,7 +69,10 @@ async fn compare_seen(
     {
         return writer.compare_existing(kind, desired).await;
     }
-    Ok(match check_unchanged(&desired.expected(), &live) {
+    // The verification compares the owners, after the owner pass has added them.
+    let owners = if seen.has_owners { &desired.item.owners[..] } else { &[] };
+    let expected = transform::expected(&desired.entry, desired.site, owners);
+    Ok(match check_unchanged(&expected, &live) {
         Ok(()) => WriteOutcome::Matches(seen.live.clone()),
         Err((reason, why)) => WriteOutcome::Differs(seen.live.clone(), reason, why),
     })

@@ -65,6 +65,7 @@ spec:
             - |
               while sleep 1; do
                 echo 'insert into orders values (gen_random_uuid()) returning id \watch 0.2' |
-                  psql -qAt 'host=db-rw user=app connect_timeout=3 tcp_user_timeout=5000' >> /ledger/TENANT
+                  psql -qAt 'host=db-rw user=app connect_timeout=3 tcp_user_timeout=5000' |
+                  while read -r row; do [ -z "$row" ] || echo "$row" >> /ledger/TENANT; done
               done
           volumeMounts: [{name: ledger, mountPath: /ledger}]

@@ -1,0 +1,71 @@
+//! A custom resource together with its Pods, workloads and PVCs. Pure.
+
+use serde_json::Value;
+
+use crate::cluster::ObjectVersion;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::readiness::readiness;
+use crate::cluster::objects::third_party::{Pods, rules_of};
+use crate::hold::read::{owner_uids, version_of};
+
+#[derive(Clone, Debug)]
+pub struct Operated {
+    pub key: ObjectKey,
+    pub live: Value,
+    /// The objects that it owns, directly or not.
+    pub dependents: Vec<Dependent>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Dependent {
+    pub kind: &'static str,
+    pub version: ObjectVersion,
+    pub owners: Vec<String>,
+    pub is_deleting: bool,
+    /// Whether it is a Pod that runs for ever.
+    is_server: bool,
+    waiting_for: Option<String>,
+}
+
+impl Dependent {
+    pub fn of(kind: &'static str, live: &Value) -> Self {
+        Self {
+            kind,
+            version: version_of(&live["metadata"]),
+            owners: owner_uids(live),
+            is_deleting: !live["metadata"]["deletionTimestamp"].is_null(),
+            is_server: kind == "Pod" && live["spec"]["restartPolicy"] == "Always",
+            waiting_for: readiness(live).waiting_for().map(str::to_owned),
+        }
+    }
+}
+
+impl Operated {
+    pub fn uid(&self) -> &str {
+        self.live["metadata"]["uid"].as_str().unwrap_or_default()
+    }
+
+    /// Whether its operator is asked to run no Pods.
+    pub fn is_stopped(&self) -> bool {
+        rules_of(&self.key).stop.is_some_and(|stop| stop.is_set_on(&self.live))
+    }
+
+    /// Returns why it does not serve. Only its Pods count, because a restore may have written its status.
+    pub fn waiting_for(&self) -> Option<String> {
+        let wanted = match rules_of(&self.key).pods.filter(|_| !self.is_stopped())? {
+            Pods::AtLeastOne => 1,
+            Pods::Field(field) => self.live["spec"][field].as_u64().unwrap_or(1),
+        };
+        let pods = || self.dependents.iter().filter(|it| it.is_server && !it.is_deleting);
+        let ready = pods().filter(|pod| pod.waiting_for.is_none()).count() as u64;
+        if ready >= wanted {
+            return None;
+        }
+
+        let cause = pods().find_map(|pod| {
+            Some(format!("Pod {}: {}", pod.version.name, pod.waiting_for.as_ref()?))
+        });
+        let cause = cause.as_deref().unwrap_or("see its events and the log of its operator");
+        Some(format!("{ready} of {wanted} Pods are ready; {cause}"))
+    }
+}
