@@ -917,6 +917,14 @@ reasons! {
         "Add a VolumeSnapshotClass or set the chart value `data.enabled`, then restore again. If you \
          have saved the data yourself, add `--skip-safety-backup`."
     ),
+    /// It is not known which volume of a replicated database has the newest data. Starting the wrong
+    /// one as the primary would destroy committed rows.
+    PrimaryUnknown: Some(
+        "Restore the data of the backup with `--from=snapshot` or `--from=store`. If you know that \
+         the primary has not changed since the backup, add `--accept-data-loss`. See docs/databases.md."
+    ),
+    /// The replicas of a database have data from another moment than their primary.
+    ReplicasMayDiverge: Some("Rebuild each replica with the command in the message."),
     /// A PVC was restored without the files that are damaged in the backup store.
     FilesLost: Some("The file `REPRIEVE-LOST-FILES.txt` on the volume lists them."),
     /// The backup lacks the current data of some PVCs or dumps.

@@ -6,6 +6,8 @@
 
 mod archive;
 mod backups;
+#[cfg(test)]
+mod database_fixtures;
 mod decide;
 mod dry_run;
 mod estimate;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::claim_users::{ClaimUse, ClaimUsers};
+use super::databases::{self, Database};
 use super::derived::{Derived, Expectation, owner_among};
 use super::drill_pods::DrillPod;
 use super::item::{Item, digest_without_addresses};
@@ -54,6 +55,8 @@ pub struct Index {
     pub claims: HashMap<ObjectKey, ClaimUse>,
     /// The custom resources whose operator runs Pods for them.
     pub serving: BTreeMap<ObjectKey, Serving>,
+    /// The replicated databases.
+    pub databases: BTreeMap<ObjectKey, Database>,
     /// Whether the objects are stored in restore order, so that one pass is enough.
     pub ordered: bool,
     /// The differences that are known before anything is created.
@@ -183,6 +186,7 @@ impl IndexBuilder {
             snapshots: HashMap::new(),
             claims: HashMap::new(),
             serving: BTreeMap::new(),
+            databases: BTreeMap::new(),
             ordered: true,
             notices: vec![],
             not_proved: vec![],
@@ -232,6 +236,7 @@ impl IndexBuilder {
         for (reason, why) in notices_for(entry) {
             self.add_notice(entry, reason, why);
         }
+        databases::record(&mut self.index.databases, entry);
         let mut item = Item::of(entry, &self.site, &self.rules);
         item.api_version = self.api_version(entry.api_version());
         if *key == self.index.site_key {

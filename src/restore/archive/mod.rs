@@ -2,6 +2,7 @@
 
 mod claim_users;
 pub mod claims;
+pub mod databases;
 pub mod derived;
 pub mod drill_pods;
 pub mod drill_transform;

@@ -15,6 +15,7 @@ use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::third_party::primary_status;
 use crate::kinds::VolumeSource;
 use crate::kinds::{NamespaceRef, ObjectSelector, Reason, RestoreFailure, names};
 use crate::restore::job::failure;
@@ -367,11 +368,13 @@ pub struct DesiredObject<'a> {
     pub owners: Option<Vec<Value>>,
     /// The older Pod template that a two-phase workload starts with.
     pub template: Option<Value>,
+    /// The primary of a replicated database whose volumes are newer than its archived status.
+    pub primary: Option<String>,
 }
 
 impl<'a> DesiredObject<'a> {
     pub fn new(item: &'a Item, entry: RawEntry, site: &'a str) -> Self {
-        Self { item, entry, site, owners: None, template: None }
+        Self { item, entry, site, owners: None, template: None, primary: None }
     }
 }
 
@@ -399,7 +402,11 @@ impl DesiredObject<'_> {
     /// controller.
     pub fn status(&self, generation: i64) -> Option<Value> {
         let live = Live::of(&self.entry).filter(|_| self.item.status)?;
-        Some(rules::status_of(self.key(), live, generation))
+        let mut status = rules::status_of(self.key(), live, generation);
+        if let Some(primary) = &self.primary {
+            json_patch::merge(&mut status, &primary_status(self.key(), primary));
+        }
+        Some(status)
     }
 
     pub fn expected(&self) -> Value {

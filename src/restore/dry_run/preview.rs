@@ -179,7 +179,10 @@ pub async fn site(
         let key = ObjectKey::new("", "Hook", None, &format!("{}/{}", job.name, hook.name));
         tally.warn(&key, Run, "this afterRestore hook runs a Job");
     }
-    prepared
+    match Box::pin(context.choose_primaries(job, &plan, Some(&seen))).await {
+        Err(refused @ Interrupted::Failed(_)) => prepared.and(Err(refused)),
+        _ => prepared,
+    }
 }
 
 impl Preview<'_> {

@@ -5,6 +5,7 @@ pub mod client;
 mod create;
 pub mod diff;
 mod existing;
+mod orphans;
 pub mod outcome;
 pub mod owners;
 pub mod pending_claims;

@@ -136,11 +136,16 @@ impl ObjectWriter<'_> {
                 let why = format!("{why}; the Job stays suspended, so that no work is repeated");
                 return Err(WriteError::Failed(Reason::StatusNotRestored, why));
             }
+            if let Some(why) = failure.filter(|_| rules_of(key).replication.is_some()) {
+                let why = format!("{why}; it stays paused, so that no replica becomes the primary");
+                return Err(WriteError::Failed(Reason::StatusNotRestored, why));
+            }
         }
         let live = &match self.read(kind, key).await? {
             Some(now) if now["metadata"]["uid"] == live["metadata"]["uid"] => now,
             _ => return Err(WriteError::just_deleted()),
         };
+        Box::pin(self.adopt_orphans(key, live)).await?;
         let body = desired.body(self.restore);
         let patch = second_phase_patch(desired, live, &body).to_string().into_bytes();
         let answer: WriteResponse =

@@ -139,6 +139,8 @@ pub struct Created {
     pub existed: HashSet<ObjectKey>,
     /// Objects that are waiting for their second phase.
     pub unfinished: HashSet<ObjectKey>,
+    /// The instance that each created database starts with as its primary.
+    pub primaries: BTreeMap<ObjectKey, String>,
     pub notices: Vec<RestoreFailure>,
     /// The failures of objects that should have been restored.
     pub refused: Vec<RestoreFailure>,

@@ -13,6 +13,7 @@ pub mod namespaces;
 pub mod newer_apps;
 pub mod operators;
 pub mod prepare;
+pub mod primaries;
 pub mod read_back;
 pub mod reader;
 pub mod readiness;

@@ -56,7 +56,8 @@ pub async fn finish_two_phase(
             let Some(live) = due.remove(&entry.key) else { continue };
             let key = entry.key.clone();
             let Some(item) = plan.item(&key) else { continue };
-            let desired = DesiredObject::new(item, entry, &plan.name);
+            let mut desired = DesiredObject::new(item, entry, &plan.name);
+            desired.primary = created.primaries.get(&key).cloned();
             let Ok(kind) = writer.kind(&item.api_version, &key) else { continue };
             match writer.finish(kind, &desired, &live).await {
                 Ok(WriteOutcome::Differs(_, reason, why)) => {

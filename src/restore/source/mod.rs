@@ -5,7 +5,7 @@ pub mod catalogue;
 mod fuller;
 pub mod selection;
 pub mod single;
-mod undo;
+pub mod undo;
 
 use super::job::Earlier;
 use crate::cluster::EventRecord;

@@ -84,6 +84,16 @@ impl Target<'_> {
             ObjectAction::AwaitVolume(record) if self.read().await?.is_some() => {
                 self.apply(record.as_ref(), false).await
             }
+            ObjectAction::AwaitVolume(_) if self.wanted.kind != "PersistentVolumeClaim" => {
+                let site = self.facts.site.as_ref().map(ResourceExt::name_any).unwrap_or_default();
+                let message = format!(
+                    "{} {} is not created empty, because its volumes are in the recycle bin; run \
+                     `kubectl reprieve undo --site {site} --since TIME` with a time before its \
+                     deletion, or free the volumes with `bin empty`",
+                    self.wanted.kind, self.wanted.name
+                );
+                Ok(self.failed(Reason::VolumeInBin, message))
+            }
             ObjectAction::AwaitVolume(_) => {
                 let (id, name) =
                     (self.facts.site.as_ref().map_or("", |it| &it.spec.id), &self.wanted.name);

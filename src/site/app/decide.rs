@@ -51,7 +51,7 @@ pub enum ObjectAction {
         /// The App had applied it, so another client deleted it.
         existed: bool,
     },
-    /// The object is a PVC that must not be created empty, because the recycle bin has its volume. It is applied if it exists.
+    /// The object is a PVC, or the owner of one, that must not be created empty, because the recycle bin has its volume. It is applied if it exists.
     AwaitVolume(Option<AppliedObject>),
     /// The object exists or may exist. It is applied if the App owns it.
     Apply {
@@ -103,10 +103,8 @@ pub fn plan(facts: &Facts) -> Plan {
     let steps = valid
         .into_iter()
         .map(|object| {
-            let is_in_bin = object.kind_key == "v1/PersistentVolumeClaim"
-                && facts.bin_claims.contains(&object.name);
             let todo = match todo(facts, &object) {
-                ObjectAction::Create { .. } if is_in_bin => {
+                ObjectAction::Create { .. } if has_volume_in_bin(facts, &object) => {
                     ObjectAction::AwaitVolume(object.recorded(&facts.app))
                 }
                 todo => todo,
@@ -116,6 +114,15 @@ pub fn plan(facts: &Facts) -> Plan {
         .collect();
     let add_finalizer = !facts.app.finalizers().iter().any(|f| f == names::FINALIZER);
     Plan::Apply(Steps { add_finalizer, steps, failures, orphans })
+}
+
+fn has_volume_in_bin(facts: &Facts, object: &ToApply) -> bool {
+    let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+    object.kind_key == "v1/PersistentVolumeClaim" && facts.bin_claims.contains(&object.name)
+        || facts
+            .bin_owners
+            .iter()
+            .any(|owner| owner.is(group, &object.kind) && owner.name == object.name)
 }
 
 fn paused(facts: &Facts) -> Option<(AppState, Reason, String)> {

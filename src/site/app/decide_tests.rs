@@ -54,6 +54,7 @@ pub(in crate::site::app) fn facts(manifests: Value) -> Facts {
         namespace: Some(namespace),
         site: Some(site()),
         awaiting: None,
+        bin_owners: Default::default(),
         bin_claims: Default::default(),
         holders: vec![own],
         account: Account::Ready(None),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::object::CachedObject;
 use crate::cluster::EntityRef;
 use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::{App, Site, Time};
 use crate::site::watch::rows::{Account, NamespaceRow};
 
@@ -20,6 +21,8 @@ pub struct Facts {
     pub account: Account,
     /// The names of the namespace's PVCs for which the recycle bin holds a volume.
     pub bin_claims: BTreeSet<String>,
+    /// The custom resources that have owned those PVCs.
+    pub bin_owners: BTreeSet<ObjectKey>,
     /// Whether the App's custom ServiceAccount exists. `None` if it was not checked.
     pub custom_account_exists: Option<bool>,
     /// The kinds in the manifests and the status, by `apiVersion/kind`. Omits kinds that the

@@ -50,8 +50,11 @@ pub async fn observe(context: &AppContext, app: App) -> Result<Facts> {
         .bin_volumes(&namespace, id)
         .filter_map(|it| Some(split_claim(it.claim.as_ref()?).1.to_owned()))
         .collect();
+    let owners = rows.bin_volumes(&namespace, id).filter_map(|volume| volume.owner.as_ref());
+    let bin_owners = owners.map(|owner| owner.key.clone()).collect();
     Ok(Facts {
         app,
+        bin_owners,
         bin_claims,
         namespace: row,
         site,

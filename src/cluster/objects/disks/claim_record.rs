@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::cluster::objects::canonical::{canonical_form, field_owners};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
+use crate::cluster::objects::third_party::controller_reference;
 use crate::kinds::{ClaimResult, ClaimSource, names};
 
 /// Labels or annotations above this size are left out. Otherwise a tenant could make the volume's patch fail.
@@ -28,6 +29,9 @@ pub struct ClaimRecord {
     resources: Value,
     managed_fields: Value,
     data_source_ref: Value,
+    /// The reference to the custom resource that controls the PVC.
+    #[serde(skip_serializing_if = "Value::is_null")]
+    owner: Value,
 }
 
 impl ClaimRecord {
@@ -53,6 +57,7 @@ impl ClaimRecord {
             data_source_ref: json!(
                 claim["spec"].get("dataSourceRef").filter(|it| !is_reserved_name(&it["name"]))
             ),
+            owner: owner_of(claim),
             labels: bounded("labels"),
             annotations: bounded("annotations"),
             access_modes: claim["spec"]["accessModes"].clone(),
@@ -62,29 +67,56 @@ impl ClaimRecord {
 
     /// Returns the record of the PVC that the volume has or had last.
     pub fn of(volume: &Value) -> Option<Self> {
-        let record: Self = serde_json::from_str(
-            volume["metadata"]["annotations"][names::ANNOTATION_CLAIM].as_str()?,
-        )
-        .ok()?;
-        (record.uid == volume["spec"]["claimRef"]["uid"]).then_some(record)
+        Self::written_on(volume).filter(|record| record.uid == volume["spec"]["claimRef"]["uid"])
+    }
+
+    fn written_on(volume: &Value) -> Option<Self> {
+        let text = volume["metadata"]["annotations"][names::ANNOTATION_CLAIM].as_str()?;
+        serde_json::from_str(text).ok()
     }
 
     /// Returns the merge patch that writes the record, unless the volume has it.
     pub fn patch(&self, volume: &Value) -> Option<Value> {
-        let annotations = json!({ (names::ANNOTATION_CLAIM): json!(self).to_string(), (names::ANNOTATION_KEPT_BECAUSE): null });
-        (Self::of(volume).as_ref() != Some(self))
+        let mut record = self.clone();
+        // A restore creates a PVC before its owner, which no App may start empty in between.
+        if record.is_restored && record.owner.is_null() {
+            record.owner = recorded_owner(volume).unwrap_or_default();
+        }
+
+        let annotations = json!({
+            (names::ANNOTATION_CLAIM): json!(record).to_string(),
+            (names::ANNOTATION_KEPT_BECAUSE): null,
+        });
+        (Self::of(volume) != Some(record))
             .then(|| json!({ "metadata": { "annotations": annotations } }))
     }
 }
 
-/// Summarizes the labels and annotations of a PVC, so that a watch of its metadata shows when the record is out of date.
+/// Leaves out `blockOwnerDeletion`, because some clusters do not let the operator set it.
+fn owner_of(claim: &Value) -> Value {
+    let owner = controller_reference(claim).filter(|owner| owner.to_string().len() <= MAX_BYTES);
+    let mut owner = json!(owner);
+    if let Some(fields) = owner.as_object_mut() {
+        fields.remove("blockOwnerDeletion");
+    }
+    owner
+}
+
+/// Returns the reference to the custom resource that has had the volume last.
+pub fn recorded_owner(volume: &Value) -> Option<Value> {
+    Some(ClaimRecord::written_on(volume)?.owner).filter(Value::is_object)
+}
+
+/// Summarizes the labels, the annotations and the owner of a PVC, so that a watch of its metadata shows when the record is out of date.
 pub fn stamp(claim: &Value) -> String {
     let sorted = ["labels", "annotations"]
         .map(|it| BTreeMap::from_iter(claim["metadata"][it].as_object().into_iter().flatten()));
-    digest_of(json!(sorted).to_string().as_bytes())["sha256:".len()..][..12].to_owned()
+    let owner = controller_reference(claim).and_then(|owner| owner["uid"].as_str());
+    let text = json!(sorted).to_string() + owner.unwrap_or_default();
+    digest_of(text.as_bytes())["sha256:".len()..][..12].to_owned()
 }
 
-/// Returns the PVC that a volume had, without its `volumeName`. It has no owners, because they may be gone.
+/// Returns the PVC that a volume had, without its `volumeName`. Its owner may be gone.
 pub fn former_claim(volume: &Value) -> Value {
     let (record, spec) = (ClaimRecord::of(volume).unwrap_or_default(), &volume["spec"]);
     let or = |recorded: Value, derived: Value| if recorded.is_null() { derived } else { recorded };
@@ -93,6 +125,7 @@ pub fn former_claim(volume: &Value) -> Value {
         "metadata": {
             "namespace": spec["claimRef"]["namespace"], "name": spec["claimRef"]["name"],
             "labels": record.labels, "annotations": record.annotations, "managedFields": record.managed_fields,
+            "ownerReferences": recorded_owner(volume).map(|owner| [owner]),
         },
         "spec": {
             "accessModes": or(record.access_modes, spec["accessModes"].clone()),

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::claim_record::ClaimRecord;
+use super::claim_record::{ClaimRecord, recorded_owner};
 use crate::cluster::objects::hold_record::without_hold;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::holder::Holder;
+use crate::cluster::objects::third_party::Controller;
 use crate::kinds::{Time, names};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct Volume {
     pub claim_uid: Option<String>,
     /// The stamp in its record of that PVC.
     pub claim_stamp: Option<String>,
+    /// The custom resource that controls that PVC, according to the record.
+    pub owner: Option<Box<Controller>>,
     pub is_bound: bool,
     /// When its PVC was deleted.
     pub released: Option<Time>,
@@ -86,6 +89,9 @@ impl Volume {
             is_retained: spec["persistentVolumeReclaimPolicy"] == RETAIN,
             is_deleting: !metadata["deletionTimestamp"].is_null(),
             is_bound,
+            owner: recorded_owner(live)
+                .and_then(|owner| Controller::named_by(&owner, reference["namespace"].as_str()))
+                .map(Box::new),
             claim_stamp: last_claim.as_ref().map(|it| it.stamp.clone()),
             is_restored: last_claim.as_ref().is_some_and(|it| it.is_restored),
             site_id: record.site_id.or(last_claim.map(|it| it.site_id)),

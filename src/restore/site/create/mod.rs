@@ -43,6 +43,9 @@ pub async fn create(
     let inputs = Inputs { context, writer, job, plan, seen };
     let mut results = Results::new(inputs, done, wait_expired);
     results.missing_claims = context.missing_claims(plan).await?;
+    let primaries = Box::pin(context.choose_primaries(job, plan, seen)).await?;
+    results.created.primaries = primaries.by_owner;
+    results.add_notices(primaries.notices);
     object_pass::run(inputs, &mut results).await?;
     owner_pass::run(inputs, &mut results).await?;
     let mut created = results.finish()?;

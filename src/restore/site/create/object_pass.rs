@@ -139,6 +139,7 @@ impl ObjectPass<'_, '_> {
         self.orphans.record(&entry);
         let mut desired = DesiredObject::new(item, entry, &plan.name);
         desired.owners = self.results.owners.references(&key, item);
+        desired.primary = self.results.created.primaries.get(&key).cloned();
         let first = item.initial_revision.as_ref();
         desired.template = first.and_then(|first| self.templates.get(&first.revision).cloned());
         self.pool.push(async move {

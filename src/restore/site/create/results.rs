@@ -56,7 +56,7 @@ pub struct Results<'a> {
     policy: Policy<'a>,
     /// The number of objects that exist, for progress reports.
     done: &'a AtomicI64,
-    created: Created,
+    pub created: Created,
     failures: Vec<RestoreFailure>,
     /// Namespaces that could not be created or belong to another owner. Their objects are skipped.
     unusable_namespaces: HashSet<String>,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde_json::{Value, json};
 
-use super::decide::{Body, Origin, Version};
+use super::facts::{Body, Origin, Version};
 use crate::cluster::objects::apply_order::rank;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::transient::is_undoable;

@@ -2,82 +2,15 @@
 
 use std::collections::{HashMap, HashSet};
 
-use serde_json::Value;
-
+use super::databases::{Databases, LiveMember};
+use super::facts::{Instance, Origin, Version};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{Time, names};
-use crate::store::{CatalogueEntry, Entry, Safety};
+use crate::kinds::Time;
+use crate::store::{CatalogueEntry, Safety};
 
 /// Of the backups that were taken during a gap, only this many are read.
 const MAX_LATER_BACKUPS: usize = 3;
-
-/// Where a version comes from. An earlier one knows more about the same object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Origin {
-    /// The object as it was deleted.
-    Deletion,
-    Backup,
-    /// What a volume records about its PVC.
-    Volume,
-}
-
-#[derive(Clone, Debug)]
-pub struct Version {
-    pub key: ObjectKey,
-    pub origin: Origin,
-    /// The time of its deletion, or of its backup.
-    pub seen: Time,
-    pub instance: Instance,
-    pub owner_uids: Vec<String>,
-    /// The App that has applied it, as `namespace/name`.
-    pub app: Option<String>,
-    pub volume: Option<String>,
-    /// The Helm release that this Secret records as being uninstalled, with its revision.
-    pub uninstalled: Option<String>,
-    pub body: Body,
-}
-
-#[derive(Clone, Debug)]
-pub enum Body {
-    Loaded(Box<Entry>),
-    /// The index of the archive that has it.
-    Stored(usize),
-}
-
-/// Tells apart the objects that have had one name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Instance {
-    pub uid: String,
-    pub created: Option<Time>,
-}
-
-impl Version {
-    pub fn of(key: ObjectKey, live: &Value, origin: Origin, seen: Time, body: Body) -> Self {
-        let (metadata, text) = (&live["metadata"], |it: &Value| it.as_str().map(str::to_owned));
-        let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
-        let labels = &metadata["labels"];
-        let is_uninstalled = labels["owner"] == "helm"
-            && matches!(labels["status"].as_str(), Some("uninstalling" | "uninstalled"));
-        let release =
-            text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
-        let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
-        Self {
-            instance: Instance {
-                uid: text(&metadata["uid"]).unwrap_or_default(),
-                created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
-            },
-            uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
-            owner_uids: owners.filter_map(|it| text(&it["uid"])).collect(),
-            app: app.map(|(namespace, name)| format!("{namespace}/{name}")),
-            volume: text(&live["spec"]["volumeName"]).filter(|_| key.is_pvc()),
-            key,
-            origin,
-            seen,
-            body,
-        }
-    }
-}
 
 pub struct Facts<'a> {
     pub since: Time,
@@ -88,6 +21,8 @@ pub struct Facts<'a> {
     /// The creation time of each App that no DeletionRequest holds.
     pub apps: &'a HashMap<String, Option<Time>>,
     pub volumes: &'a HashMap<String, Volume>,
+    /// The existing PVCs of replicated databases.
+    pub members: &'a [LiveMember],
 }
 
 #[derive(Default)]
@@ -105,16 +40,21 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
     for version in facts.versions.iter().filter(|it| facts.was_deleted(it)) {
         by_key.entry(&version.key).or_default().push(version);
     }
+    let databases = Databases::new(facts.versions, facts.members, facts.volumes);
+    let mut in_bin = vec![];
     for (key, mut all) in by_key {
         all.retain(|it| !facts.is_purged(it) && !purged.contains(&*it.instance.uid));
         selected.purged.extend(all.is_empty().then_some(key));
+        in_bin.extend(all.iter().copied().filter(|it| it.origin == Origin::Volume));
+        all.retain(|it| !databases.is_retired(it));
         let chosen = if key.is_pvc() { facts.first_claim(&all) } else { facts.first_object(&all) };
-        selected.passed_over.extend(all.iter().filter(|it| {
-            it.origin == Origin::Volume && chosen.is_none_or(|chosen| chosen.volume != it.volume)
-        }));
         selected.restored.extend(chosen);
     }
-    selected
+    selected.restored = databases.as_units(&selected.restored);
+
+    let used: HashSet<_> = selected.restored.iter().map(|it| &it.volume).collect();
+    in_bin.retain(|it| !used.contains(&it.volume));
+    Selected { passed_over: in_bin, ..selected }
 }
 
 impl<'a> Facts<'a> {
@@ -201,6 +141,7 @@ mod tests {
     use super::Origin::{Backup, Deletion};
     use super::*;
     use crate::cluster::objects::holder::Holder;
+    use crate::restore::source::undo::facts::Body;
 
     fn at(seconds: i64) -> Time {
         Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)
@@ -217,6 +158,7 @@ mod tests {
         let live = &live.iter().map(|it| (it.key.clone(), it.instance.clone())).collect();
         let facts = Facts {
             since: at(100),
+            members: &[],
             versions,
             live,
             apps: &[("a/new".to_owned(), Some(at(150)))].into(),

@@ -1,15 +1,21 @@
 //! Turns the deletions inside Sites into one archive for each Site, which is then restored like a backup.
 
 mod archives;
+pub mod databases;
 mod decide;
+pub mod facts;
+pub mod history;
 mod notices;
 mod observe;
+#[cfg(test)]
+mod tests;
 
 use futures::{StreamExt, stream};
 use kube::{Api, ResourceExt};
 
 use self::archives::Archives;
-use self::decide::{Facts, Origin, Version, backups_for, select};
+use self::decide::{Facts, backups_for, select};
+use self::facts::{Origin, Version};
 use self::notices::SiteGaps;
 use self::observe::Disks;
 use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
@@ -228,8 +234,15 @@ impl Undo<'_> {
         let versions = &archives.versions;
         let live = &observe::live(self.ctx, versions).await.map_err(unavailable)?;
         let apps = &observe::apps(self.ctx, versions).await.map_err(unavailable)?;
+        let members = namespaces.iter().filter_map(|name| self.disks.members.get(name));
+        let members = &members.flatten().cloned().collect::<Vec<_>>();
+        if let Some(claim) = databases::awaiting_collection(versions, members, now) {
+            let why =
+                format!("waiting for the garbage collector to reach {claim}, whose owner is gone");
+            return Err(SourceError::Waiting(Reason::Progressing, why));
+        }
         let mut selected =
-            select(&Facts { since, versions, live, apps, volumes: &self.disks.volumes });
+            select(&Facts { since, versions, live, apps, members, volumes: &self.disks.volumes });
         // The archive has unselected objects too, because a selected workload brings its PVCs.
         if selected.restored.iter().any(|it| self.is_selected(&it.key)) {
             let backup = archives

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::decide::{Origin, Selected};
+use super::decide::Selected;
+use super::facts::Origin;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::{counted, listed};

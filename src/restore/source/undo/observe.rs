@@ -7,7 +7,8 @@ use kube::api::DynamicObject;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::decide::{Body, Instance, Origin, Version};
+use super::databases::LiveMember;
+use super::facts::{Body, Instance, Origin, Version};
 use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
@@ -26,6 +27,8 @@ pub struct Disks {
     pub volumes: HashMap<String, Volume>,
     /// The PVCs that are terminating or have left a volume behind, by namespace.
     pub claims: HashMap<String, Vec<Version>>,
+    /// The existing PVCs of replicated databases, by namespace.
+    pub members: HashMap<String, Vec<LiveMember>>,
 }
 
 impl Disks {
@@ -35,6 +38,10 @@ impl Disks {
         // The PVCs come first, so that one which goes between the lists is not missed.
         let mut take = |claim: Value| {
             uids.extend(claim["metadata"]["uid"].as_str().map(str::to_owned));
+            if let Some(member) = LiveMember::of(&claim) {
+                let namespace = member.key.namespace.clone().unwrap_or_default();
+                disks.members.entry(namespace).or_default().push(member);
+            }
             let deleted =
                 serde_json::from_value::<Time>(claim["metadata"]["deletionTimestamp"].clone());
             if let Some(time) = deleted.ok().filter(|it| *it >= since) {

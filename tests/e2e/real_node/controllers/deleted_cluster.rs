@@ -39,4 +39,9 @@ async fn an_undo_waits_for_the_database_and_a_restore_reconnects_it() {
     tenant.wait_until_database_is_gone();
     tenant.reprieve("restore site site-acme --yes", 0, &[]);
     tenant.expect_recovered();
+
+    let undo = tenant.undo_from_now();
+    tenant.kubectl("delete cluster db --cascade=orphan");
+    tenant.reprieve(&format!("{undo} --yes"), 0, &[]);
+    tenant.expect_recovered();
 }

@@ -3,5 +3,6 @@
 mod cloudnative_pg;
 mod deleted_cluster;
 mod flux;
+mod primaries;
 mod pruned;
 mod tenant;

@@ -86,6 +86,35 @@ impl<'a> Tenant<'a> {
         self.wait_until("pvc -l cnpg.io/cluster=db", "none", |list| list["items"] == json!([]));
     }
 
+    /// Does what `kubectl cnpg promote` does.
+    pub fn switch_to(&self, instance: &str) {
+        let now = chrono::Utc::now().format("%FT%T%.6fZ").to_string();
+        let patch = json!({"status": {
+            "targetPrimary": instance, "targetPrimaryTimestamp": now, "phase": "Switchover in progress",
+        }});
+        let command =
+            format!("patch cluster db -n {} --subresource=status --type=merge", self.site);
+        let command = format!("{command} --patch-file=/dev/stdin");
+        self.stage.admin.with_input(&command, &patch.to_string()).expect_ok();
+
+        self.wait_until("cluster db", instance, |live| {
+            live["status"]["currentPrimary"] == instance
+        });
+        self.wait_until_healthy();
+        self.client().wait_for_writes();
+    }
+
+    /// Runs the kubectl commands with this verb that a result advises.
+    #[track_caller]
+    pub fn follow_advice(&self, output: &str, verb: &str) {
+        let quoted = output.split('`').filter_map(|text| text.strip_prefix("kubectl "));
+        let commands: Vec<_> = quoted.filter(|command| command.starts_with(verb)).collect();
+        assert!(!commands.is_empty(), "expected the advice `kubectl {verb}` in: {output}");
+        for command in commands {
+            self.stage.admin.kubectl(command).expect_ok();
+        }
+    }
+
     /// Returns the command that undoes what happens in this Site from now on.
     pub fn undo_from_now(&self) -> String {
         std::thread::sleep(Duration::from_millis(1100));

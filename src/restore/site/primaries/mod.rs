@@ -1,0 +1,127 @@
+//! Gives each replicated database that a restore creates the primary that fits its volumes. With
+//! another one, its operator would rewind the volume that has the newest rows.
+
+mod decide;
+
+use std::collections::{BTreeMap, HashMap};
+
+use self::decide::{Disk, last_primary, replicas_to_rebuild};
+use super::attempt::{Interrupted, Seen};
+use super::context::RestoreContext;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rebuild_advice;
+use crate::kinds::{ClaimResult, Reason, RestoreFailure};
+use crate::restore::archive::Plan;
+use crate::restore::archive::databases::Database;
+use crate::restore::job::Job;
+use crate::restore::objects::volumes::wanted;
+use crate::restore::source::undo::history::deleted_since;
+use crate::restore::volume::decide::predict;
+
+#[derive(Default)]
+pub struct Primaries {
+    pub by_owner: BTreeMap<ObjectKey, String>,
+    pub notices: Vec<RestoreFailure>,
+}
+
+impl RestoreContext {
+    /// Fails if the primary of a database cannot be established. It writes nothing.
+    pub async fn choose_primaries(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        seen: Option<&HashMap<ObjectKey, Seen>>,
+    ) -> Result<Primaries, Interrupted> {
+        let mut chosen = Primaries::default();
+        // Without a backup, an undo has only the last status and the last volumes.
+        if self.options.is_undo && job.earlier.is_empty() {
+            return Ok(chosen);
+        }
+
+        for (key, database) in &plan.index.databases {
+            let runs = seen.and_then(|seen| seen.get(key)).is_some_and(|it| !it.live.unfinished);
+            if runs || plan.item(key).is_none() || database.roles.instances.len() < 2 {
+                continue;
+            }
+            let Some(disks) = self.disks_of(job, plan, database).await? else { continue };
+
+            let mut primary = database.roles.primary.clone();
+            let mut journal = vec![];
+            if disks.iter().any(|disk| disk.is_newer) {
+                let since = plan.index.time.unwrap_or(self.created);
+                let read = deleted_since(&self.cluster, &self.store, &job.site, since).await;
+                journal = read.map_err(|error| Interrupted::unreadable(job, &error))?;
+                match last_primary(key, &disks, &journal) {
+                    Ok(last) => primary = Some(last),
+                    Err(_) if self.accept_data_loss => {}
+                    Err(why) => return Err(Self::refusal(plan, key, &why)),
+                }
+            }
+
+            let Some(primary) = primary else { continue };
+            let advice = rebuild_advice(key, &replicas_to_rebuild(&primary, &disks, &journal));
+            chosen
+                .notices
+                .extend(advice.map(|why| plan.notice(key, Reason::ReplicasMayDiverge, why)));
+            chosen.by_owner.insert(key.clone(), primary);
+        }
+        Ok(chosen)
+    }
+
+    fn refusal(plan: &Plan, key: &ObjectKey, why: &str) -> Interrupted {
+        let why = format!(
+            "not restored, because its volumes are newer than the backup, and {why}. The wrong \
+             primary would overwrite the newest rows. For the data of the backup, restore the Site \
+             with --from=snapshot or --from=store. If you know that the primary has not changed \
+             since the backup, add --accept-data-loss"
+        );
+        Interrupted::Failed(vec![plan.notice(key, Reason::PrimaryUnknown, why)])
+    }
+
+    /// Asks the volume decision what each PVC gets. Returns `None` if one of them cannot be
+    /// restored, which its creation reports.
+    async fn disks_of(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        database: &Database,
+    ) -> Result<Option<Vec<Disk>>, Interrupted> {
+        let provider = self.provider(job);
+        let mut disks = vec![];
+        for claim in database
+            .claims
+            .iter()
+            .filter(|claim| plan.index.items[&claim.key].data_name().is_some())
+        {
+            let live = self.read_claim(&claim.key.claim_name()).await?;
+            if live.iter().any(|live| live["metadata"]["deletionTimestamp"].is_string()) {
+                let why = format!("{} is still being deleted", claim.key);
+                return Err(Interrupted::Waiting(Reason::StillTerminating, why));
+            }
+
+            let facts =
+                provider.observe(wanted(plan, &claim.key), live.as_ref(), &claim.manifest).await?;
+            let recorded = live.as_ref().and_then(ClaimResult::recorded_on);
+            let result = match (recorded, predict(&facts)) {
+                (Some((restore, result)), _) if restore == self.uid => result,
+                (_, Ok(chosen)) => chosen.result,
+                (_, Err(_)) => return Ok(None),
+            };
+
+            let bound = facts.live.as_ref().and_then(|live| live.volume_name.clone());
+            let mut volumes = facts.volume.iter().chain(&facts.cluster.others);
+            let released =
+                volumes.find(|it| live.is_none() && Some(&it.name) == result.volume.as_ref());
+            disks.push(Disk {
+                claim: claim.key.clone(),
+                instance: claim.instance.clone(),
+                source: result.source,
+                // The final backup of a deletion has the last status.
+                is_newer: result.newer && !facts.backup.is_final,
+                last_claim_uid: released.and_then(|volume| volume.claim_uid.clone()),
+                volume: bound.or(result.volume),
+            });
+        }
+        Ok(Some(disks))
+    }
+}

@@ -1,0 +1,148 @@
+//! Treats a replicated database and its PVCs as one unit: it gets the volumes that it had last,
+//! and the status that it had with them. Pure.
+
+use std::collections::{HashMap, HashSet};
+
+use serde_json::Value;
+
+use super::facts::{Origin, Version};
+use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::{Member, Roles};
+use crate::kinds::Time;
+
+/// How long after the deletion of an owner an undo waits for that of its PVCs.
+const COLLECTION_SECONDS: i64 = 120;
+
+/// An existing PVC of a replicated database.
+#[derive(Clone, Debug)]
+pub struct LiveMember {
+    pub key: ObjectKey,
+    member: Member,
+    volume: Option<String>,
+    is_deleting: bool,
+}
+
+impl LiveMember {
+    pub fn of(claim: &Value) -> Option<Self> {
+        Some(Self {
+            member: Member::of(claim)?,
+            key: ObjectKey::of(claim)?,
+            volume: claim["spec"]["volumeName"].as_str().map(str::to_owned),
+            is_deleting: !claim["metadata"]["deletionTimestamp"].is_null(),
+        })
+    }
+}
+
+/// Returns the last state of the deleted database with this UID.
+pub fn deletion_of<'a>(versions: &'a [Version], uid: &str) -> Option<&'a Version> {
+    versions.iter().find(|it| it.origin == Origin::Deletion && it.instance.uid == uid)
+}
+
+/// Returns a PVC that is about to be deleted with its owner. An undo would not include it yet.
+pub fn awaiting_collection<'a>(
+    versions: &[Version],
+    live: &'a [LiveMember],
+    now: Time,
+) -> Option<&'a ObjectKey> {
+    let is_doomed = |claim: &&LiveMember| {
+        let owner = deletion_of(versions, &claim.member.owner.uid);
+        owner.is_some_and(|owner| now.seconds_since(owner.seen) < COLLECTION_SECONDS)
+    };
+    live.iter().filter(|claim| !claim.is_deleting).find(is_doomed).map(|claim| &claim.key)
+}
+
+pub struct Databases<'a> {
+    versions: &'a [Version],
+    /// The versions of the databases' bound PVCs, oldest first.
+    claims: Vec<(&'a Version, &'a Member)>,
+    live: &'a [LiveMember],
+    volumes: &'a HashMap<String, Volume>,
+}
+
+impl<'a> Databases<'a> {
+    pub fn new(
+        versions: &'a [Version],
+        live: &'a [LiveMember],
+        volumes: &'a HashMap<String, Volume>,
+    ) -> Self {
+        let bound = versions.iter().filter(|it| it.volume.is_some());
+        let mut claims: Vec<_> = bound.filter_map(|it| Some((it, it.member.as_ref()?))).collect();
+        claims.sort_by_key(|(claim, _)| claim.seen);
+        Self { versions, claims, live, volumes }
+    }
+
+    /// Returns the PVCs that have had the volume of this one, oldest first.
+    fn history(&self, claim: &Version) -> impl Iterator<Item = (&'a Version, &'a Member)> {
+        self.claims.iter().copied().filter(|(other, _)| other.volume == claim.volume)
+    }
+
+    fn is_in_use(&self, claim: &Version) -> bool {
+        self.live.iter().any(|live| live.volume == claim.volume)
+    }
+
+    /// Whether the database has gone on without the volume of this PVC, whose data is thus outdated.
+    pub fn is_retired(&self, claim: &Version) -> bool {
+        let Some((last, member)) = self.history(claim).last().filter(|_| !self.is_in_use(claim))
+        else {
+            return false;
+        };
+
+        let is_replaced = |name: &String| self.volumes.get(name).is_some_and(|it| it.is_replaced);
+        let had_successor = self.claims.iter().any(|(later, its)| {
+            later.key == last.key
+                && its.owner == member.owner
+                && later.seen > last.seen
+                && !later.volume.iter().any(is_replaced)
+        });
+        let serves_without_it = self.live.iter().any(|live| {
+            let is_other_primary =
+                live.member.is_labelled_primary && live.member.instance != member.instance;
+            live.member.owner == member.owner
+                && !live.is_deleting
+                && (live.key == last.key || is_other_primary)
+        });
+        // A database that has lost all its PVCs lists no instances.
+        let omits_it = |roles: &Roles| {
+            roles.primary.iter().any(|primary| roles.instances.contains(primary))
+                && !roles.instances.contains(&member.instance)
+        };
+        let owner = deletion_of(self.versions, &member.owner.uid);
+
+        had_successor || serves_without_it || owner.iter().flat_map(|it| &it.roles).any(omits_it)
+    }
+
+    /// Corrects versions that were chosen name by name. The PVC that a database lost first says
+    /// which database is meant, because an empty replacement has the same name.
+    pub fn as_units(&self, chosen: &[&'a Version]) -> Vec<&'a Version> {
+        let first_claim = |owner: &ObjectKey| {
+            let is_its = |claim: &&&Version| {
+                claim.volume.is_some()
+                    && claim.member.iter().any(|member| member.owner.key == *owner)
+            };
+            chosen.iter().filter(is_its).min_by_key(|claim| claim.seen)
+        };
+        let owners = |claim: &Version| -> HashSet<&str> {
+            self.history(claim).map(|(_, member)| member.owner.uid.as_str()).collect()
+        };
+
+        let correct = |version: &'a Version| match (&version.member, &version.roles) {
+            (Some(member), _) if let Some(first) = first_claim(&member.owner.key) => {
+                (!owners(first).is_disjoint(&owners(version))).then_some(version)
+            }
+            (_, Some(_)) if let Some(first) = first_claim(&version.key) => {
+                self.last_owner(first, version)
+            }
+            _ => Some(version),
+        };
+        chosen.iter().copied().filter_map(correct).collect()
+    }
+
+    /// Returns the version of a database whose status fits the volume of this PVC, if there is one.
+    fn last_owner(&self, claim: &Version, chosen: &'a Version) -> Option<&'a Version> {
+        let (_, member) = self.history(claim).last()?;
+        // The restore itself checks the primary of a version from a backup.
+        let is_harmless = chosen.origin == Origin::Backup || self.is_in_use(claim);
+        deletion_of(self.versions, &member.owner.uid).or(is_harmless.then_some(chosen))
+    }
+}

@@ -1,0 +1,81 @@
+//! One version of a deleted object. Pure.
+
+use serde_json::Value;
+
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::{Member, Roles};
+use crate::kinds::{Time, names};
+use crate::store::Entry;
+
+/// Where a version comes from. An earlier one knows more about the same object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// The object as it was deleted.
+    Deletion,
+    Backup,
+    /// What a volume records about its PVC.
+    Volume,
+}
+
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub key: ObjectKey,
+    pub origin: Origin,
+    /// The time of its deletion, or of its backup.
+    pub seen: Time,
+    pub instance: Instance,
+    pub owner_uids: Vec<String>,
+    /// The App that has applied it, as `namespace/name`.
+    pub app: Option<String>,
+    pub volume: Option<String>,
+    /// The Helm release that this Secret records as being uninstalled, with its revision.
+    pub uninstalled: Option<String>,
+    /// For a PVC, its place in a replicated database.
+    pub member: Option<Member>,
+    /// For a replicated database, its instances.
+    pub roles: Option<Roles>,
+    pub body: Body,
+}
+
+#[derive(Clone, Debug)]
+pub enum Body {
+    Loaded(Box<Entry>),
+    /// The index of the archive that has it.
+    Stored(usize),
+}
+
+/// Tells apart the objects that have had one name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Instance {
+    pub uid: String,
+    pub created: Option<Time>,
+}
+
+impl Version {
+    pub fn of(key: ObjectKey, live: &Value, origin: Origin, seen: Time, body: Body) -> Self {
+        let (metadata, text) = (&live["metadata"], |it: &Value| it.as_str().map(str::to_owned));
+        let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+        let labels = &metadata["labels"];
+        let is_uninstalled = labels["owner"] == "helm"
+            && matches!(labels["status"].as_str(), Some("uninstalling" | "uninstalled"));
+        let release =
+            text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
+        let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
+        Self {
+            instance: Instance {
+                uid: text(&metadata["uid"]).unwrap_or_default(),
+                created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
+            },
+            uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
+            owner_uids: owners.filter_map(|it| text(&it["uid"])).collect(),
+            app: app.map(|(namespace, name)| format!("{namespace}/{name}")),
+            volume: text(&live["spec"]["volumeName"]).filter(|_| key.is_pvc()),
+            member: Member::of(live).filter(|_| key.is_pvc()),
+            roles: Roles::of(&key, &live["status"]),
+            key,
+            origin,
+            seen,
+            body,
+        }
+    }
+}

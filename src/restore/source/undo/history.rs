@@ -1,0 +1,37 @@
+//! Reads the earlier states of replicated databases and their PVCs, for restores and rollbacks.
+
+use super::archives::Archives;
+use super::facts::{Origin, Version};
+use crate::cluster::Context;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_of;
+use crate::kinds::Time;
+use crate::store::{Expected, Identity, Store, StoreError, bin, layout};
+
+fn is_wanted(key: &ObjectKey) -> bool {
+    key.is_pvc() || rules_of(key).replication.is_some()
+}
+
+/// Returns those that the journal has recorded as deleted, oldest first. An invalid file is skipped,
+/// which leaves the caller without the evidence that it needs.
+pub async fn deleted_since(
+    ctx: &Context,
+    store: &Store,
+    site: &Identity,
+    since: Time,
+) -> Result<Vec<Version>, StoreError> {
+    ctx.journal.settled().await;
+    let files = store.bin_files(&layout::site_directory(&site.id)).await?;
+
+    let mut archives = Archives::default();
+    for file in files.into_iter().filter(|it| it.content == bin::JOURNAL && it.time >= since) {
+        let expected =
+            Expected { site: Identity { uid: file.site_uid, ..site.clone() }, digest: None };
+        match archives.read(store, &file.location, expected, Origin::Deletion, is_wanted).await {
+            Err(error) if error.is_transient() => return Err(error),
+            Err(error) => tracing::warn!(%error, "skipping a file of the journal"),
+            Ok(()) => {}
+        }
+    }
+    Ok(archives.versions)
+}
