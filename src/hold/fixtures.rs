@@ -25,6 +25,7 @@ pub fn workload(kind: &str, namespace: &str, name: &str, spec: Value) -> HeldObj
             resource_version: "1".to_owned(),
         },
         value: json!({ "kind": kind, "metadata": { "uid": uid }, "spec": spec }),
+        synced_by: None,
         last_manager: Some("argocd".to_owned()),
         claim_templates: vec![],
         scratch: false,

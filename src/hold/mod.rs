@@ -6,6 +6,7 @@
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub mod gate;
+pub mod marks;
 pub mod operated;
 pub mod provenance;
 pub(crate) mod read;

@@ -99,6 +99,7 @@ pub fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObje
         namespace: metadata["namespace"].as_str().map(str::to_owned),
         precondition: version_of(metadata),
         value: json!({ "kind": kind_name, "metadata": own, "spec": spec }),
+        synced_by: syncing_manager(metadata),
         last_manager: last_writer(metadata),
         claim_templates: claim_templates(live),
         between_revisions: rolls && pods("updatedReplicas") < pods("replicas"),
@@ -121,14 +122,30 @@ pub fn version_of(metadata: &Value) -> ObjectVersion {
 
 /// Returns the field manager that last started a workload, or else the last one to change it. Ignores status
 /// updates and the hold.
-fn last_writer(metadata: &Value) -> Option<String> {
+pub fn last_writer(metadata: &Value) -> Option<String> {
     let entries = metadata["managedFields"].as_array()?.iter().filter(|entry| {
         entry["manager"] != names::HOLD_MANAGER && entry["subresource"] != "status"
     });
     // A write to the scale subresource has no time, but it takes over the field.
-    let last = entries.max_by_key(|entry| {
-        let owns = |field: &str| !entry["fieldsV1"]["f:spec"][field].is_null();
-        (owns("f:replicas") || owns("f:suspend"), entry["time"].as_str().unwrap_or_default())
-    })?;
+    let last = entries
+        .max_by_key(|entry| (manages_stop(entry), entry["time"].as_str().unwrap_or_default()))?;
     last["manager"].as_str().map(str::to_owned)
+}
+
+/// Whether an entry of `managedFields` has the field that stops a workload.
+fn manages_stop(entry: &Value) -> bool {
+    ["f:replicas", "f:suspend"].iter().any(|field| !entry["fieldsV1"]["f:spec"][field].is_null())
+}
+
+/// Returns the manager of that field, if it is likely to apply its manifest again by itself. That
+/// is Argo CD, or any server-side apply that is not known to be a command or Reprieve's own.
+fn syncing_manager(metadata: &Value) -> Option<String> {
+    const COMMANDS: [&str; 4] = ["kubectl", "helm", "Terraform", names::APP_MANAGER];
+    let mut entries = metadata["managedFields"].as_array()?.iter().filter(|it| manages_stop(it));
+    entries.find_map(|entry| {
+        let manager = entry["manager"].as_str()?;
+        let syncs = manager.starts_with("argocd")
+            || entry["operation"] == "Apply" && !COMMANDS.contains(&manager);
+        syncs.then(|| manager.to_owned())
+    })
 }

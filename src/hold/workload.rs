@@ -69,6 +69,8 @@ pub struct HeldObject {
     pub value: Value,
     /// The last field manager, ignoring status updates and the hold.
     pub last_manager: Option<String>,
+    /// The GitOps tool that manages the field which stops the workload, and would thus start it again.
+    pub synced_by: Option<String>,
     pub claim_templates: Vec<String>,
     /// Whether the Pods have `emptyDir` or ephemeral volumes, which are lost on scale-down.
     pub scratch: bool,
@@ -366,9 +368,7 @@ impl HeldObject {
         }
         let spec = &self.value["spec"];
         let cron = self.kind == HeldKind::CronJob;
-        let runs =
-            if cron { spec["suspend"] != true } else { spec["replicas"].as_i64().unwrap_or(1) > 0 };
-        if !runs {
+        if !self.is_running() {
             return None;
         }
         let mut record = self.record(holder);
@@ -405,6 +405,14 @@ impl HeldObject {
             json!({ "spec": { "replicas": 0 } })
         };
         Some((self.edit(fields, Some(&record)), event))
+    }
+
+    /// Whether the spec of the workload asks for Pods.
+    pub(crate) fn is_running(&self) -> bool {
+        match self.kind {
+            HeldKind::CronJob => self.value["spec"]["suspend"] != true,
+            _ => !self.is_scaled_down(),
+        }
     }
 
     /// Whether the workload is scaled to zero, so that its remaining Pods are about to stop.

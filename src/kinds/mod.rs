@@ -70,7 +70,8 @@ pub use references::{NamespaceRef, ObjectRef, PlanBackup};
 pub use restore::claims::{ClaimResult, ClaimSource, VolumeRestore};
 pub(crate) use restore::command::Command;
 pub use restore::data::{
-    DataSource, RestoreData, Rollback, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume,
+    DataSource, RestoreData, Rollback, RollbackClaim, RollbackPrimary, RollbackStage,
+    RollbackStatus, RollbackVolume,
 };
 pub use restore::drill::{
     DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,

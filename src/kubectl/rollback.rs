@@ -242,7 +242,11 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
     let table =
         reader.table(&["PVC", "GETS", "KEPT VOLUME"], plan.volumes.iter().map(row).collect());
     let note = |it: &RollbackVolume| Some(format!("{}: {}\n", it.claim, it.data.as_ref()?.message));
-    let notes: String = plan.volumes.iter().filter_map(note).collect();
+    let primaries = plan
+        .primaries
+        .iter()
+        .map(|it| format!("{}: {} becomes the primary\n", it.database, it.instance));
+    let notes: String = plan.volumes.iter().filter_map(note).chain(primaries).collect();
     let stopped =
         if plan.workloads.is_empty() { "none".to_owned() } else { plan.workloads.join(", ") };
     let undo = match plan.volumes.iter().any(|it| it.kept_volume.is_some()) {

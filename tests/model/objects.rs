@@ -52,6 +52,7 @@ pub fn site(index: usize, age: u8) -> SiteFacts {
         namespace: namespace.map(str::to_owned),
         precondition: object_version(kind, name, age),
         value: json!({ "kind": kind, "metadata": { "uid": format!("{kind}-{name}-{age}") }, "spec": spec }),
+        synced_by: None,
         last_manager: None,
         claim_templates: vec![],
         scratch: false,

@@ -140,7 +140,13 @@ impl Cluster {
         }
         facts.backup.status = Some(BackupStatus { snapshots: taken, ..BackupStatus::default() });
         let pod = ObjectVersion::of(&facts.backup);
-        let user = ClaimUser { pod, finished: !self.runs, deleted: None, controller: None };
+        let user = ClaimUser {
+            pod,
+            is_scheduled: true,
+            finished: !self.runs,
+            deleted: None,
+            controller: None,
+        };
         let users = ClaimUsers([(CLAIM.to_owned(), vec![user])].into());
         let copies = plan_copies(&facts, &live, Some(&classes), &users);
         if self.setup.store && copies.iter().any(|it| it.state == CopyState::Pending) {

@@ -157,8 +157,13 @@ mod tests {
         facts.backup.spec.purpose = serde_json::from_value(it["purpose"].take()).unwrap();
         let name = "acme/data".to_owned();
         let pod = crate::cluster::ObjectVersion::of(&facts.backup);
-        let user =
-            ClaimUser { pod, finished: it["inUse"] == false, deleted: None, controller: None };
+        let user = ClaimUser {
+            pod,
+            is_scheduled: true,
+            finished: it["inUse"] == false,
+            deleted: None,
+            controller: None,
+        };
         let users = ClaimUsers([(name.clone(), vec![user])].into());
         plan(
             &facts,

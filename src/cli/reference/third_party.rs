@@ -8,7 +8,7 @@ Reprieve backs up and restores custom resources of any kind. It has further rule
 
 | Column | Meaning |
 |---|---|
-| Stop | Makes the controller stop the Pods. The hold of a deletion sets it. |
+| Stop | Makes the controller stop the Pods. The hold of a deletion sets it, and so does a rollback or an undo that replaces a PVC of the object. |
 | Pause | Makes the controller ignore the object. A restore or an undo sets it until the object has its status and its dependents. |
 | Keep | Makes the controller keep data that it would delete with the object. The hold of a deletion sets it. |
 | Ready or finished | Says how many ready Pods the object needs, or how an object that runs once reports its end. A finished object does not run again. |

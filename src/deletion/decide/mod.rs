@@ -272,6 +272,7 @@ fn plan(facts: &Facts, scope: &Scope, before: Option<&Plan>, now: Time) -> Plan 
         head: Some(head),
         totals: Some(totals(&scope.entities)),
         entities: scope.entities.clone(),
+        synced_workloads: scope.synced_workloads(facts),
         refusals: vec![],
         refusal_counts: vec![],
     }

@@ -20,6 +20,7 @@ use crate::kinds::{
 const MAX_DATE_SECONDS: i64 = 5 * 366 * 86_400;
 /// The maximum number of refused IDs that the status lists. The rest are only counted.
 const REFUSALS_SHOWN: usize = 20;
+const SYNCED_SHOWN: usize = 20;
 /// The maximum number of volumes and workloads that a plan lists, to keep the status small.
 const MAX_NAMES: usize = 500;
 /// The maximum number of names in a message. The rest are only counted.
@@ -38,6 +39,20 @@ const MIN_ENTITY_BYTES: usize = RESERVED_BYTES + 200;
 pub(crate) struct Scope {
     pub entities: Vec<PlanEntity>,
     pub policy: PolicyFacts,
+}
+
+impl Scope {
+    /// Names the workloads that the hold stops, and that a sync would start again.
+    pub(crate) fn synced_workloads(&self, facts: &Facts) -> Vec<String> {
+        let held = self.entities.iter().filter(|_| facts.request.spec.deletes());
+        let workloads =
+            held.filter_map(|entity| facts.live(entity)).flat_map(|live| live.workloads());
+        workloads
+            .filter(|it| it.is_running())
+            .filter_map(|it| Some(format!("{} ({})", it.path(), it.synced_by.as_ref()?)))
+            .take(SYNCED_SHOWN)
+            .collect()
+    }
 }
 
 /// Why a request is refused. One bad ID refuses the whole request.

@@ -13,7 +13,13 @@ use crate::kinds::Time;
 
 fn pod(replica_set: &str, deleted: Option<Time>) -> ClaimUser {
     let controller = Some(("ReplicaSet".to_owned(), replica_set.to_owned()));
-    ClaimUser { pod: version_of(&Value::Null), finished: false, deleted, controller }
+    ClaimUser {
+        pod: version_of(&Value::Null),
+        is_scheduled: true,
+        finished: false,
+        deleted,
+        controller,
+    }
 }
 
 #[test]

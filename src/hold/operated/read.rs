@@ -36,7 +36,8 @@ pub async fn list_operated(ctx: &Context, namespaces: &BTreeSet<String>) -> Resu
         }
         let parse = |live: Value| {
             let key = ObjectKey::of(&live)?;
-            Some(Operated { key, live, dependents: vec![] })
+            let collection = kind.path(key.namespace.as_deref());
+            Some(Operated { key, collection, live, dependents: vec![] })
         };
         let found = in_namespaces(&ctx.client, kind, namespaces, parse).await.map_err(failed)?;
         all.extend(found.into_iter().flatten());

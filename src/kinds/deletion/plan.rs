@@ -53,6 +53,10 @@ pub struct Plan {
     /// Totals across all entities.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub totals: Option<PlanTotals>,
+    /// The first 20 workloads that a GitOps tool is likely to start again during the hold, as
+    /// `Kind/namespace/name (field manager)`. Not in the digest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub synced_workloads: Vec<String>,
     /// The first 20 refused IDs, each with its reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<Refusal>,

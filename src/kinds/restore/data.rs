@@ -124,9 +124,32 @@ pub struct RollbackStatus {
     /// The workloads that are stopped and started again. Example: `StatefulSet/acme/db`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<String>,
+    /// The workloads that the rollback has stopped so far.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped: Vec<String>,
+    /// The field manager that has started a stopped workload or recreated a PVC, by object.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reversed_by: BTreeMap<String, String>,
+    /// The replicated databases whose status gets the primary that fits their new volumes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub primaries: Vec<RollbackPrimary>,
     /// Why the rollback is being reverted, or was reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert_cause: Option<String>,
+}
+
+/// The primary of a replicated database in the plan of a rollback.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RollbackPrimary {
+    /// The database. Example: `Cluster.postgresql.cnpg.io/acme/db`.
+    pub database: String,
+    /// The instance that becomes the primary.
+    pub instance: String,
+    /// The primary when the database was stopped, which it gets back if the rollback is reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<String>,
 }
 
 /// A PVC in the plan of a rollback.

@@ -65,6 +65,13 @@ pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
         if let Some(data) = PlanEntity::describe_data(&plan.entities) {
             text += &format!("Volume data: {data}\n");
         }
+        if !plan.synced_workloads.is_empty() {
+            text += &format!(
+                "! A sync will start these workloads again during the hold, so their tenant may not \
+                 notice it. Suspend the sync first: {}\n",
+                listed(&plan.synced_workloads, MAX_LISTED)
+            );
+        }
         for warning in warnings(&plan.entities).into_iter().chain(external(&plan.entities)) {
             text += &format!("! {warning}\n");
         }

@@ -16,6 +16,7 @@ use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::diff::without_rejected_address;
 use crate::restore::objects::outcome::refusal;
+use crate::restore::objects::owners::resolve_external;
 use crate::restore::objects::volumes::without_data;
 use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
 use crate::restore::rollback;
@@ -82,6 +83,7 @@ pub async fn site(
     }
     let (kinds, since) = (context.kinds_for(&plan).await?, context.created.to_string());
     let writer = context.writer(job, &kinds, &since);
+    resolve_external(&writer, &mut plan).await?;
     let seen = verify::find_existing(&writer, &plan).await?;
     let purged = match (&live, job.is_site()) {
         (Some(_), true) => context.purged_apps(&plan, &seen).await?,

@@ -9,6 +9,7 @@ use super::facts::{Effect, Facts};
 use crate::cluster::EventRecord;
 use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permission, request_as};
 use crate::cluster::client::request;
+use crate::cluster::objects::discovery::object_path;
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, create_if_absent, is_not_found,
     patch_if_unchanged, patch_site_status, set_finalizer,
@@ -132,11 +133,30 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
         (Effect::DeletePod { namespace, pod }, _) => {
             delete_as_site(ctx, namespace, "pods", pod, false).await
         }
+        (Effect::DeleteJob { namespace, job }, _) => {
+            delete_as_site(ctx, namespace, "jobs", job, false).await
+        }
+        (Effect::SetStatus { collection, database, status }, _) => {
+            let path = object_path(collection, &database.name);
+            let to = http::Request::patch(format!(
+                "{path}/status?fieldManager={}",
+                names::FIELD_MANAGER
+            ));
+            let patch = json!({ "metadata": database.metadata(), "status": status });
+            let sent = request::send::<Value>(
+                client,
+                to,
+                "application/merge-patch+json",
+                patch.to_string(),
+            );
+            sent.await.map(drop).during(format!("set the primary of {}", database.name))
+        }
         (Effect::CreateClaim(claim), _) => {
-            let dead = super::admission::dead_owners(ctx, claim).await?;
-            let mut claim: PersistentVolumeClaim = serde_json::from_value(claim.clone())
+            let mut claim = claim.clone();
+            claim["metadata"]["ownerReferences"] =
+                json!(super::admission::current_owners(ctx, &claim).await?);
+            let mut claim: PersistentVolumeClaim = serde_json::from_value(claim)
                 .map_err(|error| Error::other("read the planned PVC", error))?;
-            claim.owner_references_mut().retain(|it| !dead.contains(&it.uid));
             claim.metadata.managed_fields = None;
             let api = Api::namespaced(client.clone(), &claim.namespace().unwrap_or_default());
             create_if_absent(&api, &claim).await.map(drop)
@@ -168,11 +188,12 @@ async fn delete_as_site(
     let operation = format!("delete {plural} {namespace}/{}", object.name);
     let builder = request_as(namespace, names::APP_ACCOUNT)
         .ok_or_else(|| Error::other(&operation, "invalid namespace"))?;
+    let api = if plural == "jobs" { "/apis/batch/v1" } else { "/api/v1" };
     let delete = builder
         .method(Method::DELETE)
-        .uri(format!("/api/v1/namespaces/{namespace}/{plural}/{}", object.name));
+        .uri(format!("{api}/namespaces/{namespace}/{plural}/{}", object.name));
     let options = json!({
-        "apiVersion": "v1", "kind": "DeleteOptions",
+        "apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background",
         "preconditions": object.metadata(),
         "dryRun": dry_run.then_some(["All"]),
     });

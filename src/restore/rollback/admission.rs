@@ -1,6 +1,5 @@
 //! Finds out, before any workload stops, whether the cluster would accept a PVC again.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ResourceQuota;
@@ -9,6 +8,7 @@ use serde_json::Value;
 
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
+use crate::cluster::objects::third_party::controller_reference;
 use crate::cluster::{Context, During, Result, list_where};
 use crate::snapshots::objects::quantity;
 
@@ -53,9 +53,10 @@ fn is_exceeded(quota: &ResourceQuota, class: &str) -> bool {
     })
 }
 
-/// Returns the UIDs of the owners for which the garbage collector would delete the PVC.
-pub async fn dead_owners(ctx: &Context, manifest: &Value) -> Result<BTreeSet<String>> {
-    let mut dead = BTreeSet::new();
+/// Returns the references to the owners that exist, because the garbage collector would delete the
+/// PVC for any other. A custom resource that was recreated takes the place of the earlier one.
+pub async fn current_owners(ctx: &Context, manifest: &Value) -> Result<Vec<Value>> {
+    let mut current = vec![];
     for owner in manifest["metadata"]["ownerReferences"].as_array().into_iter().flatten() {
         let [version, kind, name, uid] =
             ["apiVersion", "kind", "name", "uid"].map(|it| owner[it].as_str().unwrap_or_default());
@@ -72,9 +73,13 @@ pub async fn dead_owners(ctx: &Context, manifest: &Value) -> Result<BTreeSet<Str
                 .during("read the owner of a PVC")?
                 .unwrap_or_default();
         }
-        if live["metadata"]["uid"] != uid || live["metadata"]["deletionTimestamp"].is_string() {
-            dead.insert(uid.to_owned());
+        let is_owner =
+            live["metadata"]["uid"] == uid || controller_reference(manifest) == Some(owner);
+        if is_owner && live.is_object() && live["metadata"]["deletionTimestamp"].is_null() {
+            let mut owner = owner.clone();
+            owner["uid"] = live["metadata"]["uid"].take();
+            current.push(owner);
         }
     }
-    Ok(dead)
+    Ok(current)
 }

@@ -8,19 +8,19 @@ use kube::ResourceExt;
 use serde_json::Value;
 
 use super::facts::{Effect, Facts, Staged, awaits_fill_in_place, original};
-use super::outcome::{left_alone, outcome};
+use super::outcome::{left_alone, notices, outcome};
 use super::plan::{check_site, check_volume, plan};
 use super::replace::{self, Step};
 use super::rivals::{Turn, turn};
-use super::stranded;
+use super::{stop, stranded};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::canonical::SNAPSHOT_SOURCE_FINALIZER;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
+use crate::cluster::objects::hold_record::OriginalState;
 use crate::cluster::objects::holder::Holder;
 use crate::hold::read::version_of;
 use crate::hold::volumes::hand_back;
-use crate::hold::workload::HeldObject;
 use crate::kinds::Command;
 use crate::kinds::format::{counted, duration, listed};
 use crate::kinds::{
@@ -154,7 +154,7 @@ impl Decider<'_> {
                 false => format!("waiting for the finalizer {finalizer} of PVC {claim}"),
             })
         });
-        held.or(self.facts.obstacle.clone())
+        held.or(self.facts.obstacles.values().next().cloned())
     }
 
     fn refuse(&self, why: &str) -> Decision {
@@ -169,8 +169,16 @@ impl Decider<'_> {
     fn plan(&self) -> Decision {
         let Self { facts, now } = *self;
         let planned = match (self.stop_cause(), &facts.source) {
-            (None, Some(Ok(source))) => plan(facts, source, now).and_then(|it| {
-                Ok(([source.notices.clone(), left_alone(facts, source, &it)?].concat(), it))
+            (None, Some(Ok(source))) => plan(facts, source, now).and_then(|(it, refusals)| {
+                Ok((
+                    [
+                        source.notices.clone(),
+                        notices(facts, &it, refusals),
+                        left_alone(facts, source, &it)?,
+                    ]
+                    .concat(),
+                    it,
+                ))
             }),
             (None, Some(Err(SourceError::Waiting(_, why)))) => {
                 let waiting = self.running(facts.plan().cloned(), Reason::StoreUnavailable, why);
@@ -317,17 +325,8 @@ impl Decider<'_> {
         Decision { effects, ..self.enter(plan, RollbackStage::Replacing, &message) }
     }
 
-    fn workloads(&self, plan: &RollbackStatus) -> impl Iterator<Item = &HeldObject> {
-        let used = self
-            .facts
-            .workloads
-            .iter()
-            .filter(|it| plan.volumes.iter().any(|of| it.uses(&of.claim)));
-        used.map(|workload| &workload.held)
-    }
-
     fn replace(&self, plan: &RollbackStatus) -> Decision {
-        let (facts, holder) = (self.facts, self.facts.holder());
+        let facts = self.facts;
         let reverts = plan.stage == RollbackStage::Reverting;
         let site_problem = || check_site(facts, &plan.site, &plan.site_id).err();
         if !reverts
@@ -351,6 +350,8 @@ impl Decider<'_> {
                 "a volume was filled from the backup store",
             );
         }
+        let plan = &mut plan.clone();
+        let mut effects = stop::effects(facts, plan, self.now);
         let is_filling = !reverts && plan.volumes.iter().any(awaits_fill_in_place);
         let step = |planned: &RollbackVolume| {
             if facts.is_in_lost_namespace(&planned.claim) {
@@ -364,14 +365,11 @@ impl Decider<'_> {
                 let progress = self.awaited().map(|(_, it)| format!("; {it}")).unwrap_or_default();
                 return Step::Wait(format!("the workloads stay stopped, because {why}{progress}"));
             }
-            let goal = if reverts {
-                replace::reverted(facts, planned)
-            } else {
-                Some(replace::rolled_back(facts, planned))
-            };
+            let goal = replace::goal(facts, plan, planned);
             goal.map_or(Step::Done, |goal| replace::step(facts, plan, &planned.claim, &goal))
         };
-        let steps: Vec<Step> = plan.volumes.iter().map(step).collect();
+        let mut steps: Vec<Step> = plan.volumes.iter().map(step).collect();
+        replace::order_databases(facts, plan, &mut steps);
         if steps.iter().all(|step| *step == Step::Done) {
             let kept: Vec<String> =
                 plan.volumes.iter().filter_map(|it| it.kept_volume.clone()).collect();
@@ -382,11 +380,6 @@ impl Decider<'_> {
                 ..self.enter(plan, RollbackStage::Starting, message)
             };
         }
-        let stop = |held: &HeldObject| {
-            held.keep(&holder, &plan.site).or_else(|| Some(held.stop(&holder)?.0))
-        };
-        let mut effects: Vec<Effect> =
-            self.workloads(plan).filter_map(stop).map(Effect::Edit).collect();
         let waiting = steps.iter().find_map(|step| match step {
             Step::Wait(why) => Some(why.clone()),
             _ => None,
@@ -396,15 +389,19 @@ impl Decider<'_> {
         let is_quiet = effects.is_empty()
             && !is_filling
             && plan.volumes.iter().zip(&steps).all(|(it, step)| {
-                !matches!(step, Step::Wait(_)) || facts.users.is_unused(&it.claim)
+                !matches!(step, Step::Wait(_))
+                    || facts.users.is_unused(&it.claim)
+                    || !facts.claims.contains_key(&it.claim)
             });
-        let writes = steps.into_iter().flat_map(|step| match step {
-            Step::Write(effects) => effects,
-            _ => vec![],
+        let writes = plan.volumes.iter().zip(steps).flat_map(|(planned, step)| {
+            let may_delete =
+                is_quiet || !is_filling && stop::is_contested(facts, plan, &planned.claim);
+            let writes = if let Step::Write(writes) = step { writes } else { vec![] };
+            writes
+                .into_iter()
+                .filter(move |it| may_delete || !matches!(it, Effect::DeleteClaim { .. }))
         });
         // Volumes are retained first, because a terminating PVC is gone as soon as its Pods stop.
-        let writes =
-            writes.filter(|effect| is_quiet || !matches!(effect, Effect::DeleteClaim { .. }));
         let (retained, others): (Vec<_>, Vec<_>) =
             writes.partition(|effect| matches!(effect, Effect::Edit(_)));
         effects.splice(..0, retained);
@@ -427,6 +424,10 @@ impl Decider<'_> {
         let stage_time = if reverts && !effects.is_empty() { self.now } else { plan.stage_time };
         let plan = &RollbackStatus { stage_time, ..plan.clone() };
         let requeue = if effects.is_empty() { POLL_INTERVAL } else { POLL_INTERVAL / 10 };
+        let message = match stop::describe_reversal(plan) {
+            Some(reversal) => format!("{message}; {reversal}"),
+            None => message,
+        };
         Decision {
             effects,
             requeue,
@@ -440,10 +441,18 @@ impl Decider<'_> {
         let startable =
             facts.workloads.iter().filter(|it| !stranded.iter().any(|of| it.uses(&of.claim)));
         let workloads = startable.filter_map(|it| {
-            it.held
-                .restart(&holder)
-                .or_else(|| it.held.restart(&self.ended_holder(plan, &it.held)?))
+            it.held.restart(&holder).or_else(|| {
+                it.held.restart(&self.ended_holder(plan, &it.held.path(), &it.held.value)?)
+            })
         });
+        let held_back: Vec<_> =
+            stranded.iter().filter_map(|it| facts.database_of(&it.claim)).collect();
+        let databases =
+            facts.operated.iter().filter(|it| !held_back.contains(&it.key)).filter_map(|it| {
+                it.restart(&holder).or_else(|| {
+                    it.restart(&self.ended_holder(plan, &it.key.to_string(), &it.live)?)
+                })
+            });
         let own = &[holder.clone(), Holder::Binding(facts.owner().uid)];
         let bound = || {
             let settled = facts.claims.iter().filter(|(name, _)| {
@@ -461,7 +470,7 @@ impl Decider<'_> {
         let stop_cause = self.stop_cause().or(self.rival(plan));
         let may_wait = stop_cause.is_none() && stranded.is_empty()
             || self.now.seconds_since(plan.stage_time) < BIND_SECONDS;
-        let edits = workloads.map(|(edit, _)| edit).chain(volumes);
+        let edits = workloads.chain(databases).map(|(edit, _)| edit).chain(volumes);
         let mut effects: Vec<Effect> = edits.map(Effect::Edit).collect();
         if effects.is_empty() && is_unbound && may_wait {
             return self.running(
@@ -550,13 +559,13 @@ impl Decider<'_> {
     }
 
     /// Returns an earlier rollback that has left a workload stopped, if this one has given it its volumes.
-    fn ended_holder(&self, plan: &RollbackStatus, held: &HeldObject) -> Option<Holder> {
+    fn ended_holder(&self, plan: &RollbackStatus, path: &String, live: &Value) -> Option<Holder> {
         let has_ended = |it: &Holder| matches!(it, Holder::Rollback(uid) if self.facts.rollbacks.iter().all(|it| it.uid().as_ref() != Some(uid)));
-        held.original_state()?
+        OriginalState::of(live)?
             .holders
             .into_iter()
             .find(has_ended)
-            .filter(|_| plan.revert_cause.is_none() && plan.workloads.contains(&held.path()))
+            .filter(|_| plan.revert_cause.is_none() && plan.workloads.contains(path))
     }
 
     /// Whether this volume was read back, and outlives its PVC.
@@ -579,6 +588,9 @@ impl Decider<'_> {
             );
         }
         if !kept.is_empty() {
+            if self.facts.is_part_of_undo() {
+                text += "; rows and files that were written to a replacement are not merged";
+            }
             text += &format!(
                 "; the previous data is kept in {}; to undo, run: {}",
                 listed(&kept, MAX_NAMED),

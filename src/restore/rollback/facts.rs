@@ -10,12 +10,16 @@ use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
 use crate::cluster::objects::holder::Holder;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::{Controller, rules_of};
 use crate::hold::gate::VolumeToken;
+use crate::hold::operated::Operated;
 use crate::hold::workload::{Edit, HeldObject};
 use crate::kinds::RestoreFailure;
 use crate::kinds::{Reason, RollbackVolume};
 use crate::kinds::{Restore, RollbackStatus, Site};
 use crate::restore::source::selection::SourceError;
+use crate::restore::source::undo::facts::Version;
 use crate::restore::volume::{self, claim::Provided};
 use crate::snapshots::objects::Owner;
 use crate::store::{CatalogueEntry, Identity};
@@ -40,13 +44,17 @@ pub struct Facts {
     pub data: BTreeMap<String, volume::facts::Facts>,
     /// The workloads in the namespaces of the PVCs.
     pub workloads: Vec<Workload>,
+    /// The custom resources of known operators in those namespaces.
+    pub operated: Vec<Operated>,
+    /// The replicated databases in the backup and in the journal. Read only for planning.
+    pub history: Vec<Version>,
     pub users: ClaimUsers,
     /// The state of the data for each PVC that does not get an existing volume.
     pub staged: BTreeMap<String, Staged>,
     /// Why PVCs cannot be provisioned or mounted. Read only while the workloads start.
     pub warnings: Vec<String>,
-    /// Why a PVC could not be created again. Read only until the workloads stop.
-    pub obstacle: Option<String>,
+    /// Why a PVC could not be created again, by PVC. Read only until the workloads stop.
+    pub obstacles: BTreeMap<String, String>,
     /// The namespaces of the PVCs that are missing or terminating.
     pub lost_namespaces: Vec<String>,
 }
@@ -109,6 +117,25 @@ impl Facts {
         self.restore.status.as_ref()?.rollback.as_ref()
     }
 
+    /// Returns the known custom resource that a PVC belongs to. Neither of them has to exist.
+    pub fn database_of(&self, claim: &str) -> Option<ObjectKey> {
+        if let Some(operated) = self.operated.iter().find(|it| it.uses(claim)) {
+            return Some(operated.key.clone());
+        }
+        let volumes = self.volumes.values().map(Volume::of);
+        let recorded = volumes
+            .filter(|it| it.claim.as_deref() == Some(claim))
+            .filter_map(|it| Some(*it.owner?));
+        let owners = self.claims.get(claim).and_then(Controller::of).into_iter().chain(recorded);
+        owners.map(|owner| owner.key).find(|key| rules_of(key).pods.is_some())
+    }
+
+    /// Returns that resource if it exists.
+    pub fn operated_of(&self, claim: &str) -> Option<&Operated> {
+        let key = self.database_of(claim)?;
+        self.operated.iter().find(|it| it.key == key)
+    }
+
     pub fn is_in_lost_namespace(&self, claim: &str) -> bool {
         self.lost_namespaces.iter().any(|it| it == split_claim(claim).0)
     }
@@ -164,10 +191,21 @@ pub enum Effect {
         namespace: String,
         token: VolumeToken,
     },
-    /// Delete a finished Pod, which would keep its PVC from being deleted.
+    /// Delete a Pod that would keep its PVC from being deleted.
     DeletePod {
         namespace: String,
         pod: ObjectVersion,
+    },
+    /// Delete a Job of a paused database, which would initialize the volume that its PVC gets.
+    DeleteJob {
+        namespace: String,
+        job: ObjectVersion,
+    },
+    /// Patch the status of a paused database.
+    SetStatus {
+        collection: String,
+        database: ObjectVersion,
+        status: Value,
     },
     CreateClaim(Value),
     /// Give a retained volume to the PVC with this UID.

@@ -15,9 +15,11 @@ mod plan;
 mod preview;
 mod replace;
 mod rivals;
+mod stop;
 mod stranded;
 #[cfg(test)]
 mod tests;
+mod units;
 
 use std::time::Duration;
 

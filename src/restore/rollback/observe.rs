@@ -16,9 +16,11 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::readiness::readiness;
+use crate::cluster::objects::third_party::rules_of;
 use crate::cluster::objects::untyped;
 use crate::cluster::owned_namespaces;
 use crate::cluster::{During, Error, Result};
+use crate::hold::operated::list_operated;
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
 use crate::kinds::Time;
@@ -28,8 +30,13 @@ use crate::kinds::{
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::source::selection::SourceError;
+use crate::restore::source::undo::facts::Version;
+use crate::restore::source::undo::history;
 use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
+
+/// How long before the release of its volumes a database may have been deleted.
+const SHUTDOWN_SECONDS: i64 = 6 * 3600;
 
 /// A PVC, and the volumes that it may get.
 type Wanted = (String, [Option<String>; 2]);
@@ -90,10 +97,12 @@ pub async fn observe(
         volumes: BTreeMap::new(),
         data: BTreeMap::new(),
         workloads: workloads.map_err(|error| Error::other("list the Site's workloads", error))?,
+        operated: list_operated(&context.cluster, &namespaces).await?,
+        history: vec![],
         users: ClaimUsers::read(client, &namespaces).await?,
         staged: BTreeMap::new(),
         warnings: vec![],
-        obstacle: None,
+        obstacles: BTreeMap::new(),
         lost_namespaces: vec![],
     };
     for name in namespaces.iter().filter(|_| started.is_some()) {
@@ -141,12 +150,34 @@ pub async fn observe(
         },
         (None, _) => {}
     }
-    facts.obstacle = obstacle(context, &facts).await?;
+    if let Some(Ok(source)) = &facts.source {
+        facts.history = read_history(context, &facts, source).await;
+    }
+    facts.obstacles = obstacles(context, &facts).await?;
     Ok(facts)
 }
 
+/// A rollback to volumes works while the store is down, so an error only leaves the plan with less evidence.
+async fn read_history(context: &RestoreContext, facts: &Facts, source: &Source) -> Vec<Version> {
+    let mut databases = facts.data.keys().filter_map(|claim| facts.database_of(claim));
+    if !databases.any(|key| rules_of(&key).replication.is_some()) {
+        return vec![];
+    }
+
+    let released = facts.volumes.values().filter_map(|it| Volume::of(it).released);
+    let since = released.fold(context.cluster.now(), Time::min).plus_seconds(-SHUTDOWN_SECONDS);
+    let mut reads =
+        vec![history::deleted_since(&context.cluster, &context.store, &source.site, since).await];
+    if let Some(backup) = &source.entry {
+        reads.push(history::in_backup(&context.store, backup).await);
+    }
+
+    let log = |error: &_| tracing::warn!(%error, "cannot read the earlier primaries of a database");
+    reads.into_iter().flat_map(|read| read.inspect_err(log).unwrap_or_default()).collect()
+}
+
 /// Tries the creation of each PVC for the plan, and again just before the workloads stop.
-async fn obstacle(context: &RestoreContext, facts: &Facts) -> Result<Option<String>> {
+async fn obstacles(context: &RestoreContext, facts: &Facts) -> Result<BTreeMap<String, String>> {
     let is_staged = facts.staged.values().all(|it| matches!(it, Staged::Ready(_)));
     let manifests: Vec<_> = match (&facts.source, facts.plan()) {
         (Some(Ok(source)), _) => {
@@ -160,6 +191,7 @@ async fn obstacle(context: &RestoreContext, facts: &Facts) -> Result<Option<Stri
         }
         _ => vec![],
     };
+    let mut all = BTreeMap::new();
     for (manifest, claim) in manifests {
         if let Some(why) = super::admission::refusal(
             &context.cluster,
@@ -168,10 +200,11 @@ async fn obstacle(context: &RestoreContext, facts: &Facts) -> Result<Option<Stri
         )
         .await?
         {
-            return Ok(Some(format!("PVC {claim} could not be created again: {why}")));
+            let why = format!("PVC {claim} could not be created again: {why}");
+            all.insert(claim, why);
         }
     }
-    Ok(None)
+    Ok(all)
 }
 
 fn workload(held: HeldObject, live: &Value) -> Workload {

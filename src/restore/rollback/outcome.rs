@@ -4,6 +4,8 @@ use serde_json::Value;
 
 use super::facts::Facts;
 use super::facts::Source;
+use super::plan::Refusals;
+use super::units;
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::kinds::{Command, Reason, RestoreFailure, RollbackStatus};
 use crate::restore::job::failure;
@@ -29,6 +31,10 @@ fn has_data(facts: &Facts, claim: &str, live: &Value) -> bool {
 fn others(facts: &Facts, plan: &RollbackStatus, asked: Asked) -> Vec<Claim> {
     let is_used = |claim| {
         facts.workloads.iter().any(|it| plan.workloads.contains(&it.held.path()) && it.uses(claim))
+            || facts
+                .operated
+                .iter()
+                .any(|it| plan.workloads.contains(&it.key.to_string()) && it.uses(claim))
     };
     let all =
         facts.all_claims.iter().filter(|(claim, _)| !is_planned(plan, claim) && is_used(claim));
@@ -37,6 +43,22 @@ fn others(facts: &Facts, plan: &RollbackStatus, asked: Asked) -> Vec<Claim> {
         Claim::of(claim, asked, Some(live), &facts.owner().uid)
     })
     .collect()
+}
+
+/// Returns a notice for each refused PVC, and for each database whose replicas must be rebuilt.
+pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<RestoreFailure> {
+    let refused = refusals
+        .into_iter()
+        .map(|(claim, why)| failure(&plan.site, claim_label(&claim), Reason::RollbackRefused, why));
+    let advice = units::of(facts, &plan.volumes).into_iter().filter_map(|unit| unit.advice());
+    refused
+        .chain(advice.map(|why| failure(&plan.site, None, Reason::ReplicasMayDiverge, why)))
+        .collect()
+}
+
+/// Returns how a notice names a PVC.
+pub fn claim_label(claim: &str) -> Option<String> {
+    Some(format!("v1 PersistentVolumeClaim {claim}"))
 }
 
 /// Returns a notice for each PVC of the Site that stays as it is. Fails if the plan could not succeed: a workload would
@@ -81,7 +103,7 @@ pub fn left_alone(
         });
     }
     let notice = |claim: &String| {
-        let object = Some(format!("v1 PersistentVolumeClaim {claim}"));
+        let object = claim_label(claim);
         failure(
             &plan.site,
             object,
@@ -108,20 +130,21 @@ pub fn outcome(facts: &Facts, plan: &RollbackStatus) -> Outcome {
             && !facts.users.is_unused(&it.claim);
         claim
     });
-    let mut started = facts
+    let workloads = facts
         .workloads
         .iter()
-        .filter(|it| plan.workloads.contains(&it.held.path()) && !facts.is_part_of_undo());
-    let deleted = plan
-        .workloads
+        .map(|it| (it.held.path(), it.held.describe(), it.waiting_for.clone()));
+    let databases =
+        facts.operated.iter().map(|it| (it.key.to_string(), it.key.to_string(), it.waiting_for()));
+    let started: Vec<_> =
+        workloads.chain(databases).filter(|(path, ..)| plan.workloads.contains(path)).collect();
+    let not_ready = started
         .iter()
-        .find(|path| facts.workloads.iter().all(|it| it.held.path() != **path));
+        .find_map(|(_, name, why)| Some(format!("{name} is not ready: {}", why.as_ref()?)));
     Outcome {
         claims: planned.chain(others(facts, plan, Asked::Data)).collect(),
-        not_ready: started.find_map(|it| {
-            Some(format!("{} is not ready: {}", it.held.describe(), it.waiting_for.as_ref()?))
-        }),
-        lacks_objects: deleted.is_some(),
+        not_ready: not_ready.filter(|_| !facts.is_part_of_undo()),
+        lacks_objects: started.len() < plan.workloads.len(),
         accepts_loss: facts.restore.spec.accept_data_loss,
     }
 }

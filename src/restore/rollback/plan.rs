@@ -1,12 +1,13 @@
 //! Plans a rollback: the volume that each PVC gets, and the workloads that must stop. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::facts::Facts;
 use super::facts::Source;
+use super::units;
 use crate::cluster::objects::canonical::{canonical_form, field_owners};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::claim_record::former_claim;
@@ -26,6 +27,8 @@ use crate::restore::volume::facts::Source as From;
 
 /// The limit of `spec.rollback.claims`, which an undo must fit into.
 const MAX_CLAIMS: usize = 32;
+/// The most causes that one message names.
+const MAX_REFUSALS: usize = 3;
 
 /// Kubernetes removes this finalizer once no Pod uses the PVC.
 pub const IN_USE_FINALIZER: &str = "kubernetes.io/pvc-protection";
@@ -77,7 +80,16 @@ pub fn check_site<'a>(facts: &'a Facts, name: &str, id: &str) -> Result<&'a Site
     }
 }
 
-pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus, String> {
+/// Why a PVC cannot be rolled back, by PVC.
+pub type Refusals = BTreeMap<String, String>;
+
+/// A rollback that a user has asked for is refused as a whole. That of an undo goes on without the
+/// refused PVCs and their workloads.
+pub fn plan(
+    facts: &Facts,
+    source: &Source,
+    now: Time,
+) -> Result<(RollbackStatus, Refusals), String> {
     let (backup, location) = source
         .entry
         .as_ref()
@@ -97,19 +109,31 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
             "name at most {MAX_CLAIMS} PVCs in spec.rollback.claims, each of them once"
         ));
     }
-    let (mut volumes, mut workloads) = (vec![], BTreeSet::new());
-    for claim in &claims {
-        let about = |why: String| format!("PVC {}: {why}", claim.claim);
-        volumes.push(plan_volume(facts, site, source, claim).map_err(about)?);
-        workloads.extend(match stoppable_workloads(facts, &claim.claim) {
-            // No Pod runs on a PVC that does not exist.
-            Err(_) if !facts.claims.contains_key(&claim.claim) => vec![],
-            stoppable => stoppable.map_err(about)?,
-        });
+
+    let mut volumes = vec![];
+    let mut refusals = facts.obstacles.clone();
+    for wanted in &claims {
+        let claim = &wanted.claim;
+        let planned = plan_volume(facts, site, source, wanted);
+        match planned.and_then(|volume| check_stoppable(facts, claim).map(|()| volume)) {
+            Ok(volume) => volumes.push(volume),
+            Err(why) => _ = refusals.insert(claim.clone(), format!("PVC {claim}: {why}")),
+        }
     }
-    if let Some(why) = &facts.obstacle {
-        return Err(why.clone());
+    refuse_related(facts, &mut volumes, &mut refusals);
+    for unit in units::of(facts, &volumes) {
+        refusals.extend(unit.primary().err().map(|why| (unit.volumes[0].claim.clone(), why)));
     }
+    refuse_related(facts, &mut volumes, &mut refusals);
+    if volumes.is_empty() || !refusals.is_empty() && !facts.is_part_of_undo() {
+        let distinct: BTreeSet<String> = refusals.into_values().collect();
+        return Err(Vec::from_iter(distinct.into_iter().take(MAX_REFUSALS)).join(". "));
+    }
+
+    let workloads: BTreeSet<_> =
+        volumes.iter().flat_map(|it| workloads_of(facts, &it.claim)).collect();
+    let primaries: Vec<_> =
+        units::of(facts, &volumes).iter().filter_map(|unit| unit.primary().ok()?).collect();
     let changes: Vec<_> = volumes
         .iter()
         .map(|it| {
@@ -121,8 +145,9 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
             )
         })
         .collect();
-    let statement = json!([facts.restore.uid(), site.uid(), location, changes, workloads]);
-    Ok(RollbackStatus {
+    let statement =
+        json!([facts.restore.uid(), site.uid(), location, changes, workloads, primaries]);
+    let planned = RollbackStatus {
         stage: RollbackStage::Planned,
         stage_time: facts.plan().map_or(now, |plan| plan.stage_time),
         digest: digest_of(statement.to_string().as_bytes()),
@@ -132,8 +157,29 @@ pub fn plan(facts: &Facts, source: &Source, now: Time) -> Result<RollbackStatus,
         location,
         volumes,
         workloads: workloads.into_iter().collect(),
+        stopped: vec![],
+        reversed_by: BTreeMap::new(),
+        primaries,
         revert_cause: None,
-    })
+    };
+    Ok((planned, refusals))
+}
+
+/// Takes the refused PVCs out of the plan, together with the other PVCs of their workloads.
+fn refuse_related(facts: &Facts, volumes: &mut Vec<RollbackVolume>, refusals: &mut Refusals) {
+    let are_related = |one: &str, other: &str| {
+        one == other
+            || facts.workloads.iter().any(|it| it.uses(one) && it.uses(other))
+            || facts.users.active(one).any(|user| facts.users.of(other).contains(user))
+            || facts.database_of(one).is_some_and(|key| Some(key) == facts.database_of(other))
+    };
+    let mut pending = Vec::from_iter(refusals.clone());
+    while let Some((claim, why)) = pending.pop() {
+        for related in volumes.extract_if(.., |it| are_related(&claim, &it.claim)) {
+            refusals.entry(related.claim.clone()).or_insert(why.clone());
+            pending.push((related.claim, why.clone()));
+        }
+    }
 }
 
 fn plan_volume(
@@ -250,12 +296,42 @@ pub fn with_mapped_class(restore: &Restore, mut manifest: Value) -> Value {
     manifest
 }
 
-/// Returns the workloads that use a PVC, or why one of its Pods cannot be stopped.
-fn stoppable_workloads(facts: &Facts, claim: &str) -> Result<Vec<String>, String> {
+/// Returns the workloads that stop for a PVC.
+fn workloads_of(facts: &Facts, claim: &str) -> Vec<String> {
+    let using =
+        facts.workloads.iter().filter(|it| it.uses(claim) && it.held.kind != HeldKind::Copy);
+    // An operator may delete its own workloads when it stops them.
+    let using = using
+        .filter(|it| !facts.operated.iter().any(|owner| owner.owns(&it.held.precondition.uid)));
+    using
+        .map(|it| it.held.path())
+        .chain(facts.operated_of(claim).map(|it| it.key.to_string()))
+        .collect()
+}
+
+/// Returns why one of the Pods of a PVC cannot be stopped.
+fn check_stoppable(facts: &Facts, claim: &str) -> Result<(), String> {
+    let operated = facts.operated_of(claim);
+    let is_operated = |uid: &str| operated.is_some_and(|it| it.owns(uid));
+    let mut all = facts.workloads.iter().map(|workload| &workload.held);
+    if let Some(held) =
+        all.find(|it| is_operated(&it.precondition.uid) && it.is_running() && !it.keeps_claims())
+    {
+        return Err(format!(
+            "{} can delete its PVCs when its operator stops it; set its \
+             persistentVolumeClaimRetentionPolicy to Retain",
+            held.describe()
+        ));
+    }
+    // No Pod runs on a PVC that does not exist.
+    if !facts.claims.contains_key(claim) {
+        return Ok(());
+    }
+
     let using =
         facts.workloads.iter().filter(|it| it.uses(claim) && it.held.kind != HeldKind::Copy);
     let using: Vec<_> = using.map(|workload| &workload.held).collect();
-    for held in &using {
+    for held in using.iter().filter(|held| !is_operated(&held.precondition.uid)) {
         let (name, is_stopped) = (held.describe(), held.value["spec"]["replicas"] == 0);
         if held.kind == HeldKind::KeepsRunning && !is_stopped {
             return Err(format!(
@@ -273,12 +349,13 @@ fn stoppable_workloads(facts: &Facts, claim: &str) -> Result<Vec<String>, String
     match facts
         .users
         .active(claim)
+        .filter(|it| !is_operated(&it.pod.uid))
         .find(|it| it.deleted.is_none() && !it.controller.as_ref().is_some_and(is_covered))
     {
         Some(user) => Err(format!(
             "Pod {} uses it and belongs to no workload that can be scaled down; stop it first",
             user.pod.name
         )),
-        None => Ok(using.iter().map(|held| held.path()).collect()),
+        None => Ok(()),
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::decide::decide;
 use super::observe::observe;
+use super::outcome::claim_label;
 use crate::cluster::Result;
 use crate::kinds::{ConditionType, Conditions, Restore, RollbackClaim};
 use crate::restore::site::context::RestoreContext;
@@ -38,6 +39,10 @@ pub async fn preview(
         .get(ConditionType::Succeeded)
         .map(|it| it.message.clone())
         .unwrap_or_default();
+    let refusal_of = |claim: &str| {
+        let own = status.notices.iter().find(|notice| notice.object == claim_label(claim));
+        own.map_or(&refusal, |notice| &notice.message).clone()
+    };
     let claims = facts.restore.spec.rollback.iter().flat_map(|it| &it.claims);
-    Ok(claims.map(|it| (it.claim.clone(), describe(it).ok_or(refusal.clone()))).collect())
+    Ok(claims.map(|it| (it.claim.clone(), describe(it).ok_or(refusal_of(&it.claim)))).collect())
 }

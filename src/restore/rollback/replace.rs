@@ -4,14 +4,20 @@ use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts, original};
 use super::plan::with_mapped_class;
+use super::stop::{Handover, handover, is_contested};
+use super::units;
+use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
+use crate::cluster::objects::disks::users::ClaimUser;
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
+use crate::cluster::objects::hold_record::merge;
+use crate::cluster::objects::third_party::Member;
 use crate::hold::gate::{Action, Safeguard, permit};
 use crate::hold::read::version_of;
 use crate::hold::volumes::with_claim;
 use crate::hold::volumes::{edit_for, held};
 use crate::kinds::ClaimSource;
-use crate::kinds::{RollbackStatus, RollbackVolume, names};
+use crate::kinds::{RollbackStage, RollbackStatus, RollbackVolume, names};
 use crate::restore::archive::transform::with_later_writers;
 use crate::restore::objects::diff::lacks_managed_fields;
 use crate::snapshots::objects::provision_from;
@@ -29,7 +35,20 @@ pub enum Step {
 /// Returns the PVC that a rollback creates.
 pub fn rolled_back(facts: &Facts, planned: &RollbackVolume) -> Value {
     let mut claim = original(planned);
-    let mut replaced: Vec<&str> = replaced_volumes(&claim).collect();
+    // An operator records on a PVC whether it has initialized the volume, and for which role.
+    if let Some(volume) = planned.volume.as_ref().and_then(|name| facts.volumes.get(name))
+        && Member::of(&claim).is_some()
+        && claim["spec"]["volumeName"] != volume["metadata"]["name"]
+    {
+        let former = former_claim(volume);
+        for field in
+            ["labels", "annotations"].into_iter().filter(|it| former["metadata"][it].is_object())
+        {
+            merge(&mut claim["metadata"][field], former["metadata"][field].clone());
+        }
+    }
+    let before = original(planned);
+    let mut replaced: Vec<&str> = replaced_volumes(&before).collect();
     let new = [&planned.backup_volume, &planned.kept_volume].into_iter().flatten();
     for volume in new.map(String::as_str) {
         replaced.retain(|it| *it != volume);
@@ -72,6 +91,43 @@ pub fn reverted(facts: &Facts, planned: &RollbackVolume) -> Option<Value> {
     }
     let live = facts.claims.get(&planned.claim)?;
     Some(rolled_back(facts, planned)).filter(|goal| has_reached(live, goal))
+}
+
+/// Returns the PVC that the plan's stage leads to.
+pub fn goal(facts: &Facts, plan: &RollbackStatus, planned: &RollbackVolume) -> Option<Value> {
+    match plan.stage {
+        RollbackStage::Reverting => reverted(facts, planned),
+        _ => Some(rolled_back(facts, planned)),
+    }
+}
+
+/// Orders the `steps` of each database, one for each volume of the plan: it loses all its PVCs, gets its
+/// primary, and only then gets the new PVCs. It thus never has a status and volumes from different times.
+pub fn order_databases(facts: &Facts, plan: &mut RollbackStatus, steps: &mut [Step]) {
+    let volumes = plan.volumes.clone();
+    for unit in units::of(facts, &volumes) {
+        let is_clear = unit.volumes.iter().all(|planned| {
+            let live = facts.claims.get(&planned.claim);
+            live.zip(goal(facts, plan, planned)).is_none_or(|(live, goal)| has_reached(live, &goal))
+        });
+        let state = if is_clear { handover(&unit, plan) } else { Handover::Running };
+
+        let wait = Step::Wait(format!("waiting for {} to stop", unit.key));
+        let own =
+            volumes.iter().zip(&mut *steps).filter(|(planned, _)| unit.volumes.contains(planned));
+        for (number, (planned, step)) in own.enumerate() {
+            let is_to_create = !facts.claims.contains_key(&planned.claim) && *step != Step::Done;
+            match &state {
+                _ if facts.is_in_lost_namespace(&planned.claim) => {}
+                Handover::WrongPrimary(writes) if number == 0 && !writes.is_empty() => {
+                    *step = Step::Write(writes.clone())
+                }
+                Handover::WrongPrimary(_) => *step = wait.clone(),
+                Handover::Running if is_to_create => *step = wait.clone(),
+                Handover::Running | Handover::Done => {}
+            }
+        }
+    }
 }
 
 /// Whether a live PVC has, or will get, the data that `goal` describes.
@@ -147,14 +203,30 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
     if let Some(edit) = facts.volume_of(live).and_then(keep) {
         return write(Effect::Edit(edit));
     }
-    if let Some(user) = facts.users.active(claim).next() {
+    // Kubernetes schedules no Pod on a PVC that is being deleted, and keeps the PVC until its running
+    // Pods have stopped. Deleting it early thus keeps a workload stopped, whoever scales it up.
+    let is_deleting = !live["metadata"]["deletionTimestamp"].is_null();
+    let is_contested = is_contested(facts, plan, claim);
+    let is_in_the_way =
+        |user: &&ClaimUser| if is_deleting { user.is_scheduled } else { !is_contested };
+    let is_restarted = |user: &ClaimUser| {
+        let is_its =
+            |controller| facts.workloads.iter().any(|it| it.held.runs(&namespace, controller));
+        is_contested && user.deleted.is_none() && user.controller.iter().any(is_its)
+    };
+    let running: Vec<_> = facts.users.active(claim).filter(is_in_the_way).collect();
+    if let Some(user) = running.iter().find(|user| is_restarted(user)) {
+        return write(Effect::DeletePod { namespace, pod: user.pod.clone() });
+    }
+    if let Some(user) = running.first() {
         return Step::Wait(format!("waiting for Pod {namespace}/{} to stop", user.pod.name));
     }
-    let finished = facts.users.of(claim).iter().filter(|user| user.deleted.is_none());
+    let finished =
+        facts.users.of(claim).iter().filter(|user| user.finished && user.deleted.is_none());
     let mut effects: Vec<Effect> = finished
         .map(|user| Effect::DeletePod { namespace: namespace.clone(), pod: user.pod.clone() })
         .collect();
-    if live["metadata"]["deletionTimestamp"].is_null() {
+    if !is_deleting {
         let (volume, data) = (facts.volume_of(live), Safeguard::HeldBy(own));
         match permit(Action::DeleteClaim { claim: live, volume, data }) {
             Ok(token) => effects.push(Effect::DeleteClaim { namespace, token }),

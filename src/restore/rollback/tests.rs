@@ -23,8 +23,10 @@ use crate::store::{CatalogueEntry, CataloguedSnapshot, Identity, Storage, Volume
 
 const CLAIMS: [&str; 2] = ["acme/data-db-0", "acme/wal-db-0"];
 
+mod databases;
 mod endings;
 mod rivals;
+mod syncs;
 
 #[derive(Clone)]
 struct World {
@@ -34,6 +36,8 @@ struct World {
     other: Option<Restore>,
     /// Whether the workload never becomes ready.
     is_broken: bool,
+    /// Whether another client has scaled the workload up.
+    was_restarted: bool,
     site: Value,
     set: Value,
     claims: BTreeMap<String, Value>,
@@ -67,7 +71,7 @@ impl World {
             volumes: BTreeMap::new(),
             pod: None,
             snapshots: Staged::Ready(None),
-            uids: 0, other: None, is_broken: false,
+            uids: 0, other: None, is_broken: false, was_restarted: false,
         };
         world.run_controllers();
         world.volumes.values_mut().for_each(|volume| volume["data"] = json!("current"));
@@ -119,12 +123,22 @@ impl World {
             volume["status"]["phase"] = json!(if is_bound { "Bound" } else { "Released" });
         }
         let controller = Some(("StatefulSet".to_owned(), "db".to_owned()));
+        let is_deleting = |claim: &Value| claim["metadata"]["deletionTimestamp"].is_string();
+        let runs = runs && (self.pod.is_some() || !self.claims.values().any(is_deleting));
+        self.claims.retain(|_, claim| runs || !is_deleting(claim));
         self.pod = runs.then(|| ClaimUser {
             pod: version_of(&json!({"name": "db-0"})),
+            is_scheduled: true,
             finished: false,
             deleted: None,
             controller,
         });
+    }
+
+    fn restart(&mut self) {
+        self.set["spec"]["replicas"] = json!(1);
+        self.set["metadata"]["managedFields"] = json!([{"manager": "kustomize-controller"}]);
+        self.was_restarted = true;
     }
 
     fn data_of(&self, claim: &str, entry: &CatalogueEntry) -> volume::Facts {
@@ -189,7 +203,9 @@ impl World {
             ),
             staged: CLAIMS.map(|claim| (claim.to_owned(), self.snapshots.clone())).into(),
             warnings: vec![],
-            obstacle: None,
+            obstacles: BTreeMap::new(),
+            operated: vec![],
+            history: vec![],
             lost_namespaces: vec![],
         }
     }
@@ -224,8 +240,13 @@ impl World {
                 let live = self.volumes.get_mut(&edit.precondition.name).or(Some(&mut self.set));
                 return patch(live, &edit.precondition, edit.patch);
             }
+            Effect::DeleteClaim { token, .. } if self.pod.is_some() => {
+                assert!(self.was_restarted, "deleted a PVC that is in use");
+                let change = json!({"metadata": {"deletionTimestamp": self.now}});
+                return patch(self.claims.get_mut(&key(token.target())), token.target(), change);
+            }
+            Effect::DeletePod { .. } => self.pod = None,
             Effect::DeleteClaim { token, .. } => {
-                assert!(self.pod.is_none(), "deleted a PVC that is in use");
                 self.claims.remove(&key(token.target()));
             }
             Effect::CreateClaim(claim) => self.create_claim(claim),
@@ -306,7 +327,10 @@ proptest! {
             match event {
                 Event::Reconcile(writes) => world.reconcile(writes),
                 Event::Controllers => world.run_controllers(),
-                Event::Restart if restarts < 3 => (world.set["spec"]["replicas"], restarts) = (json!(1), restarts + 1),
+                Event::Restart if restarts < 3 => {
+                    world.restart();
+                    restarts += 1;
+                }
                 Event::Restart => {}
                 Event::Cancel => world.restore.spec.cancel = true,
                 Event::Timeout => world.now = world.now.plus_seconds(STAGE_TIMEOUT_SECONDS),

@@ -135,6 +135,8 @@ pub struct Created {
     pub kept: HashSet<ObjectKey>,
     /// Objects that were not created, and that verification skips.
     pub left_out: HashSet<ObjectKey>,
+    /// Objects that an undo takes out of its plan, because a PVC did not get its volume back.
+    pub unswapped: Vec<ObjectKey>,
     /// Objects that already existed in a namespace that was not lost.
     pub existed: HashSet<ObjectKey>,
     /// Objects that are waiting for their second phase.

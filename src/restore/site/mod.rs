@@ -5,6 +5,7 @@ pub mod attempt;
 pub mod context;
 pub mod crd_defaults;
 pub mod create;
+pub mod creation;
 pub mod drill;
 pub mod hooks;
 pub mod leftovers;
@@ -29,7 +30,6 @@ pub mod undo;
 pub mod verify;
 pub mod volumes;
 
-use std::collections::HashSet;
 use std::sync::atomic::AtomicI64;
 use std::time::{Duration, Instant};
 
@@ -43,6 +43,7 @@ use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::owners;
 use attempt::{Attempt, AttemptProgress, Created, Interrupted, Prepared};
 use context::RestoreContext;
+use creation::Creation;
 use namespaces::{NamespaceStates, adopted, terminating};
 use stage::SiteStage;
 
@@ -123,7 +124,11 @@ impl RestoreContext {
         if let Some(verified) = self.verified_before(&live) {
             return Ok(verified);
         }
+        if progress.created.is_none() {
+            progress.swaps = self.ended_swaps(job, plan).await?;
+        }
         self.check_restorable(job, &live).await?;
+        progress.created.iter().flat_map(|it| &it.unswapped).for_each(|key| plan.leave_out(key));
         plan.claims = self.claim_policy(job, &live);
         if self.marks(job) && !namespaces::is_marked(&live) {
             let why =
@@ -167,46 +172,8 @@ impl RestoreContext {
             self.stages.set(&job.name, SiteStage::Creating);
             terminating::release(self, &writer, job, plan, &states).await?;
             adopted::adopt(self, &writer, job, plan, &states).await?;
-            progress.swaps = self.ended_swaps(job, plan).await?;
-            let mut notices = vec![];
-            if self.options.is_undo && self.revert {
-                // The backup before a revert cannot save a terminating PVC.
-                let seen = verify::find_existing(&writer, plan).await?;
-                Box::pin(self.swap_claims(job, plan, &seen, &progress.swaps)).await?;
-            }
-            notices.extend(self.revert_named(&writer, job, &live, plan).await?);
-            let (mut seen, mut taken) = (None, vec![]);
-            if !prepared.fresh {
-                let seen = seen.insert(verify::find_existing(&writer, plan).await?);
-                notices.extend(Box::pin(self.swap_claims(job, plan, seen, &progress.swaps)).await?);
-                taken = Box::pin(self.check_taken(&writer, job, plan, seen)).await?;
-            }
-            let purged = match &seen {
-                Some(seen) if existed => self.purged_apps(plan, seen).await?,
-                _ => HashSet::new(),
-            };
-            for key in &purged {
-                let why =
-                    "not restored, because it belongs to an App that was purged after the backup";
-                notices.push(plan.notice(key, Reason::PurgedOnPurpose, why.to_owned()));
-                plan.leave_out(key);
-            }
-            let wait_expired = progress.wait_expired;
-            let outcome =
-                create::create(self, &writer, job, plan, seen.as_ref(), done, wait_expired).await;
-            if self.options.is_undo
-                && !outcome.as_ref().is_ok_and(|it| it.refused.is_empty() && it.kept.is_empty())
-            {
-                // A controller may have been quicker to create a PVC.
-                let seen = verify::find_existing(&writer, plan).await?;
-                Box::pin(self.swap_claims(job, plan, &seen, &progress.swaps)).await?;
-            }
-            let mut outcome = outcome?;
-            // The workloads may not start until these are resolved.
-            progress.wait_expired |= !taken.is_empty();
-            outcome.refused.extend(taken);
-            outcome.left_out.extend(purged);
-            outcome.notices.extend(notices);
+            let stage = Creation { context: self, writer: &writer, job, site: &live, done };
+            let outcome = Box::pin(stage.run(plan, progress, prepared.fresh)).await?;
             progress.created = Some(outcome);
             self.stages.set(&job.name, SiteStage::Verifying);
         }

@@ -119,7 +119,10 @@ impl RestoreContext {
                 format!("waiting for Backup {name}"),
             ));
         }
-        let (true, Some(location)) = (backup.is_verified(), &status.location) else {
+        // A partial backup has every object. The snapshot of a terminating PVC always fails.
+        let (true, Some(location)) =
+            (backup.is_verified() || backup.is_partial(), &status.location)
+        else {
             let why = status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message);
             let why = format!("nothing was overwritten, because Backup {name} has failed: {why}");
             return Err(Interrupted::failed(job, Reason::VerifyFailed, why));

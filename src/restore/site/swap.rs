@@ -7,9 +7,11 @@ use serde_json::json;
 
 use super::attempt::{Interrupted, Seen};
 use super::context::RestoreContext;
+use super::volumes::claim_key;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{
     ConditionType, Conditions, Reason, Restore, RestoreFailure, RollbackClaim, names,
 };
@@ -32,6 +34,36 @@ fn outcome(rollback: &Restore) -> (bool, String) {
         conditions.is_some_and(|it| it.is_true(ConditionType::Succeeded)),
         format!("Restore {}: {message}", rollback.name_any()),
     )
+}
+
+/// The result of the rollbacks of one Site.
+#[derive(Default)]
+pub struct Swapped {
+    pub notices: Vec<RestoreFailure>,
+    pub failures: Vec<RestoreFailure>,
+    /// The PVCs that did not get their volumes, with their workloads and what those own.
+    pub left_out: Vec<ObjectKey>,
+}
+
+/// Whether a known operator is at work for this PVC, so that even creating it needs a rollback.
+fn has_running_owner(plan: &Plan, seen: &HashMap<ObjectKey, Seen>, claim: &ObjectKey) -> bool {
+    let owner = plan.index.owner_of(claim).filter(|owner| rules_of(owner).pods.is_some());
+    owner.is_some_and(|owner| {
+        plan.owner_uids.contains_key(&owner)
+            || seen.get(&owner).is_some_and(|it| !it.live.unfinished)
+    })
+}
+
+/// Returns these PVCs, the workloads that must not start without them, and what those own.
+fn with_workloads(plan: &Plan, claims: &[ObjectKey]) -> Vec<ObjectKey> {
+    let workloads: Vec<_> =
+        claims.iter().flat_map(|claim| plan.index.workloads_of(claim)).collect();
+    let is_affected = |key: &&ObjectKey| {
+        claims.contains(key)
+            || workloads.contains(key)
+            || plan.index.owner_of(key).is_some_and(|owner| workloads.contains(&&owner))
+    };
+    plan.items().map(|(key, _)| key).filter(is_affected).cloned().collect()
 }
 
 impl RestoreContext {
@@ -61,7 +93,10 @@ impl RestoreContext {
         seen: &HashMap<ObjectKey, Seen>,
         number: usize,
     ) -> Result<Option<Restore>, Interrupted> {
-        if !self.options.is_undo || seen.iter().all(|(key, it)| it.same || !key.is_pvc()) {
+        let is_taken = |key: &ObjectKey| {
+            seen.get(key).map_or_else(|| has_running_owner(plan, seen, key), |it| !it.same)
+        };
+        if !self.options.is_undo || !plan.items().any(|(key, _)| key.is_pvc() && is_taken(key)) {
             return Ok(None);
         }
         let (provider, mut claims, mut exists) = (self.provider(job), vec![], false);
@@ -71,7 +106,7 @@ impl RestoreContext {
             let live = self.read_claim(&key.claim_name()).await?;
             let facts = provider.observe_existing(wanted(plan, key), live.as_ref()).await?;
             if needs_rebinding(&facts) {
-                exists |= live.is_some();
+                exists |= live.is_some() || has_running_owner(plan, seen, key);
                 claims.push(RollbackClaim { claim: key.claim_name(), volume: facts.wanted.volume });
             }
         }
@@ -79,24 +114,29 @@ impl RestoreContext {
         let owner = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "name": self.restore, "uid": self.uid });
         let rollback = json!({
             "metadata": { "name": self.rollback_name(job, number), "ownerReferences": [owner] },
-            "spec": { "source": { "sites": { "ids": [job.site.id] } }, "rollback": { "claims": claims } },
+            "spec": {
+                "source": { "sites": { "ids": [job.site.id] } },
+                "rollback": { "claims": claims },
+                "acceptDataLoss": self.accept_data_loss,
+            },
         });
         Ok(exists.then(|| serde_json::from_value(rollback).expect("a valid Restore")))
     }
 
-    /// Returns once no PVC needs a rollback, with a notice for each that has succeeded.
+    /// Returns once no PVC needs a rollback, or the remaining ones have been refused for good.
     pub async fn swap_claims(
         &self,
         job: &Job,
         plan: &Plan,
         seen: &HashMap<ObjectKey, Seen>,
         ended: &[Restore],
-    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+    ) -> Result<Swapped, Interrupted> {
+        let done = ended.iter().map(outcome).filter(|it| it.0);
+        let notices = done
+            .map(|(_, message)| failure(&job.name, None, Reason::RolledBack, message))
+            .collect();
         let Some(next) = self.next_swap(job, plan, seen, ended.len()).await? else {
-            let done = ended.iter().map(outcome).filter(|it| it.0);
-            return Ok(done
-                .map(|(_, message)| failure(&job.name, None, Reason::RolledBack, message))
-                .collect());
+            return Ok(Swapped { notices, ..Swapped::default() });
         };
         if let Some(last) = ended.last() {
             let (succeeded, why) = outcome(last);
@@ -107,7 +147,11 @@ impl RestoreContext {
                 } else {
                     why
                 };
-                return Err(Interrupted::failed(job, Reason::RollbackRefused, why));
+                let refused = next.spec.rollback.iter().flat_map(|rollback| &rollback.claims);
+                let claims: Vec<_> = refused.map(|it| claim_key(&it.claim)).collect();
+                let fail = |claim| plan.notice(claim, Reason::RollbackRefused, why.clone());
+                let failures = claims.iter().map(fail).collect();
+                return Ok(Swapped { notices, failures, left_out: with_workloads(plan, &claims) });
             }
             let retry = last
                 .status

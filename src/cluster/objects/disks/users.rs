@@ -20,6 +20,8 @@ pub struct ClaimUser {
     pub pod: ObjectVersion,
     /// Whether its containers have exited for good.
     pub finished: bool,
+    /// Whether it has a node. Kubernetes schedules no Pod whose PVC is being deleted.
+    pub is_scheduled: bool,
     /// When its grace period ends, if it is being deleted.
     pub deleted: Option<Time>,
     /// The kind and name of its controller.
@@ -94,6 +96,7 @@ fn uses(pod: &Value) -> Vec<(String, ClaimUser)> {
             resource_version: text(&metadata["resourceVersion"]),
         },
         finished: matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")),
+        is_scheduled: pod["spec"]["nodeName"].is_string(),
         deleted: serde_json::from_value(metadata["deletionTimestamp"].clone()).ok(),
         controller: owners
             .find(|it| it["controller"] == true)

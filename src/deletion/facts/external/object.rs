@@ -1,15 +1,16 @@
 //! One custom resource that owns external data or can be paused: how a hold marks it, and how a release
 //! reverts that. Pure.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::external::Mechanism;
-use crate::cluster::objects::hold_record::{Mark, OriginalState, merge};
+use crate::cluster::objects::hold_record::{Mark, OriginalState};
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::{Setting, rules_of};
-use crate::hold::workload::{Edit, EditWithEvent, MAX_REAPPLIES, changed_while_held};
+use crate::hold::marks::Marked;
+use crate::hold::workload::{Edit, EditWithEvent, MAX_REAPPLIES};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExternalObject {
@@ -140,43 +141,22 @@ impl ExternalObject {
     }
 
     fn mark(&self, missing: Vec<Mark>, reverted: bool, request_uid: &str) -> Edit {
-        let mut record = OriginalState::of(&self.value).unwrap_or_default();
-        record.uid.clone_from(&self.precondition.uid);
-        record.again = record.again.saturating_add(u32::from(reverted));
-        record.holders.retain(|other| other.request_uid() != Some(request_uid));
-        record.holders.push(Holder::request(request_uid));
-        let mut fields = json!({});
-        for mark in missing {
-            merge(&mut fields, mark.patch(&mark.set));
-            record.marks.retain(|old| old.path != mark.path);
-            record.marks.push(mark);
-        }
-        self.edit(fields, Some(&record))
+        self.marked().set(missing, reverted, &Holder::request(request_uid))
     }
 
     /// The write that removes this request's marks. An object that is being deleted keeps them,
     /// because its controller would otherwise destroy the data.
     pub(crate) fn release(&self, request_uid: &str) -> Option<EditWithEvent> {
-        let mut record = OriginalState::of(&self.value)?;
-        let deleting = !self.value["metadata"]["deletionTimestamp"].is_null();
-        if deleting || record.holders.iter().all(|other| other.request_uid() != Some(request_uid)) {
+        if !self.value["metadata"]["deletionTimestamp"].is_null() {
             return None;
         }
-        record.holders.retain(|other| other.request_uid() != Some(request_uid));
-        if !record.holders.is_empty() {
-            return Some((self.edit(json!({}), Some(&record)), None));
-        }
-        // Tenants can write the record, so only the settings of this kind are reverted.
         let pause = self.pause_setting().map(Setting::path);
         let paths: Vec<_> =
             self.mechanisms.iter().filter_map(Mechanism::path).chain(pause).collect();
-        let marks = record.marks.into_iter().filter(|mark| paths.contains(&mark.path)).collect();
-        let put_back = OriginalState { marks, ..OriginalState::default() }.revert(&self.value);
-        let event = changed_while_held(&self.key.to_string(), &put_back.changed);
-        Some((self.edit(put_back.fields, None), event))
+        self.marked().release(&paths, &Holder::request(request_uid))
     }
 
-    fn edit(&self, fields: Value, record: Option<&OriginalState>) -> Edit {
-        Edit::new(self.collection.clone(), &self.precondition, fields, record)
+    fn marked(&self) -> Marked<'_> {
+        Marked { collection: &self.collection, live: &self.value }
     }
 }

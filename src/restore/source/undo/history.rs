@@ -6,7 +6,7 @@ use crate::cluster::Context;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::Time;
-use crate::store::{Expected, Identity, Store, StoreError, bin, layout};
+use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError, bin, layout};
 
 fn is_wanted(key: &ObjectKey) -> bool {
     key.is_pvc() || rules_of(key).replication.is_some()
@@ -33,5 +33,13 @@ pub async fn deleted_since(
             Ok(()) => {}
         }
     }
+    Ok(archives.versions)
+}
+
+/// Returns those in a backup.
+pub async fn in_backup(store: &Store, backup: &CatalogueEntry) -> Result<Vec<Version>, StoreError> {
+    let expected = Expected { site: backup.site.clone(), digest: Some(backup.digest.clone()) };
+    let mut archives = Archives::default();
+    archives.read(store, &backup.location, expected, Origin::Backup, is_wanted).await?;
     Ok(archives.versions)
 }

@@ -53,3 +53,29 @@ async fn undo_swaps_taken_pvcs_and_names_what_it_cannot_undo() {
     office.kubectl("delete secret db -n acme --wait=false");
     run("--yes --object=secret", 3, &["example.com/slow", "undo again"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_refusal_affects_only_its_own_workload() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    office.admin.apply(include_str!("standalone_pod.yaml")).expect_ok();
+    office
+        .admin
+        .wait_until("pod debug -n acme", "running", |it| it["status"]["phase"] == "Running");
+    let before = office.database("acme");
+
+    let undo = undo_from_now();
+    office.kubectl("delete pvc,secret --all -n acme --wait=false");
+    office.run(
+        "oncall",
+        &format!("{undo} --dry-run"),
+        3,
+        &["Pod debug", "StatefulSet/acme/db is restarted"],
+    );
+    office.run("oncall", &format!("{undo} --yes"), 3, &["acme/notes", "Pod debug"]);
+    assert_eq!(office.database("acme"), before);
+
+    office.kubectl("delete pod debug -n acme");
+    office.run("oncall", &format!("{undo} --yes"), 0, &[]);
+    assert_eq!(office.admin.get("pvc notes -n acme")["spec"]["volumeName"], "notes");
+}

@@ -5,4 +5,5 @@ mod deleted_cluster;
 mod flux;
 mod primaries;
 mod pruned;
+mod script;
 mod tenant;

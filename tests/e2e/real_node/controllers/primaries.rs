@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::tenant::Tenant;
+use crate::plugin::printed_commands;
 use crate::real_node::stage::Stage;
 
 fn deploy_as_app(stage: &Stage, manifests: &str) {
@@ -79,4 +80,28 @@ async fn a_restore_finds_the_last_primary_or_refuses() {
     tenant.follow_advice(&output, "delete");
     tenant.wait_until_healthy();
     tenant.expect_recovered_with(&backed_up);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all controllers"]
+async fn a_rollback_and_its_undo_each_set_the_primary_of_their_volumes() {
+    let Some(stage) = Stage::with_cloudnative_pg().await else { return };
+    let tenant = Tenant::applied(&stage, "acme");
+    let backed_up = tenant.client().committed();
+    stage.back_up("acme", "before-the-switchover");
+    tenant.switch_to("db-2");
+    let later = tenant.client().wait_for_writes();
+    let all = tenant.client().committed();
+
+    tenant.reprieve("rollback site-acme --claim=acme/db-2 --yes", 3, &["PVC db-1 would keep"]);
+    let output = tenant.reprieve("rollback site-acme --yes", 0, &["db-1 becomes the primary"]);
+    let (_, result) = output.split_once("confirmed").expect("a confirmation");
+    tenant.follow_advice(result, "delete");
+    tenant.wait_until_healthy();
+    tenant.expect_recovered_with(&backed_up);
+    assert!(tenant.rows("db-rw").is_disjoint(&later));
+
+    let undo = printed_commands(result).pop().expect("the command that undoes the rollback");
+    tenant.reprieve(&undo, 0, &["db-2 becomes the primary"]);
+    tenant.expect_recovered_with(&all);
 }

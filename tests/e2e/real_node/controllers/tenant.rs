@@ -183,8 +183,14 @@ impl<'a> Tenant<'a> {
 impl Drop for Tenant<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let line = format!("get cluster,pods,pvc,jobs,restores -n {}", self.site);
-            eprintln!("{}", self.stage.admin.kubectl(&line).out);
+            for line in [
+                "get cluster,pods,pvc,jobs",
+                "get restores,cluster -o jsonpath={.items[*].status.conditions[*].message}",
+                "logs -l cnpg.io/podRole=instance --tail=10",
+                "logs deployment/client --tail=3",
+            ] {
+                eprintln!("{}", self.stage.admin.kubectl(&format!("{line} -n {}", self.site)).out);
+            }
         }
     }
 }

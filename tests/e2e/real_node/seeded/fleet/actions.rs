@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::oracle::{Content, Oracle, Point, is_whole};
 use super::site::{Answer, Disks, Site};
+use super::sync::Syncing;
 use crate::plugin::printed_commands;
 use crate::real_node::stage::eventually;
 
@@ -32,6 +33,8 @@ pub enum Action {
     UndoDeletions,
     /// Deletes the PVCs under the running Pod, and runs `undo`.
     UndoTermination,
+    /// Does the same while a sync keeps scaling the workload up.
+    UndoAgainstSync,
     RollBack,
     RollBackTo,
     /// Runs the command that the last rollback has printed.
@@ -118,6 +121,7 @@ impl<'a> Sequence<'a> {
             (RestoreFromBin, 6, is_in_bin),
             (UndoDeletions, 6, is_in_bin || has_bin && has_claims && !runs),
             (UndoTermination, 2, self.site.setup.bin && runs),
+            (UndoAgainstSync, 1, has_bin && runs),
             (RollBack, 1, runs),
             (RollBackTo, 1, runs),
             (Undo, 5, runs && self.undo.is_some()),
@@ -153,6 +157,10 @@ impl<'a> Sequence<'a> {
                 assert!(is_success, "{text}");
                 let latest = self.disks.clone().map(|it| it.content).or(self.binned.clone());
                 self.expect(&Vec::from_iter(latest), &text);
+            }
+            Action::UndoAgainstSync => {
+                let _sync = Syncing::start(&self.site);
+                self.perform(Action::UndoTermination);
             }
             Action::Write | Action::Wipe => self.change_files(matches!(action, Action::Wipe)),
             Action::BackUp => self.back_up(),

@@ -6,6 +6,7 @@ mod actions;
 mod bin;
 mod oracle;
 mod site;
+mod sync;
 
 use parking_lot::RwLock;
 use serde_json::json;
@@ -88,7 +89,7 @@ async fn fixed_sequences_return_the_right_bytes() {
         (
             5,
             Setup { bin: true, ..setup(true, false, false) },
-            &[Write, ExpireBin, Restore, Write, Freeze, UndoDeletions, EmptyBin],
+            &[Write, ExpireBin, Restore, Write, Freeze, UndoDeletions, UndoAgainstSync, EmptyBin],
         ),
     ])
     .await;

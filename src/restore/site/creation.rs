@@ -1,0 +1,77 @@
+//! Runs the stage of an attempt that writes: it reverts, swaps and creates the objects of a Site.
+
+use std::collections::HashSet;
+use std::sync::atomic::AtomicI64;
+
+use super::attempt::{AttemptProgress, Created, Interrupted};
+use super::context::RestoreContext;
+use super::create::create;
+use super::namespaces;
+use super::verify::find_existing;
+use crate::kinds::{Reason, Site};
+use crate::restore::archive::Plan;
+use crate::restore::job::Job;
+use crate::restore::objects::ObjectWriter;
+
+pub struct Creation<'a> {
+    pub context: &'a RestoreContext,
+    pub writer: &'a ObjectWriter<'a>,
+    pub job: &'a Job,
+    pub site: &'a Site,
+    /// The number of objects that exist, for progress reports.
+    pub done: &'a AtomicI64,
+}
+
+impl Creation<'_> {
+    /// `is_fresh` says that the Site was just created, so that none of its objects exists.
+    pub async fn run(
+        self,
+        plan: &mut Plan,
+        progress: &mut AttemptProgress,
+        is_fresh: bool,
+    ) -> Result<Created, Interrupted> {
+        let Self { context, writer, job, site, done } = self;
+        if is_fresh {
+            return create(context, writer, job, plan, None, done, progress.wait_expired).await;
+        }
+
+        // The Secrets come first, because a swap starts the workloads that read them.
+        let mut notices = context.revert_named(writer, job, site, plan).await?;
+
+        let mut seen = find_existing(writer, plan).await?;
+        let swapped = context.swap_claims(job, plan, &seen, &progress.swaps).await?;
+        for key in &swapped.left_out {
+            plan.leave_out(key);
+            seen.remove(key);
+        }
+        let taken = context.check_taken(writer, job, plan, &seen).await?;
+
+        let purged = match namespaces::recorded(site) {
+            Some(_) => context.purged_apps(plan, &seen).await?,
+            None => HashSet::new(),
+        };
+        for key in &purged {
+            let why = "not restored, because it belongs to an App that was purged after the backup";
+            notices.push(plan.notice(key, Reason::PurgedOnPurpose, why.to_owned()));
+            plan.leave_out(key);
+        }
+
+        let created =
+            create(context, writer, job, plan, Some(&seen), done, progress.wait_expired).await;
+        let is_clean = created.as_ref().is_ok_and(|it| it.refused.is_empty() && it.kept.is_empty());
+        if context.options.is_undo && !is_clean {
+            // A controller may have been quicker to create a PVC.
+            let seen = find_existing(writer, plan).await?;
+            context.swap_claims(job, plan, &seen, &progress.swaps).await?;
+        }
+        let mut created = created?;
+
+        // The workloads may not start until these are resolved.
+        progress.wait_expired |= !taken.is_empty() || !swapped.failures.is_empty();
+        created.refused.extend(swapped.failures.into_iter().chain(taken));
+        created.unswapped = swapped.left_out;
+        created.left_out.extend(purged);
+        created.notices.extend(notices.into_iter().chain(swapped.notices));
+        Ok(created)
+    }
+}
