@@ -1391,6 +1391,13 @@ spec:
                       - reason
                       type: object
                     type: array
+                  syncedWorkloads:
+                    description: |-
+                      The first 20 workloads that a GitOps tool is likely to start again during the hold, as
+                      `Kind/namespace/name (field manager)`. Not in the digest.
+                    items:
+                      type: string
+                    type: array
                   totals:
                     description: Totals across all entities.
                     nullable: true

@@ -274,6 +274,13 @@ spec:
                 required:
                 - type
                 type: object
+              restart:
+                description: |-
+                  If true, workloads get a rolling restart if their Pods still hold the value of a reverted Secret
+                  or ConfigMap, or the token of a deleted ServiceAccount. Otherwise `status.notices` has the
+                  commands. Defaults to false.
+                nullable: true
+                type: boolean
               revert:
                 description: |-
                   If true, the objects that `include` names are overwritten with their versions in the backup.
@@ -1134,6 +1141,37 @@ spec:
                   location:
                     description: The path of its archive, relative to the backup store.
                     type: string
+                  primaries:
+                    description: >-
+                      The replicated databases whose status gets the primary that fits their new
+                      volumes.
+                    items:
+                      description: The primary of a replicated database in the plan of a rollback.
+                      properties:
+                        database:
+                          description: "The database. Example: `Cluster.postgresql.cnpg.io/acme/db`."
+                          type: string
+                        instance:
+                          description: The instance that becomes the primary.
+                          type: string
+                        previous:
+                          description: >-
+                            The primary when the database was stopped, which it gets back if the rollback
+                            is reverted.
+                          nullable: true
+                          type: string
+                      required:
+                      - database
+                      - instance
+                      type: object
+                    type: array
+                  reversedBy:
+                    additionalProperties:
+                      type: string
+                    description: >-
+                      The field manager that has started a stopped workload or recreated a PVC, by
+                      object.
+                    type: object
                   revertCause:
                     description: Why the rollback is being reverted, or was reverted.
                     nullable: true
@@ -1158,6 +1196,11 @@ spec:
                     description: When the stage began.
                     format: date-time
                     type: string
+                  stopped:
+                    description: The workloads that the rollback has stopped so far.
+                    items:
+                      type: string
+                    type: array
                   volumes:
                     description: The PVCs that get another volume.
                     items:

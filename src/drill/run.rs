@@ -157,6 +157,7 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
             include: None,
             exclude: None,
             revert: false,
+            restart: false,
             dry_run: false,
             report: None,
             include_purged: false,

@@ -925,6 +925,10 @@ reasons! {
     ),
     /// The replicas of a database have data from another moment than their primary.
     ReplicasMayDiverge: Some("Rebuild each replica with the command in the message."),
+    /// Pods still hold the value of a reverted Secret or ConfigMap, or the token of a deleted ServiceAccount.
+    RestartNeeded: Some("Run the command in the message. With `--restart`, a restore or an undo does that itself."),
+    /// A workload was restarted, so that its Pods read the restored objects.
+    Restarted: None,
     /// A PVC was restored without the files that are damaged in the backup store.
     FilesLost: Some("The file `REPRIEVE-LOST-FILES.txt` on the volume lists them."),
     /// The backup lacks the current data of some PVCs or dumps.

@@ -70,6 +70,9 @@ pub struct Args {
     /// first.
     #[arg(long, requires = "object")]
     revert: bool,
+    /// Restart the workloads whose Pods hold a reverted value, or the token of a deleted ServiceAccount.
+    #[arg(long)]
+    restart: bool,
     /// Show what would be created, skipped or refused, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -185,6 +188,9 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
     if !args.object.is_empty() {
         restore["spec"]["include"] = json!(selectors(&args.object)?);
         restore["spec"]["revert"] = json!(args.revert);
+    }
+    if args.restart {
+        restore["spec"]["restart"] = json!(true);
     }
     let asks = !args.yes && is_interactive() && !is_for_programs();
     if args.dry_run || asks && is_in_service(session, args.source, &names).await? {

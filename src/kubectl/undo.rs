@@ -29,6 +29,9 @@ pub struct Args {
     /// Overwrite the Secrets that were recreated with other values. The Site is backed up first.
     #[arg(long)]
     revert: bool,
+    /// Restart the workloads whose Pods hold a reverted value, or the token of a deleted ServiceAccount.
+    #[arg(long)]
+    restart: bool,
     /// Create a PVC empty if neither the recycle bin nor a backup has its data.
     #[arg(long)]
     accept_data_loss: bool,
@@ -59,6 +62,7 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         "include": Some(selectors(&args.object)?).filter(|it| !it.is_empty()),
         "exclude": Some(selectors(&args.exclude)?).filter(|it| !it.is_empty()),
         "revert": args.revert,
+        "restart": args.restart.then_some(true),
         "acceptDataLoss": args.accept_data_loss,
         "data": args.skip_safety_backup.then(|| json!({ "skipSafetyBackup": true })),
     });

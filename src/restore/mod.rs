@@ -200,6 +200,7 @@ impl Reconciler {
                 || restore.spec.source.deletion_request_ref.is_some(),
             whole_store: restore.spec.source.store.is_some(),
             revert: restore.spec.revert,
+            restart: restore.spec.restart,
             accept_data_loss: restore.spec.accept_data_loss,
             run_hooks: restore.spec.run_hooks.unwrap_or(
                 restore.spec.include.is_none() && restore.spec.source.recycle_bin.is_none(),

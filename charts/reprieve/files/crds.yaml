@@ -3171,6 +3171,13 @@ spec:
                       - reason
                       type: object
                     type: array
+                  syncedWorkloads:
+                    description: |-
+                      The first 20 workloads that a GitOps tool is likely to start again during the hold, as
+                      `Kind/namespace/name (field manager)`. Not in the digest.
+                    items:
+                      type: string
+                    type: array
                   totals:
                     description: Totals across all entities.
                     nullable: true
@@ -4804,6 +4811,13 @@ spec:
                 required:
                 - type
                 type: object
+              restart:
+                description: |-
+                  If true, workloads get a rolling restart if their Pods still hold the value of a reverted Secret
+                  or ConfigMap, or the token of a deleted ServiceAccount. Otherwise `status.notices` has the
+                  commands. Defaults to false.
+                nullable: true
+                type: boolean
               revert:
                 description: |-
                   If true, the objects that `include` names are overwritten with their versions in the backup.
@@ -5664,6 +5678,37 @@ spec:
                   location:
                     description: The path of its archive, relative to the backup store.
                     type: string
+                  primaries:
+                    description: >-
+                      The replicated databases whose status gets the primary that fits their new
+                      volumes.
+                    items:
+                      description: The primary of a replicated database in the plan of a rollback.
+                      properties:
+                        database:
+                          description: "The database. Example: `Cluster.postgresql.cnpg.io/acme/db`."
+                          type: string
+                        instance:
+                          description: The instance that becomes the primary.
+                          type: string
+                        previous:
+                          description: >-
+                            The primary when the database was stopped, which it gets back if the rollback
+                            is reverted.
+                          nullable: true
+                          type: string
+                      required:
+                      - database
+                      - instance
+                      type: object
+                    type: array
+                  reversedBy:
+                    additionalProperties:
+                      type: string
+                    description: >-
+                      The field manager that has started a stopped workload or recreated a PVC, by
+                      object.
+                    type: object
                   revertCause:
                     description: Why the rollback is being reverted, or was reverted.
                     nullable: true
@@ -5688,6 +5733,11 @@ spec:
                     description: When the stage began.
                     format: date-time
                     type: string
+                  stopped:
+                    description: The workloads that the rollback has stopped so far.
+                    items:
+                      type: string
+                    type: array
                   volumes:
                     description: The PVCs that get another volume.
                     items:

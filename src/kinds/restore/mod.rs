@@ -156,6 +156,15 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub revert: bool,
+    /// If true, workloads get a rolling restart if their Pods still hold the value of a reverted Secret
+    /// or ConfigMap, or the token of a deleted ServiceAccount. Otherwise `status.notices` has the
+    /// commands. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub restart: bool,
     /// If true, nothing is restored. `status.report` says what would be created, skipped or refused.
     /// Defaults to false. Immutable.
     #[serde(

@@ -5,6 +5,7 @@ pub mod client;
 mod create;
 pub mod diff;
 mod existing;
+mod field_managers;
 mod orphans;
 pub mod outcome;
 pub mod owners;

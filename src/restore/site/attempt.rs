@@ -137,6 +137,8 @@ pub struct Created {
     pub left_out: HashSet<ObjectKey>,
     /// Objects that an undo takes out of its plan, because a PVC did not get its volume back.
     pub unswapped: Vec<ObjectKey>,
+    /// The workloads that were restarted for a restored value, as `Kind/namespace/name`.
+    pub restarted: Vec<String>,
     /// Objects that already existed in a namespace that was not lost.
     pub existed: HashSet<ObjectKey>,
     /// Objects that are waiting for their second phase.

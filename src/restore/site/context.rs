@@ -58,6 +58,8 @@ pub struct RestoreContext {
     pub whole_store: bool,
     /// Whether the objects that the selection names are overwritten.
     pub revert: bool,
+    /// Whether workloads that hold outdated values are restarted.
+    pub restart: bool,
     pub accept_data_loss: bool,
     pub run_hooks: bool,
     pub volumes: VolumeIndex,

@@ -7,6 +7,7 @@ use super::attempt::{AttemptProgress, Created, Interrupted};
 use super::context::RestoreContext;
 use super::create::create;
 use super::namespaces;
+use super::revert::Reverted;
 use super::verify::find_existing;
 use crate::kinds::{Reason, Site};
 use crate::restore::archive::Plan;
@@ -36,7 +37,8 @@ impl Creation<'_> {
         }
 
         // The Secrets come first, because a swap starts the workloads that read them.
-        let mut notices = context.revert_named(writer, job, site, plan).await?;
+        let Reverted { keys: reverted, mut notices } =
+            context.revert_named(writer, job, site, plan).await?;
 
         let mut seen = find_existing(writer, plan).await?;
         let swapped = context.swap_claims(job, plan, &seen, &progress.swaps).await?;
@@ -65,6 +67,7 @@ impl Creation<'_> {
             context.swap_claims(job, plan, &seen, &progress.swaps).await?;
         }
         let mut created = created?;
+        context.restart_readers(plan, &reverted, &progress.swaps, &mut created).await?;
 
         // The workloads may not start until these are resolved.
         progress.wait_expired |= !taken.is_empty() || !swapped.failures.is_empty();

@@ -19,6 +19,7 @@ pub mod read_back;
 pub mod reader;
 pub mod readiness;
 pub mod recreated;
+pub mod restart;
 pub mod results;
 pub mod revert;
 pub mod safety;
@@ -208,7 +209,8 @@ impl RestoreContext {
             };
         let mut not_serving = vec![];
         if verified.left_out == 0 {
-            let restarted = swap::restarted(&progress.swaps);
+            let mut restarted = swap::restarted(&progress.swaps);
+            restarted.extend(outcome.restarted.iter().cloned());
             not_serving =
                 Box::pin(self.check_started(plan, restarted, progress.wait_expired)).await?;
         }

@@ -18,8 +18,8 @@ use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Si
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::backups::{self, SAFETY_SECONDS};
 use crate::restore::job::Job;
-use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::outcome::{is_transient, refusal};
+use crate::restore::objects::{ObjectWriter, created_by_us};
 use crate::store::{Expected, Identity};
 
 pub const NO_PVC: &str =
@@ -27,6 +27,12 @@ pub const NO_PVC: &str =
 
 /// The digests of the named objects in the Backup that precedes the revert.
 type Saved = HashMap<ObjectKey, String>;
+
+#[derive(Default)]
+pub struct Reverted {
+    pub keys: Vec<ObjectKey>,
+    pub notices: Vec<RestoreFailure>,
+}
 
 impl RestoreContext {
     /// Whether a revert overwrites this object. Naming its namespace is not enough.
@@ -47,9 +53,9 @@ impl RestoreContext {
         job: &Job,
         site: &Site,
         plan: &Plan,
-    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+    ) -> Result<Reverted, Interrupted> {
         if !self.revert {
-            return Ok(vec![]);
+            return Ok(Reverted::default());
         }
         // Try all objects first, so that one refusal changes none.
         let (differing, missing) = self.overwrite_all(writer, job, plan, None).await?;
@@ -81,7 +87,7 @@ impl RestoreContext {
                 );
                 return Err(Interrupted::failed(job, Reason::NothingToRestore, why));
             }
-            return Ok(vec![]);
+            return Ok(Reverted::default());
         };
         let saved = self.saved(job, site, &before).await?;
         let (reverted, _) = self.overwrite_all(writer, job, plan, Some(&saved)).await?;
@@ -99,7 +105,9 @@ impl RestoreContext {
             "overwritten from backup {}; Backup {name} has the previous version",
             job.backup.name
         );
-        Ok(reverted.iter().map(|key| plan.notice(key, Reason::Reverted, why.clone())).collect())
+        let notices =
+            reverted.iter().map(|key| plan.notice(key, Reason::Reverted, why.clone())).collect();
+        Ok(Reverted { keys: reverted, notices })
     }
 
     /// Whether an earlier attempt has created one of the objects, because it was missing.
@@ -163,10 +171,18 @@ impl RestoreContext {
                 missing += 1;
                 continue;
             };
-            if !self.reverts(&key)
-                || self.options.is_undo && !is_regenerated(&entry, &live)
+            if !self.reverts(&key) {
+                continue;
+            }
+            if self.options.is_undo && !is_regenerated(&entry, &live)
                 || plan.is_equal(&key, live.clone(), false)
             {
+                // An earlier attempt has overwritten it, and may have stopped right after that.
+                let saved = saved.and_then(|saved| saved.get(&key));
+                if saved.is_some_and(|saved| *saved != digest(&live)) && created_by_us(&live, "") {
+                    writer.return_fields(kind, &entry, &live).await?;
+                    differing.push(key);
+                }
                 continue;
             }
             let failed =
@@ -181,7 +197,11 @@ impl RestoreContext {
             }
             let desired = DesiredObject::new(item, entry, &plan.name);
             match writer.overwrite(kind, &desired, &live, saved.is_none()).await {
-                Ok(_) => differing.push(key),
+                Ok(_) if saved.is_none() => differing.push(key),
+                Ok(_) => {
+                    writer.return_fields(kind, &desired.entry, &live).await?;
+                    differing.push(key);
+                }
                 Err(error) if is_transient(&error) => {
                     return Err(Interrupted::Waiting(Reason::Progressing, refusal(&key, &error)));
                 }

@@ -13,6 +13,7 @@ use crate::restore::archive::Plan;
 use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::diff::created_by_us;
+use crate::restore::source::undo::facts::HELM_RELEASE;
 use crate::store::RawEntry;
 
 /// A finalizer may need one of the deleted objects, so the undo goes on after this time.
@@ -23,6 +24,7 @@ pub const REGENERATED: &str = "was recreated with another value, which may not f
 /// Whether something else has recreated a deleted Secret with another value. A change to one that Reprieve has restored is deliberate.
 pub fn is_regenerated(entry: &RawEntry, live: &Value) -> bool {
     entry.key.is("", "Secret")
+        && live["type"] != HELM_RELEASE
         && !created_by_us(live, "")
         && canonical_form(live.clone())["data"] != entry.object()["data"]
 }

@@ -157,6 +157,7 @@ pub fn full(kind: &str) -> Value {
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);
+        object["spec"]["restart"] = json!(true);
         (object["spec"]["revert"], object["spec"]["dryRun"]) = (json!(true), json!(true));
         object["spec"]["report"] =
             json!({"type": "Diff", "fromBackup": "a", "toBackup": "b", "toTime": time});

@@ -69,10 +69,10 @@ const ACTIONS: [(Action, usize); 18] = [
 ];
 
 /// Prints the seed when the test fails.
-struct Seed(u64);
+pub struct Seed(pub u64);
 
 impl Seed {
-    fn from_environment() -> Self {
+    pub fn from_environment() -> Self {
         let Ok(given) = std::env::var(SEED_VARIABLE) else { return Self(DEFAULT_SEED) };
         let seed = given.parse();
         Self(

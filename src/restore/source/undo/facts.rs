@@ -7,6 +7,9 @@ use crate::cluster::objects::third_party::{Member, Roles};
 use crate::kinds::{Time, names};
 use crate::store::Entry;
 
+/// The type of the Secrets in which Helm records the revisions of a release.
+pub const HELM_RELEASE: &str = "helm.sh/release.v1";
+
 /// Where a version comes from. An earlier one knows more about the same object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
@@ -28,6 +31,8 @@ pub struct Version {
     /// The App that has applied it, as `namespace/name`.
     pub app: Option<String>,
     pub volume: Option<String>,
+    /// The Helm release of which this Secret is a revision.
+    pub release: Option<String>,
     /// The Helm release that this Secret records as being uninstalled, with its revision.
     pub uninstalled: Option<String>,
     /// For a PVC, its place in a replicated database.
@@ -66,6 +71,7 @@ impl Version {
                 uid: text(&metadata["uid"]).unwrap_or_default(),
                 created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
             },
+            release: text(&labels["name"]).filter(|_| live["type"] == HELM_RELEASE),
             uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
             owner_uids: owners.filter_map(|it| text(&it["uid"])).collect(),
             app: app.map(|(namespace, name)| format!("{namespace}/{name}")),

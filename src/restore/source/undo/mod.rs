@@ -231,6 +231,9 @@ impl Undo<'_> {
             choice.failures.push(notices::uncovered(&identity, &gap));
         }
 
+        observe::without_reinstalled(self.ctx, &mut archives.versions)
+            .await
+            .map_err(unavailable)?;
         let versions = &archives.versions;
         let live = &observe::live(self.ctx, versions).await.map_err(unavailable)?;
         let apps = &observe::apps(self.ctx, versions).await.map_err(unavailable)?;

@@ -14,9 +14,10 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{Freshness, for_each};
 use crate::cluster::objects::transient::is_undoable;
-use crate::cluster::objects::untyped::api_kind;
+use crate::cluster::objects::untyped::{self, api_kind};
 use crate::cluster::{Context, During, Error, Pages, Result, list_where};
 use crate::kinds::{App, Time};
+use crate::restore::objects::created_by_us;
 use crate::store::bin;
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
@@ -145,4 +146,23 @@ pub async fn apps(ctx: &Context, versions: &[Version]) -> Result<HashMap<String,
         }
     }
     Ok(all)
+}
+
+/// Removes the revisions of each Helm release that has been installed again. The new release counts
+/// from 1, so Helm would take an old revision for its latest.
+pub async fn without_reinstalled(ctx: &Context, versions: &mut Vec<Version>) -> Result<()> {
+    let release_of = |it: &Version| it.key.namespace.clone().zip(it.release.clone());
+    for release in versions.iter().filter_map(release_of).collect::<BTreeSet<_>>() {
+        let (namespace, name) = &release;
+        let first = format!("sh.helm.release.v1.{name}.v1");
+        let live = untyped::get(&ctx.client, "Secret", Some(namespace), &first).await?;
+        let Some(live) = live.filter(|live| !created_by_us(live, "")) else { continue };
+
+        let installed: Option<Time> =
+            serde_json::from_value(live["metadata"]["creationTimestamp"].clone()).ok();
+        versions.retain(|it| {
+            release_of(it).as_ref() != Some(&release) || it.instance.created >= installed
+        });
+    }
+    Ok(())
 }

@@ -5,6 +5,7 @@ mod churn;
 mod from_backup;
 mod journal;
 mod recreated;
+mod restarts;
 
 use std::time::Duration;
 

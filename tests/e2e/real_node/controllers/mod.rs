@@ -3,7 +3,9 @@
 mod cloudnative_pg;
 mod deleted_cluster;
 mod flux;
+mod helm;
 mod primaries;
 mod pruned;
 mod script;
+mod seeded;
 mod tenant;

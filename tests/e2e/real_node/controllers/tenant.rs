@@ -160,8 +160,14 @@ impl<'a> Tenant<'a> {
     #[track_caller]
     pub fn expect_recovered_with(&self, acknowledged: &Rows) {
         assert!(!acknowledged.is_empty(), "the client has written nothing");
-        let lost = acknowledged.difference(&self.rows("db-rw")).count();
-        assert_eq!(lost, 0, "{}: rows lost, of {}", self.site, acknowledged.len());
+        let lost = acknowledged - &self.rows("db-rw");
+        assert!(
+            lost.is_empty(),
+            "lost {} of {} rows, such as {:?}",
+            lost.len(),
+            acknowledged.len(),
+            lost.first()
+        );
         assert_eq!(in_files(self.stage, self.site, "cat /files/text"), "first");
 
         let new = self.client().wait_for_writes();
@@ -186,7 +192,7 @@ impl Drop for Tenant<'_> {
             for line in [
                 "get cluster,pods,pvc,jobs",
                 "get restores,cluster -o jsonpath={.items[*].status.conditions[*].message}",
-                "logs -l cnpg.io/podRole=instance --tail=10",
+                "logs -l cnpg.io/podRole=instance --tail=3",
                 "logs deployment/client --tail=3",
             ] {
                 eprintln!("{}", self.stage.admin.kubectl(&format!("{line} -n {}", self.site)).out);
