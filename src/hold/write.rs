@@ -23,13 +23,16 @@ pub async fn apply_edit(ctx: &Context, edit: &Edit) -> Result<()> {
         let type_ = "application/merge-patch+json";
         request::send(&ctx.client, to, type_, patch.to_string()).await.during(&operation)
     };
+    // Volumes have no manifests, and are edited far more often.
+    let before: Option<Value> = match edit.collection.contains("/namespaces/") {
+        true => request::get(&ctx.client, &path).await.during(&operation)?,
+        false => None,
+    };
+    let before = before.unwrap_or_default();
     let mut live = write(edit.patch.clone(), json!(edit.precondition.resource_version)).await?;
-    if !edit.removes_record {
-        return Ok(());
-    }
-    // Give up field ownership, so that a later server-side apply does not conflict with the hold.
+
     for _ in 0..DISOWN_ATTEMPTS {
-        let Some(patch) = disown(&live) else { return Ok(()) };
+        let Some(patch) = return_fields(&before, &live, edit.removes_record) else { return Ok(()) };
         match write(patch, live["metadata"]["resourceVersion"].clone()).await {
             Err(error) if error.status().is_some_and(|s| matches!(s.code, 404 | 409)) => {}
             result => return result.map(drop),
@@ -40,17 +43,34 @@ pub async fn apply_edit(ctx: &Context, edit: &Edit) -> Result<()> {
     }
     tracing::warn!(
         path,
-        "reverted the object, but could not remove {} from its managedFields",
-        names::HOLD_MANAGER
+        "changed the object, but could not give its fields back to their managers"
     );
     Ok(())
 }
 
-/// Returns the patch that removes the hold's field manager, if other managers remain.
-fn disown(live: &Value) -> Option<Value> {
-    let managers = live["metadata"]["managedFields"].as_array()?;
-    let others: Vec<&Value> =
-        managers.iter().filter(|entry| entry["manager"] != names::HOLD_MANAGER).collect();
-    let is_among_others = !others.is_empty() && others.len() < managers.len();
-    is_among_others.then(|| json!({ "metadata": { "managedFields": others } }))
+/// Returns the patch that gives each server-side apply the fields that it had `before` the edit.
+/// The hold shares them until it `ends`, so that an apply without force cannot reverse it.
+fn return_fields(before: &Value, live: &Value, ends: bool) -> Option<Value> {
+    let current = live["metadata"]["managedFields"].as_array()?;
+    let mut managers = current.clone();
+    managers.retain(|entry| !ends || entry["manager"] != names::HOLD_MANAGER);
+
+    // An App takes its fields back itself.
+    let earlier = before["metadata"]["managedFields"].as_array().into_iter().flatten();
+    for applied in
+        earlier.filter(|it| it["operation"] == "Apply" && it["manager"] != names::APP_MANAGER)
+    {
+        // Another time means that the manager has applied its manifest again.
+        let is_unchanged = |entry: &&mut Value| {
+            ["manager", "operation", "subresource", "time"]
+                .iter()
+                .all(|key| entry[key] == applied[key])
+        };
+        if let Some(entry) = managers.iter_mut().find(is_unchanged) {
+            entry.clone_from(applied);
+        }
+    }
+
+    let has_changed = !managers.is_empty() && managers != *current;
+    has_changed.then(|| json!({ "metadata": { "managedFields": managers } }))
 }

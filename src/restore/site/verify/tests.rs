@@ -63,6 +63,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         include_purged: false,
         whole_store: false,
         revert: false,
+        restart: false,
         data: Default::default(),
     };
     (context, job("acme"))

@@ -4,6 +4,7 @@ use std::fs;
 
 use super::tenant::Tenant;
 use crate::real_node::stage::Stage;
+use crate::support::checks::elements;
 use crate::tools::run_checked;
 
 /// Keeps the password of an existing Secret, as most charts do. Its label changes with each revision.
@@ -59,6 +60,11 @@ async fn a_reinstalled_release_gets_its_rows_and_its_password_back() {
     let undo = format!("{undo} --yes --revert --restart");
     let output = tenant.reprieve(&undo, 0, &["Deployment/acme/client was restarted", "not merged"]);
     assert!(!output.contains("helm rollback"), "that would bring the new password back");
+    let files = tenant.get("deployment files");
+    let scaled_by = elements(&files["metadata"]["managedFields"])
+        .iter()
+        .filter(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_object());
+    assert_eq!(scaled_by.map(|entry| &entry["manager"]).collect::<Vec<_>>(), ["helm"]);
     tenant.expect_recovered();
     assert_eq!(password(), first);
 }
