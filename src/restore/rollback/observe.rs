@@ -34,6 +34,7 @@ use crate::restore::source::undo::facts::Version;
 use crate::restore::source::undo::history;
 use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
+use crate::store::Safety;
 
 /// How long before the release of its volumes a database may have been deleted.
 const SHUTDOWN_SECONDS: i64 = 6 * 3600;
@@ -165,7 +166,11 @@ async fn read_history(context: &RestoreContext, facts: &Facts, source: &Source) 
     }
 
     let released = facts.volumes.values().filter_map(|it| Volume::of(it).released);
-    let since = released.fold(context.cluster.now(), Time::min).plus_seconds(-SHUTDOWN_SECONDS);
+    let since = match source.entry.as_ref().and_then(|backup| backup.safety) {
+        // Its volumes may have lost their owner at any earlier time.
+        Some(Safety::Volumes) => chrono::DateTime::UNIX_EPOCH.into(),
+        _ => released.fold(context.cluster.now(), Time::min).plus_seconds(-SHUTDOWN_SECONDS),
+    };
     let mut reads =
         vec![history::deleted_since(&context.cluster, &context.store, &source.site, since).await];
     if let Some(backup) = &source.entry {

@@ -37,8 +37,11 @@ pub fn effects(facts: &Facts, plan: &mut RollbackStatus, now: Time) -> Vec<Effec
         if !database.is_stopped() {
             record_running(plan, database.key.to_string(), last_writer(&database.live["metadata"]));
         }
-        record_stopped(plan, database.key.to_string());
-        effects.extend(stop_database(facts, plan, database, now));
+        let writes = stop_database(facts, plan, database, now);
+        if database.is_stopped() || matches!(writes[..], [Effect::Edit(_)]) {
+            record_stopped(plan, database.key.to_string());
+        }
+        effects.extend(writes);
     }
 
     for planned in &volumes {

@@ -79,7 +79,9 @@ impl ClaimRecord {
     pub fn patch(&self, volume: &Value) -> Option<Value> {
         let mut record = self.clone();
         // A restore creates a PVC before its owner, which no App may start empty in between.
-        if record.is_restored && record.owner.is_null() {
+        // A rollback records the source of the data only after the binding.
+        let is_rolled_back = record.annotations[names::ANNOTATION_REPLACES_VOLUME].is_string();
+        if (record.is_restored || is_rolled_back) && record.owner.is_null() {
             record.owner = recorded_owner(volume).unwrap_or_default();
         }
 
@@ -168,5 +170,21 @@ mod tests {
         );
         volume["spec"]["claimRef"]["uid"] = json!("another");
         assert_eq!(summary(former_claim(&volume)), json!([null, null, {"storage": "1Gi"}]));
+    }
+
+    #[test]
+    fn a_volume_remembers_its_owner_while_a_rollback_recreates_the_pvc() {
+        let owner =
+            json!({"apiVersion": "example.com/v1", "kind": "Db", "name": "db", "controller": true});
+        let owned = json!({"metadata": {"uid": "first", "ownerReferences": [owner]}});
+        let volume = ClaimRecord::new(&owned, "s").patch(&json!({})).unwrap();
+
+        for (annotation, expected) in
+            [(names::ANNOTATION_REPLACES_VOLUME, Some(owner)), ("other", None)]
+        {
+            let claim = json!({"metadata": {"uid": "second", "annotations": {annotation: ""}}});
+            let patched = ClaimRecord::new(&claim, "s").patch(&volume).unwrap();
+            assert_eq!(recorded_owner(&patched), expected);
+        }
     }
 }

@@ -40,7 +40,7 @@ impl RestoreContext {
 
         for (key, database) in &plan.index.databases {
             let runs = seen.and_then(|seen| seen.get(key)).is_some_and(|it| !it.live.unfinished);
-            if runs || plan.item(key).is_none() || database.roles.instances.len() < 2 {
+            if runs || plan.item(key).is_none() {
                 continue;
             }
             let Some(disks) = self.disks_of(job, plan, database).await? else { continue };
@@ -51,9 +51,13 @@ impl RestoreContext {
                 let since = plan.index.time.unwrap_or(self.created);
                 let read = deleted_since(&self.cluster, &self.store, &job.site, since).await;
                 journal = read.map_err(|error| Interrupted::unreadable(job, &error))?;
+                let later = journal.iter().filter(|it| it.key == *key).flat_map(|it| &it.roles);
+                let has_no_replica = later.chain([&database.roles]).all(|roles| {
+                    roles.instances.iter().all(|instance| Some(instance) == primary.as_ref())
+                });
                 match last_primary(key, &disks, &journal) {
                     Ok(last) => primary = Some(last),
-                    Err(_) if self.accept_data_loss => {}
+                    Err(_) if has_no_replica || self.accept_data_loss => {}
                     Err(why) => return Err(Self::refusal(plan, key, &why)),
                 }
             }
@@ -70,7 +74,7 @@ impl RestoreContext {
 
     fn refusal(plan: &Plan, key: &ObjectKey, why: &str) -> Interrupted {
         let why = format!(
-            "not restored, because its volumes are newer than the backup, and {why}. The wrong \
+            "{key} has volumes that are newer than the backup, and {why}. The wrong \
              primary would overwrite the newest rows. For the data of the backup, restore the Site \
              with --from=snapshot or --from=store. If you know that the primary has not changed \
              since the backup, add --accept-data-loss"

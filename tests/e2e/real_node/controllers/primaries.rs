@@ -61,9 +61,13 @@ async fn a_restore_finds_the_last_primary_or_refuses() {
     });
     tenant.client().wait_for_writes();
     stage.lose_namespaces(&["acme"]);
-    tenant.reprieve(restore, 0, &[]);
     let backed_up = tenant.client().committed();
+    let output = tenant.reprieve(restore, 0, &[]);
     tenant.expect_recovered();
+
+    let (_, safety) = output.split_once("has them as they were").expect("a safety backup");
+    let way_back = printed_commands(safety).remove(0).replace("--yes", "--dry-run");
+    tenant.reprieve(&way_back, 0, &["db-2 becomes the primary"]);
 
     // Without the journal, nothing says which of the retained volumes is the newest.
     tenant.kubectl("delete cluster db");
