@@ -10,13 +10,14 @@ use super::tenant::Tenant;
 use crate::mistakes::Seed;
 use crate::real_node::stage::Stage;
 
+/// What is deleted, and how.
 #[derive(Clone, Copy, Debug)]
 enum Accident {
-    DeleteCluster,
-    DeleteInForeground,
-    DeleteAndSync,
-    DeleteClaims,
-    DeleteClaimsAndPods,
+    Cluster,
+    ClusterInForeground,
+    ClusterAndSync,
+    Claims,
+    ClaimsAndPods,
 }
 
 fn replica(tenant: &Tenant<'_>) -> &'static str {
@@ -25,18 +26,18 @@ fn replica(tenant: &Tenant<'_>) -> &'static str {
 
 fn cause(tenant: &Tenant<'_>, accident: Accident) {
     match accident {
-        Accident::DeleteCluster => tenant.kubectl("delete cluster db"),
-        Accident::DeleteInForeground => {
+        Accident::Cluster => tenant.kubectl("delete cluster db"),
+        Accident::ClusterInForeground => {
             tenant.kubectl("delete cluster db --cascade=foreground --wait=false")
         }
-        Accident::DeleteAndSync => {
+        Accident::ClusterAndSync => {
             tenant.kubectl("delete cluster db");
             tenant.wait_until("secret db-app", "gone", Value::is_null);
             tenant.deploy();
             tenant.wait_until("secret db-app", "a new one", Value::is_object);
         }
-        Accident::DeleteClaims => tenant.kubectl("delete pvc --all --wait=false"),
-        Accident::DeleteClaimsAndPods => {
+        Accident::Claims => tenant.kubectl("delete pvc --all --wait=false"),
+        Accident::ClaimsAndPods => {
             tenant.kubectl("delete pvc,pods -l cnpg.io/cluster=db --wait=false")
         }
     }
@@ -51,8 +52,7 @@ async fn random_work_and_accidents_lose_no_row() {
     let mut random = fastrand::Rng::with_seed(seed.0);
     let tenant = Tenant::applied(&stage, "acme");
 
-    let mut accidents =
-        [DeleteCluster, DeleteInForeground, DeleteAndSync, DeleteClaims, DeleteClaimsAndPods];
+    let mut accidents = [Cluster, ClusterInForeground, ClusterAndSync, Claims, ClaimsAndPods];
     random.shuffle(&mut accidents);
     for accident in accidents {
         let undo = tenant.undo_from_now();
