@@ -929,6 +929,8 @@ reasons! {
     RestartNeeded: Some("Run the command in the message. With `--restart`, a restore or an undo does that itself."),
     /// A workload was restarted, so that its Pods read the restored objects.
     Restarted: None,
+    /// An undo has skipped deletions that belong to ordinary work, such as those of hooks or a scale-in.
+    RoutineDeletion: Some("If one of them was a mistake, run the undo again with `--object KIND/NAMESPACE/NAME`."),
     /// A PVC was restored without the files that are damaged in the backup store.
     FilesLost: Some("The file `REPRIEVE-LOST-FILES.txt` on the volume lists them."),
     /// The backup lacks the current data of some PVCs or dumps.

@@ -2,29 +2,30 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use kube::ResourceExt as _;
 use serde_json::json;
 
+use super::fleet::Fleet;
 use super::output::{print, say, show};
-use super::session::{Session, with_advice, with_operation};
+use super::session::{Session, with_operation};
 use super::view::reasons::reasons;
-use super::{Exit, backup_list, kinds};
-use crate::cluster::list_where;
+use super::{Exit, backup_list, backup_release, kinds};
 use crate::kinds::format::quoted;
 use crate::kinds::format::size;
 use crate::kinds::{Backup, ConditionType, Conditions as _, CopyContent, DataCopy, Site, names};
 
 /// How long to wait for a backup or a drill to finish.
 pub const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct BackupArgs {
     /// IDs or names of the Sites to back up.
-    #[arg(value_name = "ID", required = true)]
+    #[arg(value_name = "ID", required_unless_present = "fleet", conflicts_with = "fleet")]
     ids: Vec<String>,
+    #[command(flatten)]
+    fleet: Fleet,
     /// Do not wait for the backups to be verified.
     #[arg(long)]
     no_wait: bool,
@@ -46,31 +47,40 @@ enum BackupCommand {
         #[arg(value_parser = kinds::name::<Backup>)]
         name: String,
     },
-    /// Allow a held backup to expire.
+    /// Allow held backups to expire.
     ///
     /// A backup is held when a later backup lacks much of it.
-    Release {
-        /// Name of the held backup, as shown in the Site's LossDetected condition.
-        #[arg(value_parser = kinds::name::<Backup>)]
-        name: String,
-    },
+    Release(backup_release::Args),
 }
 
 pub async fn backup(session: &Session, args: &BackupArgs) -> Result<Exit> {
     match &args.command {
         Some(BackupCommand::Ls(args)) => backup_list::list(session, args).await,
         Some(BackupCommand::Show { name }) => show(session, name).await,
-        Some(BackupCommand::Release { name }) => release(session, name).await,
-        None => create_backups(session, &args.ids, !args.no_wait).await,
+        Some(BackupCommand::Release(args)) => backup_release::release(session, args).await,
+        None => create_backups(session, chosen_sites(session, args).await?, !args.no_wait).await,
     }
 }
 
-async fn create_backups(session: &Session, ids: &[String], wait: bool) -> Result<Exit> {
-    // Resolve every ID first, so that a wrong ID creates no Backups.
+/// Resolves every ID first, so that a wrong ID creates no Backups.
+async fn chosen_sites(session: &Session, args: &BackupArgs) -> Result<Vec<Site>> {
     let mut sites = vec![];
-    for id in ids {
+    for id in &args.ids {
         sites.push(kinds::existing_site(session, id).await?);
     }
+
+    if args.ids.is_empty() {
+        for site in args.fleet.sites(session).await? {
+            match site.status.iter().any(|status| status.deletion.is_some()) {
+                true => say!("site/{} skipped, because it is being deleted", site.name_any()),
+                false => sites.push(site),
+            }
+        }
+    }
+    Ok(sites)
+}
+
+async fn create_backups(session: &Session, sites: Vec<Site>, wait: bool) -> Result<Exit> {
     let mut all = vec![];
     for site in sites {
         let backup: Backup = serde_json::from_value(json!({
@@ -102,56 +112,6 @@ async fn create_backups(session: &Session, ids: &[String], wait: bool) -> Result
     }
     print(&all)?;
     Ok(exit)
-}
-
-fn has_held_backup(site: &Site, backup: &str) -> bool {
-    site.status.iter().flat_map(|status| &status.held_backups).any(|held| held.name == backup)
-}
-
-async fn release(session: &Session, name: &str) -> Result<Exit> {
-    let sites = with_advice(
-        list_where(&session.all(), "list the Sites", |site| has_held_backup(site, name)).await,
-    )?;
-    let [site] = &sites[..] else {
-        bail!(
-            "expected exactly one Site with a held backup named {}, but found {}. To list held \
-             backups, run `kubectl reprieve backup ls`",
-            quoted(name, 80),
-            sites.len()
-        );
-    };
-    // The held Backup object does not exist in a rebuilt cluster. Any Backup of the Site can carry
-    // the annotation.
-    let is_of_site = |backup: &Backup| {
-        let site_ref = backup.status.as_ref().and_then(|status| status.site.as_ref());
-        backup.has_ended()
-            && site_ref.is_some_and(|site_ref| site_ref.id.as_ref() == Some(&site.spec.id))
-    };
-    let backups = with_advice(list_where(&session.all(), "list the Backups", is_of_site).await)?;
-    let Some(backup) =
-        backups.iter().max_by_key(|it| (it.name_any() == name, it.creation_timestamp()))
-    else {
-        bail!(
-            "Site {} has no Backup to record the release on. Create one with `kubectl reprieve \
-             backup ID`",
-            site.name_any()
-        );
-    };
-    let change = json!({ "metadata": { "annotations": { names::ANNOTATION_RELEASE: name } } });
-    session.patch::<Backup>(&backup.name_any(), &change, "release the backup").await?;
-    let live: Site = session
-        .wait_until(&site.name_any(), RELEASE_TIMEOUT, |site| !has_held_backup(site, name))
-        .await?;
-    print(std::slice::from_ref(&live))?;
-    if has_held_backup(&live, name) {
-        say!(
-            "The release of {name} is recorded, but the operator has not processed it yet. Check \
-             `kubectl reprieve doctor`."
-        );
-        return Ok(Exit::Unsuccessful);
-    }
-    say!("backup/{name} released. It will expire normally.");
-    Ok(Exit::Success)
 }
 
 async fn show(session: &Session, name: &str) -> Result<Exit> {

@@ -7,6 +7,7 @@
 mod approve;
 mod backup;
 mod backup_list;
+mod backup_release;
 mod bin;
 mod completion;
 mod doctor;
@@ -14,6 +15,7 @@ mod draft;
 mod drill;
 mod dry_run;
 mod explain;
+mod fleet;
 mod help;
 mod history;
 mod ids;

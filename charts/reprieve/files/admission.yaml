@@ -1970,16 +1970,19 @@ spec:
   validations:
   - expression: >-
       variables.isChurn || variables.isController || !variables.isFrozen ||
-      variables.isTemporary || variables.isExempt
+      variables.isTemporary || variables.isCleanUp && !variables.isProbe ||
+      variables.isRevocation || variables.isExempt
     message: the circuit breaker has frozen deletions in all Sites
     messageExpression: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. For the undo command: kubectl reprieve status. To lift the freeze: kubectl reprieve unfreeze --reason TEXT'"
     reason: Forbidden
   variables:
+  - expression: request.resource.group + '/' + request.resource.resource
+    name: resource
   - expression: >-
-      request.resource.group == 'reprieve.dev' || request.resource.group + '/' +
-      request.resource.resource in [ '/pods', '/events', '/endpoints',
-      'events.k8s.io/events', 'apps/replicasets', 'apps/controllerrevisions', 'batch/jobs',
-      'coordination.k8s.io/leases', 'discovery.k8s.io/endpointslices']
+      request.resource.group == 'reprieve.dev' || variables.resource in [ '/pods',
+      '/events', '/endpoints', 'events.k8s.io/events', 'apps/replicasets',
+      'apps/controllerrevisions', 'batch/jobs', 'coordination.k8s.io/leases',
+      'discovery.k8s.io/endpointslices']
     name: isChurn
   - expression: >-
       request.userInfo.username == 'system:serviceaccount:' + request.namespace +
@@ -2002,9 +2005,27 @@ spec:
   - expression: >-
       oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod') ||
       'helm.sh/hook' in oldObject.metadata.?annotations.orValue({}) ||
-      (oldObject.metadata.name.startsWith('sh.helm.release.') &&
+      oldObject.metadata.?annotations[?'argocd.argoproj.io/hook'].orValue('').contains('Sync') ||
+      oldObject.metadata.?labels[?'cert-manager.io/next-private-key'].orValue('') == 'true'
+      || (oldObject.metadata.name.startsWith('sh.helm.release.') &&
       oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])
     name: isTemporary
+  - expression: >-
+      request.userInfo.username.startsWith('system:serviceaccount:') &&
+      (variables.resource == 'policy/poddisruptionbudgets' ||
+      oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.?controller.orValue(false)) && variables.resource in [
+      '/services', '/serviceaccounts', 'rbac.authorization.k8s.io/roles',
+      'autoscaling/horizontalpodautoscalers', 'networking.k8s.io/ingresses',
+      'networking.k8s.io/networkpolicies', 'gateway.networking.k8s.io/httproutes',
+      'monitoring.coreos.com/podmonitors', 'monitoring.coreos.com/servicemonitors', 'argoproj.io/analysisruns',
+      'argoproj.io/experiments', 'cert-manager.io/certificaterequests',
+      'acme.cert-manager.io/orders', 'acme.cert-manager.io/challenges'])
+    name: isCleanUp
+  - expression: >-
+      variables.resource == 'rbac.authorization.k8s.io/rolebindings' ||
+      variables.resource == '/secrets' && oldObject.?type.orValue('') ==
+      'kubernetes.io/service-account-token'
+    name: isRevocation
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

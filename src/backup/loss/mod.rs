@@ -3,6 +3,7 @@
 
 mod data;
 pub mod decide;
+mod routine;
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -16,6 +17,7 @@ use crate::cluster::objects::disks::sets::Mounts;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::third_party::Member;
 use crate::cluster::objects::transient::is_transient;
 use crate::kinds::{HeldBackup, Reason, names};
 use crate::store::{CatalogueEntry, Expected, Hold, Safety, Store, StoreError, Summary, layout};
@@ -25,6 +27,8 @@ use crate::store::{CatalogueEntry, Expected, Hold, Safety, Store, StoreError, Su
 pub struct Tally {
     kinds: BTreeMap<String, u64>,
     transient: BTreeMap<String, u64>,
+    /// The PVCs of replicated databases that are not being deleted.
+    members: Vec<(String, Member)>,
     pub claims: Vec<Claim>,
     pub mounts: Mounts,
 }
@@ -39,16 +43,30 @@ impl Tally {
         object: impl FnOnce() -> Value,
     ) {
         *self.kinds.entry(key.qualified_kind()).or_default() += 1;
-        // Most objects are built in and have no owner, so they need not be parsed.
-        let candidate =
-            live.filter(|it| key.group.contains('.') || it.get().contains("\"ownerReferences\""));
-        if candidate.and_then(JsonText::read).is_some_and(|live| is_transient(key, &live)) {
+        // Most objects are built in, have no owner and are no hook, so they need not be parsed.
+        let has_mark = |text: &str| {
+            text.contains("\"ownerReferences\"") || text.contains("/hook-delete-policy")
+        };
+        let candidate = live.filter(|it| key.group.contains('.') || has_mark(it.get()));
+        let comes_and_goes =
+            |live: Value| is_transient(key, &live) || routine::is_harmless(&live, &[]);
+        if candidate.and_then(JsonText::read).is_some_and(comes_and_goes) {
             *self.transient.entry(key.qualified_kind()).or_default() += 1;
         }
         if key.is_pvc() {
             let object = live.and_then(JsonText::read).unwrap_or_else(object);
+            if object["metadata"]["deletionTimestamp"].is_null() {
+                self.members.extend(Member::of(&object).map(|member| (key.claim_name(), member)));
+            }
             self.claims.push(Claim::of(key.claim_name(), &object, state == ObjectState::Ready));
         }
+    }
+
+    fn survivors(&self, before: &Summary, now: &Summary) -> Vec<&Member> {
+        let is_kept = |claim: &String| {
+            before.volumes.get(claim).is_some_and(|old| now.volumes.get(claim) == Some(old))
+        };
+        self.members.iter().filter(|(claim, _)| is_kept(claim)).map(|(_, member)| member).collect()
     }
 
     fn summary(&self) -> Summary {
@@ -86,7 +104,17 @@ pub async fn compare(
     {
         return Ok((summary, None));
     }
-    let before = summary_of(store, &last, entry).await?;
+    let mut before = summary_of(store, &last, entry).await?;
+    let mut expected = last.clone();
+    for (claim, live) in routine::deleted_claims(store, &last, &before, &summary).await? {
+        if routine::is_harmless(&live, &tally.survivors(&before, &summary)) {
+            expected.data.retain(|copy| copy.name != claim);
+            before.volumes.remove(&claim);
+            before.volume_uids.remove(&claim);
+            *before.transient.entry("PersistentVolumeClaim".to_owned()).or_default() += 1;
+        }
+    }
+
     let peak = match last.summary.as_ref().and_then(|summary| summary.peak.as_ref()) {
         Some(location) => readable(store.entry_of(location).await)?.flatten(),
         None => None,
@@ -99,7 +127,7 @@ pub async fn compare(
     let new = New { entry, summary: &summary, claims: &tally.claims, rules: &job.claim_rules };
     let peak = peak.as_ref().zip(at_peak.as_ref()).map(|(entry, summary)| Past { entry, summary });
     let Compared { summary, losses } =
-        decide::compare(new, Past { entry: &last, summary: &before }, peak);
+        decide::compare(new, Past { entry: &expected, summary: &before }, peak);
     let (mut first, mut locations) = (None, HashSet::new());
     for Loss { reason, detail, fuller } in incomplete_restore(job, &last).into_iter().chain(losses)
     {

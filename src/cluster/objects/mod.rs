@@ -21,6 +21,7 @@ pub mod legal_holds;
 pub mod pages;
 pub mod readiness;
 pub mod references;
+pub mod routine;
 pub mod site_objects;
 pub mod third_party;
 pub mod transient;

@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::key::ObjectKey;
+use super::routine::Lifetime;
 use super::third_party::{End, rules_of};
 
 /// Status fields in which run-once custom resources record their end time.
@@ -59,10 +60,10 @@ pub fn is_undoable_kind(group: &str, kind: &str) -> bool {
 
 pub fn is_undoable(key: &ObjectKey, live: &Value) -> bool {
     let is_movers = live["metadata"]["labels"][crate::kinds::names::LABEL_MOVER].is_string();
-    is_undoable_kind(&key.group, &key.kind)
-        && !is_movers
-        && !super::exclusions::is_derived(live)
-        && !is_transient(key, live)
+    // Only the last state of a PVC says that its volume is in the bin because of a scale-in.
+    let is_recorded = Lifetime::of(live) == Lifetime::OfPod
+        || !super::exclusions::is_derived(live) && !is_transient(key, live);
+    is_undoable_kind(&key.group, &key.kind) && !is_movers && is_recorded
 }
 
 pub fn is_transient(key: &ObjectKey, live: &Value) -> bool {

@@ -14,9 +14,10 @@ pub(super) fn freeze() -> GuardPolicy {
         name: policy::FREEZE,
         matches: &[Match { group: "*", resources: &["*"], operations: &["DELETE"] }],
         variables: &[
+            ("resource", "request.resource.group + '/' + request.resource.resource"),
             (
                 "isChurn",
-                "request.resource.group == '$GROUP' || request.resource.group + '/' + request.resource.resource in [
+                "request.resource.group == '$GROUP' || variables.resource in [
                  '/pods', '/events', '/endpoints', 'events.k8s.io/events', 'apps/replicasets', 'apps/controllerrevisions',
                  'batch/jobs', 'coordination.k8s.io/leases', 'discovery.k8s.io/endpointslices']",
             ),
@@ -43,14 +44,34 @@ pub(super) fn freeze() -> GuardPolicy {
                 "isTemporary",
                 "oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.kind == 'Pod')
                  || 'helm.sh/hook' in oldObject.metadata.?annotations.orValue({})
+                 || oldObject.metadata.?annotations[?'argocd.argoproj.io/hook'].orValue('').contains('Sync')
+                 || oldObject.metadata.?labels[?'cert-manager.io/next-private-key'].orValue('') == 'true'
                  || (oldObject.metadata.name.startsWith('sh.helm.release.')
                  && oldObject.metadata.?labels.?status.orValue('') in ['superseded', 'failed'])",
+            ),
+            // A controller stops reconciling at a refusal, which can prevent a failover. The kinds
+            // are listed, because an unknown one may stand for data.
+            (
+                "isCleanUp",
+                "request.userInfo.username.startsWith('$SERVICE_ACCOUNT_PREFIX') && (variables.resource == 'policy/poddisruptionbudgets'
+                 || oldObject.metadata.?ownerReferences.orValue([]).exists(it, it.?controller.orValue(false)) && variables.resource in [
+                 '/services', '/serviceaccounts', 'rbac.authorization.k8s.io/roles', 'autoscaling/horizontalpodautoscalers',
+                 'networking.k8s.io/ingresses', 'networking.k8s.io/networkpolicies', 'gateway.networking.k8s.io/httproutes',
+                 'monitoring.coreos.com/podmonitors', 'monitoring.coreos.com/servicemonitors',
+                 'argoproj.io/analysisruns', 'argoproj.io/experiments', 'cert-manager.io/certificaterequests',
+                 'acme.cert-manager.io/orders', 'acme.cert-manager.io/challenges'])",
+            ),
+            (
+                "isRevocation",
+                "variables.resource == 'rbac.authorization.k8s.io/rolebindings'
+                 || variables.resource == '/secrets' && oldObject.?type.orValue('') == '$TOKEN_SECRET'",
             ),
         ],
         checks: &[Check {
             what: "DELETE of a lasting object in a site namespace, during a [freeze](breaker.md#freeze)",
             who: "Reprieve, the garbage collector, the namespace controller and `breaker.exemptUsers`",
-            allow: "variables.isChurn || variables.isController || !variables.isFrozen || variables.isTemporary || variables.isExempt",
+            allow: "variables.isChurn || variables.isController || !variables.isFrozen || variables.isTemporary
+                 || variables.isCleanUp && !variables.isProbe || variables.isRevocation || variables.isExempt",
             message: "the circuit breaker has frozen deletions in all Sites",
             explain: "'deletions in all Sites are frozen, because too many Sites lost objects in a short time. \
                  For the undo command: kubectl reprieve status. To lift the freeze: kubectl reprieve unfreeze \

@@ -1,7 +1,9 @@
 //! Tells a deletion that damages a Site from ordinary work. Pure.
 
 use kube::core::ObjectMeta;
+use serde_json::{Value, json};
 
+use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::kinds::Time;
 
 /// The API version and name of the kinds whose deletion can be a hit.
@@ -14,13 +16,12 @@ pub const KINDS: [(&str, &str); 4] = [
 /// An upgrade deletes a renamed workload within this time after it has created the new one.
 const RENAME_SECONDS: i64 = 300;
 
-/// Whether an object is meant to last, unlike those that come and go with a controller, a Pod or a Helm release.
-pub fn is_lasting(kind: &str, metadata: &ObjectMeta) -> bool {
-    let is_helms = metadata.annotations.iter().any(|it| it.contains_key("helm.sh/hook"))
-        || metadata.name.iter().any(|it| it.starts_with("sh.helm.release."));
-    let mut owners = metadata.owner_references.iter().flatten();
-    !is_helms
-        && owners.all(|it| kind == "PersistentVolumeClaim" && !matches!(&*it.kind, "Pod" | "Job"))
+/// Whether the deletion of an object can be a hit. An owner recreates what it has lost, except for data.
+pub fn is_lasting(live: &Value) -> bool {
+    let lifetime = Lifetime::of(live);
+    let is_recreated = live["metadata"]["ownerReferences"][0].is_object()
+        && live["kind"] != "PersistentVolumeClaim";
+    !is_recreated && classify(lifetime, Evidence::usual(lifetime)).is_none()
 }
 
 /// Whether `other`, of the same kind and namespace, makes the deletion of a lasting object harmless. Any PVC or Secret that
@@ -31,13 +32,12 @@ pub fn is_excused_by(kind: &str, deleted: &ObjectMeta, other: &ObjectMeta, now: 
     // An App or a StatefulSet recreates a deleted name at once, without its data.
     other.name != deleted.name
         && other.deletion_timestamp.is_none()
-        && is_lasting(kind, other)
+        && is_lasting(&json!({ "kind": kind, "metadata": other }))
         && (matches!(kind, "PersistentVolumeClaim" | "Secret") || is_new)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
 
     use super::*;
 
@@ -52,7 +52,8 @@ mod tests {
     }
 
     fn owned_by(kind: &str) -> Value {
-        json!({"ownerReferences": [{"apiVersion": "v1", "kind": kind, "name": "o", "uid": "o"}]})
+        let version = if kind == "Job" { "batch/v1" } else { "v1" };
+        json!({"ownerReferences": [{"apiVersion": version, "kind": kind, "name": "o", "uid": "o"}]})
     }
 
     #[test]
@@ -67,7 +68,11 @@ mod tests {
             (PVC, owned_by("Pod"), false),
             (PVC, owned_by("Job"), false),
         ] {
-            assert_eq!(is_lasting(kind, &metadata(fields.clone())), expected, "{kind} {fields}");
+            assert_eq!(
+                is_lasting(&json!({"kind": kind, "metadata": fields})),
+                expected,
+                "{kind} {fields}"
+            );
         }
     }
 

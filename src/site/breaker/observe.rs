@@ -12,6 +12,7 @@ use serde_json::Value;
 use tokio::sync::Notify;
 
 use super::hit::{KINDS, is_excused_by, is_lasting};
+use crate::cluster::objects::routine::PULL_SECRET;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Pages, Result};
 use crate::kinds::{App, Site, names};
@@ -58,7 +59,7 @@ impl Suspects {
                 .annotations
                 .iter()
                 .any(|it| it.contains_key(names::ANNOTATION_RESTORE));
-        if is_lasting(kind.1, &metadata) && !is_scratch && !is_own {
+        if is_lasting(live) && !is_scratch && !is_own {
             self.put_back(Suspect { site: site_name, kind, namespace, metadata });
             self.added.notify_one();
         }
@@ -92,7 +93,10 @@ pub async fn is_hit(
         Pages::of(PAGE),
     );
     while let Some(params) = pages.next() {
-        let page = api.list_metadata(params).await.during(format!("list {}", resource.plural))?;
+        // A pull Secret is no hit, so it must not excuse one. Its metadata does not show its type.
+        let mut params = params.clone();
+        params.field_selector = (*kind == "Secret").then(|| format!("type!={PULL_SECRET}"));
+        let page = api.list_metadata(&params).await.during(format!("list {}", resource.plural))?;
         if page.iter().any(|other| is_excused_by(kind, metadata, &other.metadata, ctx.now())) {
             return Ok(false);
         }

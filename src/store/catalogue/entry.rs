@@ -95,7 +95,7 @@ pub enum Safety {
 pub struct Summary {
     /// The number of objects of each `Kind.group`.
     pub kinds: BTreeMap<String, u64>,
-    /// How many of those are finished runs or belong to Pods. Empty in entries from older versions.
+    /// How many of those are finished runs or hooks, or belong to Pods or Jobs. Empty in entries from older versions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub transient: BTreeMap<String, u64>,
     /// The volume or data source of each PVC that has data, by `namespace/name`.

@@ -4,9 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use super::databases::{Databases, LiveMember};
 use super::facts::{Instance, Origin, Version};
+use super::routine::{self, ByKey};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::Time;
+use crate::cluster::objects::routine::{Lifetime, Routine};
+use crate::kinds::{ObjectSelector, Time};
 use crate::store::{CatalogueEntry, Safety};
 
 /// Of the backups that were taken during a gap, only this many are read.
@@ -16,13 +18,16 @@ pub struct Facts<'a> {
     pub since: Time,
     /// Those of each origin are in the order of time.
     pub versions: &'a [Version],
-    /// The objects of the backups that exist and are not being deleted.
+    /// The existing objects that may have replaced a version, unless they are being deleted.
     pub live: &'a HashMap<ObjectKey, Instance>,
     /// The creation time of each App that no DeletionRequest holds.
     pub apps: &'a HashMap<String, Option<Time>>,
     pub volumes: &'a HashMap<String, Volume>,
     /// The existing PVCs of replicated databases.
     pub members: &'a [LiveMember],
+    /// The UIDs of the owners that are known to be gone, and have no version.
+    pub gone_owners: &'a HashSet<String>,
+    pub include: &'a [ObjectSelector],
 }
 
 #[derive(Default)]
@@ -32,21 +37,39 @@ pub struct Selected<'a> {
     pub purged: Vec<&'a ObjectKey>,
     /// The volumes that have lost their PVCs in the period, and stay in the bin.
     pub passed_over: Vec<&'a Version>,
+    /// The names that stay as they are, because all their deletions were routine.
+    pub routine: Vec<(&'a ObjectKey, Routine)>,
 }
 
 pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
     let (purged, mut selected) = (facts.purged_uids(), Selected::default());
-    let mut by_key: HashMap<&ObjectKey, Vec<&Version>> = HashMap::new();
+    let mut by_key: ByKey<'_> = HashMap::new();
     for version in facts.versions.iter().filter(|it| facts.was_deleted(it)) {
         by_key.entry(&version.key).or_default().push(version);
     }
     let databases = Databases::new(facts.versions, facts.members, facts.volumes);
+    let classes = routine::find(facts, &by_key, &databases);
+    let class_of = |version: &Version| classes.get(version.instance.uid.as_str()).copied();
+
     let mut in_bin = vec![];
     for (key, mut all) in by_key {
         all.retain(|it| !facts.is_purged(it) && !purged.contains(&*it.instance.uid));
         selected.purged.extend(all.is_empty().then_some(key));
+
+        let is_routine = all.iter().all(|it| class_of(it).is_some());
+        if is_routine && !facts.is_named(key) {
+            selected.routine.extend(all.first().and_then(|it| Some((key, class_of(it)?))));
+            continue;
+        }
+
         in_bin.extend(all.iter().copied().filter(|it| it.origin == Origin::Volume));
-        all.retain(|it| !databases.is_retired(it));
+        all.retain(|it| match class_of(it) {
+            None => true,
+            // Its outdated rows could replace those of the database.
+            Some(Routine::RetiredReplica) => false,
+            // A PVC would follow its Pod again, so it comes from the record on its volume.
+            Some(_) => is_routine && it.lifetime != Lifetime::OfPod,
+        });
         let chosen = if key.is_pvc() { facts.first_claim(&all) } else { facts.first_object(&all) };
         selected.restored.extend(chosen);
     }
@@ -58,6 +81,11 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
 }
 
 impl<'a> Facts<'a> {
+    fn is_named(&self, key: &ObjectKey) -> bool {
+        let mut by_name = self.include.iter().filter(|it| it.name.is_some());
+        by_name.any(|it| it.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name))
+    }
+
     fn volume(&self, version: &Version) -> Option<&Volume> {
         self.volumes.get(version.volume.as_ref()?)
     }
@@ -85,8 +113,7 @@ impl<'a> Facts<'a> {
         loop {
             let count = uids.len();
             for it in self.versions.iter().filter(|it| !it.instance.uid.is_empty()) {
-                if self.is_purged(it) || it.owner_uids.iter().any(|uid| uids.contains(uid.as_str()))
-                {
+                if self.is_purged(it) || it.owners.iter().any(|owner| uids.contains(&*owner.uid)) {
                     uids.insert(it.instance.uid.as_str());
                 }
             }
@@ -141,6 +168,7 @@ mod tests {
     use super::Origin::{Backup, Deletion};
     use super::*;
     use crate::cluster::objects::holder::Holder;
+    use crate::cluster::objects::third_party::Controller;
     use crate::restore::source::undo::facts::Body;
 
     fn at(seconds: i64) -> Time {
@@ -159,6 +187,8 @@ mod tests {
         let facts = Facts {
             since: at(100),
             members: &[],
+            gone_owners: &HashSet::new(),
+            include: &[],
             versions,
             live,
             apps: &[("a/new".to_owned(), Some(at(150)))].into(),
@@ -215,7 +245,7 @@ mod tests {
     fn leaves_out_what_was_purged_with_an_app() {
         for (app, seen, count) in [("a/gone", 160, 0), ("a/new", 110, 0), ("a/new", 160, 2)] {
             let dependent = Version {
-                owner_uids: vec!["2".into()],
+                owners: vec![Controller { key: "Service/a/b".parse().unwrap(), uid: "2".into() }],
                 ..version("Secret/a/b", Deletion, 3, seen)
             };
             let owner =

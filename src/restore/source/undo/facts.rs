@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::third_party::{Member, Roles};
+use crate::cluster::objects::routine::Lifetime;
+use crate::cluster::objects::third_party::{Controller, Member, Roles};
 use crate::kinds::{Time, names};
 use crate::store::Entry;
 
@@ -27,12 +28,15 @@ pub struct Version {
     /// The time of its deletion, or of its backup.
     pub seen: Time,
     pub instance: Instance,
-    pub owner_uids: Vec<String>,
+    pub owners: Vec<Controller>,
+    pub lifetime: Lifetime,
     /// The App that has applied it, as `namespace/name`.
     pub app: Option<String>,
     pub volume: Option<String>,
     /// The Helm release of which this Secret is a revision.
     pub release: Option<String>,
+    /// Whether Helm may prune this revision.
+    pub is_prunable: bool,
     /// The Helm release that this Secret records as being uninstalled, with its revision.
     pub uninstalled: Option<String>,
     /// For a PVC, its place in a replicated database.
@@ -73,7 +77,11 @@ impl Version {
             },
             release: text(&labels["name"]).filter(|_| live["type"] == HELM_RELEASE),
             uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
-            owner_uids: owners.filter_map(|it| text(&it["uid"])).collect(),
+            is_prunable: matches!(labels["status"].as_str(), Some("superseded" | "failed")),
+            owners: owners
+                .filter_map(|it| Controller::named_by(it, key.namespace.as_deref()))
+                .collect(),
+            lifetime: Lifetime::of(live),
             app: app.map(|(namespace, name)| format!("{namespace}/{name}")),
             volume: text(&live["spec"]["volumeName"]).filter(|_| key.is_pvc()),
             member: Member::of(live).filter(|_| key.is_pvc()),

@@ -7,6 +7,7 @@ pub mod facts;
 pub mod history;
 mod notices;
 mod observe;
+mod routine;
 #[cfg(test)]
 mod tests;
 
@@ -16,11 +17,12 @@ use kube::{Api, ResourceExt};
 use self::archives::Archives;
 use self::decide::{Facts, backups_for, select};
 use self::facts::{Origin, Version};
-use self::notices::SiteGaps;
+use self::notices::{SiteGaps, Skipped};
 use self::observe::Disks;
 use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
 use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::routine::Routine;
 use crate::cluster::{Context, Error, list_where};
 use crate::kinds::format::listed;
 use crate::kinds::{Reason, RestoreSpec, Site, Time, UndoSource};
@@ -78,13 +80,15 @@ pub async fn choose(
     }
     let (sites, others): (Vec<_>, Vec<_>) = sites.into_iter().partition(|it| undo.covers(it));
     let mut all = stream::iter(sites).map(|site| undo.site(site)).buffered(MAX_IN_FLIGHT);
-    while let Some((mut part, of_site)) = all.next().await.transpose()? {
+    let mut skipped = Skipped::default();
+    while let Some((mut part, of_site, routine)) = all.next().await.transpose()? {
         choice.chosen.append(&mut part.chosen);
         choice.failures.append(&mut part.failures);
         choice.notices.append(&mut part.notices);
         gaps.push(of_site);
+        skipped.add(routine);
     }
-    choice.notices.splice(..0, notices::of_gaps(&gaps));
+    choice.notices.splice(..0, notices::of_gaps(&gaps).into_iter().chain(skipped.notices()));
     if !others.is_empty() {
         let names = listed(&Vec::from_iter(others.iter().map(Site::name_any)), 5);
         let why = format!(
@@ -167,7 +171,10 @@ impl Undo<'_> {
             .is_some_and(|name| self.disks.volumes.get(name).is_none_or(|it| !it.is_retained))
     }
 
-    async fn site(&self, site: Site) -> Result<(Choice, SiteGaps), SourceError> {
+    async fn site(
+        &self,
+        site: Site,
+    ) -> Result<(Choice, SiteGaps, Vec<(ObjectKey, Routine)>), SourceError> {
         let (identity, since, now) = (Identity::of(&site), self.since(&site), self.ctx.now());
         let (mut archives, mut choice, namespaces) =
             (Archives::default(), Choice::default(), site.namespace_names());
@@ -244,8 +251,24 @@ impl Undo<'_> {
                 format!("waiting for the garbage collector to reach {claim}, whose owner is gone");
             return Err(SourceError::Waiting(Reason::Progressing, why));
         }
-        let mut selected =
-            select(&Facts { since, versions, live, apps, members, volumes: &self.disks.volumes });
+        let would_be_recorded = |key: &ObjectKey| {
+            let watch = self.coverage.kinds.get(&key.qualified_kind());
+            watch.is_some_and(|it| it.since <= since) && !is_in_gap(key)
+        };
+        let gone_owners = &observe::gone_owners(self.ctx, versions, would_be_recorded)
+            .await
+            .map_err(unavailable)?;
+        let include = self.spec.include.as_deref().unwrap_or_default();
+        let mut selected = select(&Facts {
+            since,
+            gone_owners,
+            include,
+            versions,
+            live,
+            apps,
+            members,
+            volumes: &self.disks.volumes,
+        });
         // The archive has unselected objects too, because a selected workload brings its PVCs.
         if selected.restored.iter().any(|it| self.is_selected(&it.key)) {
             let backup = archives
@@ -271,6 +294,8 @@ impl Undo<'_> {
         }
         selected.restored.retain(|it| self.is_selected(&it.key));
         choice.notices = notices::of_site(&identity, &selected);
-        Ok((choice, SiteGaps { site: identity.name, gaps, has_backup }))
+        let routine = selected.routine.into_iter().filter(|(key, _)| self.is_selected(key));
+        let routine = routine.map(|(key, class)| (key.clone(), class)).collect();
+        Ok((choice, SiteGaps { site: identity.name, gaps, has_backup }, routine))
     }
 }

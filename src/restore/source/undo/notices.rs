@@ -6,6 +6,7 @@ use super::decide::Selected;
 use super::facts::Origin;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::routine::Routine;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{Command, Reason, RestoreFailure};
 use crate::restore::job::failure;
@@ -56,6 +57,38 @@ pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreF
          something is missing"
     );
     failure(&site.name, None, Reason::JournalGap, why)
+}
+
+/// Counts the routine deletions of the fleet, and keeps the first names of each class.
+#[derive(Default)]
+pub struct Skipped(BTreeMap<Routine, (usize, Vec<String>)>);
+
+impl Skipped {
+    pub fn add(&mut self, mut of_site: Vec<(ObjectKey, Routine)>) {
+        of_site.sort();
+        for (key, class) in of_site {
+            let (count, names) = self.0.entry(class).or_default();
+            *count += 1;
+            names.extend((*count <= MAX_NAMED).then(|| key.to_string()));
+        }
+    }
+
+    pub fn notices(self) -> impl Iterator<Item = RestoreFailure> {
+        self.0.into_iter().map(|(class, (count, names))| {
+            let advice = match class {
+                Routine::RetiredReplica => "For their volumes, see `kubectl reprieve bin ls`",
+                _ => "To restore one, name it with --object",
+            };
+            let why = format!(
+                "skipped {} ({}): {}{}. {advice}",
+                counted(count, "routine deletion"),
+                class.describe(),
+                names.join(", "),
+                if count > names.len() { " and others" } else { "" },
+            );
+            failure("", None, Reason::RoutineDeletion, why)
+        })
+    }
 }
 
 /// The gaps of one Site.

@@ -1,9 +1,9 @@
 //! Reads what the cluster itself knows about deletions.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
-use kube::api::DynamicObject;
+use kube::api::{DynamicObject, ObjectMeta};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
@@ -13,6 +13,7 @@ use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{Freshness, for_each};
+use crate::cluster::objects::routine::Lifetime;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::untyped::{self, api_kind};
 use crate::cluster::{Context, During, Error, Pages, Result, list_where};
@@ -98,34 +99,83 @@ fn claim_of(volume: &Value) -> Value {
     claim
 }
 
-/// Lists the live objects of the kinds and namespaces that the backups have.
+/// A kind in a namespace: its group, its name and the namespace.
+type Collection<'a> = (&'a str, &'a str, Option<&'a str>);
+
+fn collection_of(key: &ObjectKey) -> Collection<'_> {
+    (&key.group, &key.kind, key.namespace.as_deref())
+}
+
+/// Visits the metadata of each object. Returns whether the cluster serves the kind.
+async fn list(
+    ctx: &Context,
+    (group, name, namespace): Collection<'_>,
+    mut visit: impl FnMut(ObjectMeta),
+) -> Result<bool> {
+    let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
+    let Some(kind) = kinds.find_in_any_version(&format!("{group}/"), name) else {
+        return Ok(false);
+    };
+    let api: Api<DynamicObject> = match namespace.filter(|_| kind.namespaced) {
+        Some(namespace) => Api::namespaced_with(ctx.bulk.clone(), namespace, &kind.resource),
+        None => Api::all_with(ctx.bulk.clone(), &kind.resource),
+    };
+
+    let mut pages = Pages::of(PAGE);
+    while let Some(params) = pages.next() {
+        let page =
+            api.list_metadata(params).await.during(format!("list {}", kind.resource.plural))?;
+        pages.advance(&page.metadata);
+        page.into_iter().for_each(|it| visit(it.metadata));
+    }
+    Ok(true)
+}
+
+/// Lists the live objects that may have replaced a version from a backup, or renewed any other.
 pub async fn live(ctx: &Context, versions: &[Version]) -> Result<HashMap<ObjectKey, Instance>> {
-    let saved = versions.iter().filter(|it| it.origin == Origin::Backup);
-    let lists: BTreeSet<_> =
-        saved.map(|it| (&it.key.group, &it.key.kind, it.key.namespace.as_deref())).collect();
+    let lists: BTreeSet<_> = versions
+        .iter()
+        .filter(|it| it.origin == Origin::Backup || it.lifetime == Lifetime::UntilRenewed)
+        .map(|it| collection_of(&it.key))
+        .collect();
+
     let mut all = HashMap::new();
-    for (group, name, namespace) in lists {
-        let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
-        let Some(kind) = kinds.find_in_any_version(&format!("{group}/"), name) else { continue };
-        let api: Api<DynamicObject> = match namespace {
-            Some(namespace) => Api::namespaced_with(ctx.bulk.clone(), namespace, &kind.resource),
-            None => Api::all_with(ctx.bulk.clone(), &kind.resource),
-        };
-        let mut pages = Pages::of(PAGE);
-        while let Some(params) = pages.next() {
-            let page =
-                api.list_metadata(params).await.during(format!("list {}", kind.resource.plural))?;
-            pages.advance(&page.metadata);
-            for it in page.iter().filter(|it| it.metadata.deletion_timestamp.is_none()) {
-                let instance = Instance {
-                    uid: it.uid().unwrap_or_default(),
-                    created: it.metadata.creation_timestamp.as_ref().map(Time::from),
-                };
-                all.insert(ObjectKey::new(group, name, namespace, &it.name_any()), instance);
+    for collection @ (group, kind, namespace) in lists {
+        let add = |it: ObjectMeta| {
+            if it.deletion_timestamp.is_none() {
+                let key = ObjectKey::new(group, kind, namespace, &it.name.unwrap_or_default());
+                let created = it.creation_timestamp.as_ref().map(Time::from);
+                all.insert(key, Instance { uid: it.uid.unwrap_or_default(), created });
             }
-        }
+        };
+        list(ctx, collection, add).await?;
     }
     Ok(all)
+}
+
+/// Returns the UIDs of the owners that neither exist nor have a version. That proves something only
+/// for a Job, which never comes back, and for an owner whose deletion `would_be_recorded`.
+pub async fn gone_owners(
+    ctx: &Context,
+    versions: &[Version],
+    would_be_recorded: impl Fn(&ObjectKey) -> bool,
+) -> Result<HashSet<String>> {
+    let known: HashSet<&str> = versions.iter().map(|it| it.instance.uid.as_str()).collect();
+    let mut unknown: HashMap<Collection<'_>, HashSet<String>> = HashMap::new();
+    for owner in versions.iter().flat_map(|it| &it.owners) {
+        let is_provable = owner.key.is("batch", "Job") || would_be_recorded(&owner.key);
+        if is_provable && !owner.uid.is_empty() && !known.contains(owner.uid.as_str()) {
+            unknown.entry(collection_of(&owner.key)).or_default().insert(owner.uid.clone());
+        }
+    }
+
+    let mut gone = HashSet::new();
+    for (collection, mut uids) in unknown {
+        if list(ctx, collection, |live| _ = uids.remove(&live.uid.unwrap_or_default())).await? {
+            gone.extend(uids);
+        }
+    }
+    Ok(gone)
 }
 
 /// Returns the creation time of each App in service, for the namespaces that have lost an App's object.

@@ -15,6 +15,8 @@ fn restored(journal: &[Value], live: &[Value]) -> String {
         versions: &deleted(journal),
         live: &HashMap::new(),
         apps: &HashMap::new(),
+        gone_owners: &Default::default(),
+        include: &[],
         volumes: &HashMap::new(),
         members: &live.iter().filter_map(LiveMember::of).collect::<Vec<_>>(),
     };

@@ -20,18 +20,18 @@ fn workload() -> Value {
     json!({"selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {"labels": {"a": "b"}}, "spec": pod()}})
 }
 
-struct Tenant<'a>(&'a Office, String);
+pub(super) struct Tenant<'a>(pub &'a Office, pub String);
 
 impl Tenant<'_> {
     fn create(&self, version: &str, kind: &str, name: &str, spec: Value) {
         self.0.admin.create(&json!({"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": self.1}, "spec": spec})).expect_ok();
     }
 
-    fn kubectl(&self, line: &str) {
+    pub fn kubectl(&self, line: &str) {
         self.0.kubectl(&format!("{line} -n {}", self.1));
     }
 
-    fn wait_for(&self, object: &str, exists: bool) {
+    pub fn wait_for(&self, object: &str, exists: bool) {
         self.0.admin.wait_until(&format!("{object} -n {}", self.1), "its controller", |it| {
             it.is_object() == exists
         });
@@ -45,7 +45,7 @@ impl Tenant<'_> {
         self.kubectl("rollout status deployment/web");
     }
 
-    fn run_job(&self) {
+    pub fn run_job(&self) {
         let mut pod = pod();
         pod["restartPolicy"] = json!("Never");
         self.create("batch/v1", "Job", "once", json!({"template": {"spec": pod}}));
@@ -59,7 +59,7 @@ impl Tenant<'_> {
         self.wait_for("secret once", false);
     }
 
-    fn use_ephemeral_volume(&self) {
+    pub fn use_ephemeral_volume(&self) {
         let mut pod = pod();
         pod["volumes"] =
             json!([{"name": "tmp", "ephemeral": {"volumeClaimTemplate": {"spec": claim()}}}]);
@@ -81,9 +81,13 @@ impl Tenant<'_> {
 
     /// Each release runs a hook, renames a Deployment and a Secret, and prunes the history.
     fn upgrade_release(&self) {
+        self.install_three_revisions("shop-{{ .Release.Revision }}");
+    }
+
+    pub fn install_three_revisions(&self, name_template: &str) {
         let helm = crate::tools::go_program("helm", "helm.sh/helm/v4/cmd/helm", "").expect("Helm");
         let chart = tempfile::tempdir().expect("a directory");
-        let named = json!({"name": "shop-{{ .Release.Revision }}"});
+        let named = json!({"name": name_template});
         let hook = json!({"name": "migrate", "annotations": {"helm.sh/hook": "pre-install,pre-upgrade", "helm.sh/hook-delete-policy": "hook-succeeded"}});
         std::fs::create_dir(chart.path().join("templates")).expect("a directory");
         for (file, content) in [
@@ -111,6 +115,25 @@ impl Tenant<'_> {
             // Creation times have whole seconds.
             std::thread::sleep(std::time::Duration::from_secs(1));
         }
+    }
+
+    pub fn refresh_pull_secret(&self) {
+        let create =
+            "create secret docker-registry pull --docker-server=example.com --docker-username=a";
+        self.kubectl(&format!("{create} --docker-password=old"));
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        self.kubectl("delete secret pull");
+        self.kubectl(&format!("{create} --docker-password=new"));
+    }
+
+    /// Changes an immutable field of a StatefulSet while its Pods keep running.
+    pub fn recreate_stateful_set(&self) {
+        let mut spec = workload();
+        self.create("apps/v1", "StatefulSet", "queue", spec.clone());
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        self.kubectl("delete sts queue --cascade=orphan");
+        spec["podManagementPolicy"] = json!("Parallel");
+        self.create("apps/v1", "StatefulSet", "queue", spec);
     }
 
     /// Sends the requests of a database operator.
@@ -150,6 +173,8 @@ async fn ordinary_work_hits_no_site() {
                     Tenant::scale_down,
                     Tenant::upgrade_release,
                     Tenant::replace_replica,
+                    Tenant::refresh_pull_secret,
+                    Tenant::recreate_stateful_set,
                 ];
                 for tenant in part {
                     tenant.wait_for("serviceaccount default", true);

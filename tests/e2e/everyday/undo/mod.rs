@@ -6,6 +6,7 @@ mod from_backup;
 mod journal;
 mod recreated;
 mod restarts;
+mod routine;
 
 use std::time::Duration;
 

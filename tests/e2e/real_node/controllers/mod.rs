@@ -6,6 +6,7 @@ mod flux;
 mod helm;
 mod primaries;
 mod pruned;
+mod routine;
 mod script;
 mod seeded;
 mod tenant;
