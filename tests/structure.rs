@@ -535,7 +535,7 @@ fn only_the_gate_gives_up_a_volume() {
     assert_eq!(files_with(sets_policy), ["hold/gate"]);
     assert_eq!(any(&["VolumeToken{"]), ["hold/gate"]);
 
-    // `hold/workload` reverts workloads, and `external/object` custom resources. `hold_record` writes nothing.
+    // `hold/workload` reverts workloads, and `hold/marks` custom resources. `hold_record` writes nothing.
     let removals = [
         "holders.retain(",
         "holders.clear(",
@@ -546,17 +546,14 @@ fn only_the_gate_gives_up_a_volume() {
     ];
     let (mut removers, with_records) = (any(&removals), any(&["OriginalState", "original_state"]));
     removers.retain(|it| with_records.contains(it));
-    assert_eq!(removers, ["deletion/facts/external/object", "hold/gate", "hold/workload"]);
+    assert_eq!(removers, ["hold/gate", "hold/marks", "hold/workload"]);
     assert_eq!(
         any(&[".without(record", "LABEL_KEPT):null", "LABEL_KEPT]=Value::Null"]),
         ["hold/gate", "hold/workload"]
     );
     assert_eq!(any(&["ANNOTATION_FORMER):null", "ANNOTATION_FORMER]="]), ["hold/workload"]);
     let reverts = files_with(|code| code.contains(".revert(") && !code.contains(".await"));
-    assert_eq!(
-        reverts,
-        ["cluster/objects/hold_record", "deletion/facts/external/object", "hold/workload"]
-    );
+    assert_eq!(reverts, ["cluster/objects/hold_record", "hold/marks", "hold/workload"]);
 
     // `data/cleanup` passes its PVCs to `data/disposal`, and a drill asks it before it deletes a namespace.
     let mut deleters = any(&DELETES);
