@@ -929,6 +929,8 @@ reasons! {
     RestartNeeded: Some("Run the command in the message. With `--restart`, a restore or an undo does that itself."),
     /// A workload was restarted, so that its Pods read the restored objects.
     Restarted: None,
+    /// A name was deleted more than once in the period of an undo, which has chosen its first version.
+    SeveralVersions: Some("If that version is a leaked key or revoked access, delete it and run the command in the message."),
     /// An undo has skipped deletions that belong to ordinary work, such as those of hooks or a scale-in.
     RoutineDeletion: Some("If one of them was a mistake, run the undo again with `--object KIND/NAMESPACE/NAME`."),
     /// A PVC was restored without the files that are damaged in the backup store.

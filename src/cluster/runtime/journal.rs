@@ -7,7 +7,7 @@ use tokio::sync::{Notify, watch};
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::gaps::Position;
 
-/// A watch that is not connected after this time counts as a gap.
+/// A watch that is not connected or has not advanced after this time counts as a gap.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -30,17 +30,25 @@ impl JournalProgress {
     pub(crate) async fn settled(&self) -> Option<Coverage> {
         let (asked, mut stored) = (Instant::now(), self.stored.subscribe());
         self.catch_up.send_replace(());
-        let is_done = |it: &Position| {
-            it.caught_up >= Some(asked) || !it.is_connected && asked.elapsed() > WATCH_TIMEOUT
+        let at_first = stored.borrow().as_ref().map(|(_, it)| it.kinds.clone()).unwrap_or_default();
+        let is_late = |watch: &Position| watch.caught_up < Some(asked);
+        let is_done = |(kind, watch): (&String, &Position)| {
+            let is_stuck = at_first.get(kind).is_some_and(|it| it.version == watch.version);
+            !is_late(watch) || (is_stuck || !watch.is_connected) && asked.elapsed() > WATCH_TIMEOUT
         };
         let is_settled = |(began, coverage): &(Instant, Coverage)| {
-            *began > asked && coverage.kinds.values().all(is_done)
+            *began > asked && coverage.kinds.iter().all(is_done)
         };
+
         let settled = tokio::time::timeout(
             FLUSH_TIMEOUT,
             stored.wait_for(|it| it.as_ref().is_some_and(is_settled)),
         );
-        settled.await.ok()?.ok()?.clone().map(|(_, coverage)| coverage)
+        let (_, mut coverage) = settled.await.ok()?.ok()?.clone()?;
+        for watch in coverage.kinds.values_mut() {
+            watch.is_connected &= !is_late(watch);
+        }
+        Some(coverage)
     }
 }
 

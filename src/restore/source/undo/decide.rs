@@ -18,6 +18,8 @@ pub struct Facts<'a> {
     pub since: Time,
     /// Those of each origin are in the order of time.
     pub versions: &'a [Version],
+    /// The deletions between the backups and `since`.
+    pub earlier: &'a [Version],
     /// The existing objects that may have replaced a version, unless they are being deleted.
     pub live: &'a HashMap<ObjectKey, Instance>,
     /// The creation time of each App that no DeletionRequest holds.
@@ -39,6 +41,10 @@ pub struct Selected<'a> {
     pub passed_over: Vec<&'a Version>,
     /// The names that stay as they are, because all their deletions were routine.
     pub routine: Vec<(&'a ObjectKey, Routine)>,
+    /// What only a backup has, in a version that was deleted before the period.
+    pub deleted_earlier: Vec<&'a ObjectKey>,
+    /// For a name that was deleted again after its chosen version, the last of those deletions.
+    pub later: HashMap<&'a ObjectKey, &'a Version>,
 }
 
 pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
@@ -47,8 +53,10 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
     for version in facts.versions.iter().filter(|it| facts.was_deleted(it)) {
         by_key.entry(&version.key).or_default().push(version);
     }
+    selected.deleted_earlier = without_earlier(&mut by_key, facts.earlier);
+
     let databases = Databases::new(facts.versions, facts.members, facts.volumes);
-    let classes = routine::find(facts, &by_key, &databases);
+    let classes = routine::find(&by_key, facts.live, facts.gone_owners, &databases);
     let class_of = |version: &Version| classes.get(version.instance.uid.as_str()).copied();
 
     let mut in_bin = vec![];
@@ -72,12 +80,33 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
         });
         let chosen = if key.is_pvc() { facts.first_claim(&all) } else { facts.first_object(&all) };
         selected.restored.extend(chosen);
+
+        // The choice for a PVC or a database is one of volumes, which `passed_over` has.
+        if let Some(chosen) = chosen.filter(|it| !key.is_pvc() && it.roles.is_none())
+            && let Some(last) = all.iter().rfind(|it| it.origin == Origin::Deletion)
+            && last.instance != chosen.instance
+        {
+            selected.later.insert(key, last);
+        }
     }
     selected.restored = databases.as_units(&selected.restored);
 
     let used: HashSet<_> = selected.restored.iter().map(|it| &it.volume).collect();
     in_bin.retain(|it| !used.contains(&it.volume));
     Selected { passed_over: in_bin, ..selected }
+}
+
+/// Removes the versions from backups that were deleted before the period. Returns the names that
+/// have no version left.
+fn without_earlier<'a>(by_key: &mut ByKey<'a>, earlier: &'a [Version]) -> Vec<&'a ObjectKey> {
+    for deletion in earlier {
+        let is_ended = |it: &Version| {
+            it.origin == Origin::Backup
+                && (it.instance == deletion.instance || it.seen < deletion.seen)
+        };
+        by_key.entry(&deletion.key).and_modify(|all| all.retain(|it| !is_ended(it)));
+    }
+    by_key.extract_if(|_, all| all.is_empty()).map(|(key, _)| key).collect()
 }
 
 impl<'a> Facts<'a> {
@@ -189,6 +218,7 @@ mod tests {
             members: &[],
             gone_owners: &HashSet::new(),
             include: &[],
+            earlier: &[],
             versions,
             live,
             apps: &[("a/new".to_owned(), Some(at(150)))].into(),
@@ -221,6 +251,18 @@ mod tests {
             [1, 60, 120].map(|it| restored(&secret(1), &secret(it), Volume::default()).len()),
             [0, 0, 1]
         );
+    }
+
+    #[test]
+    fn an_earlier_deletion_ends_only_the_versions_from_before_it() {
+        let earlier = [version("Secret/a/b", Deletion, 10, 60)];
+        for (created, saved, is_ended) in
+            [(10, 50, true), (10, 60, true), (1, 5, true), (60, 60, false), (70, 80, false)]
+        {
+            let saved = version("Secret/a/b", Backup, created, saved);
+            let ended = without_earlier(&mut [(&saved.key, vec![&saved])].into(), &earlier);
+            assert_eq!(!ended.is_empty(), is_ended, "{saved:?}");
+        }
     }
 
     #[test]

@@ -11,6 +11,8 @@ mod routine;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashSet;
+
 use futures::{StreamExt, stream};
 use kube::{Api, ResourceExt};
 
@@ -25,7 +27,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Routine;
 use crate::cluster::{Context, Error, list_where};
 use crate::kinds::format::listed;
-use crate::kinds::{Reason, RestoreSpec, Site, Time, UndoSource};
+use crate::kinds::{Reason, RestoreFailure, RestoreSpec, Site, Time, UndoSource};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::{Earlier, failure};
 use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError, bin, emptied, layout};
@@ -41,6 +43,7 @@ struct Undo<'a> {
     source: &'a UndoSource,
     disks: Disks,
     coverage: Coverage,
+    broken_kinds: HashSet<String>,
 }
 
 fn unavailable(error: Error) -> SourceError {
@@ -71,7 +74,8 @@ pub async fn choose(
         .await
         .map_err(unavailable)?;
     let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
-    let undo = &Undo { ctx, store, spec, source, disks, coverage };
+    let broken_kinds = observe::broken_kinds(ctx, &coverage).await.map_err(unavailable)?;
+    let undo = &Undo { ctx, store, spec, source, disks, coverage, broken_kinds };
 
     let (mut choice, mut gaps) = (Choice::default(), vec![]);
     for id in source.ids.iter().flatten().filter(|id| sites.iter().all(|it| it.spec.id != **id)) {
@@ -171,6 +175,19 @@ impl Undo<'_> {
             .is_some_and(|name| self.disks.volumes.get(name).is_none_or(|it| !it.is_retained))
     }
 
+    /// Removes the versions that can be neither checked nor created, so that they block nothing else.
+    fn without_broken_kinds(
+        &self,
+        site: &Identity,
+        versions: &mut Vec<Version>,
+    ) -> Option<RestoreFailure> {
+        let removed =
+            versions.extract_if(.., |it| self.broken_kinds.contains(&it.key.qualified_kind()));
+        let keys: HashSet<_> =
+            removed.map(|it| it.key).filter(|key| self.is_selected(key)).collect();
+        notices::unreadable(site, keys.iter())
+    }
+
     async fn site(
         &self,
         site: Site,
@@ -191,14 +208,13 @@ impl Undo<'_> {
         };
         let mut gaps =
             self.coverage.gaps_of(&identity.name, &site.spec.policy_ref.name, since, now);
-        let files = self
+        let mut files = self
             .store
             .bin_files(&layout::site_directory(&identity.id))
             .await
             .map_err(|it| store_error(&it))?;
-        for file in files.iter().filter(|it| {
-            it.content == bin::JOURNAL && it.site_uid == identity.uid && it.time >= since
-        }) {
+        files.retain(|it| it.content == bin::JOURNAL && it.site_uid == identity.uid);
+        for file in files.iter().filter(|it| it.time >= since) {
             if archives.versions.len() > MAX_DELETIONS {
                 gaps.push(Gap::new(file.time, now, format!("one undo reads only {MAX_DELETIONS} deletions of a Site; undo again from that time")));
                 break;
@@ -229,6 +245,15 @@ impl Undo<'_> {
                     .await,
             )?;
         }
+
+        let (earlier, invalid) =
+            history::deleted_before(self.store, &identity, &files, &archives.versions, since)
+                .await
+                .map_err(|it| store_error(&it))?;
+        for error in invalid {
+            check(Err(error))?;
+        }
+        choice.failures.extend(self.without_broken_kinds(&identity, &mut archives.versions));
 
         // An undo of named objects asks for no others.
         if !has_backup
@@ -263,6 +288,7 @@ impl Undo<'_> {
             since,
             gone_owners,
             include,
+            earlier: &earlier,
             versions,
             live,
             apps,
@@ -293,6 +319,7 @@ impl Undo<'_> {
             });
         }
         selected.restored.retain(|it| self.is_selected(&it.key));
+        selected.deleted_earlier.retain(|key| self.is_selected(key));
         choice.notices = notices::of_site(&identity, &selected);
         let routine = selected.routine.into_iter().filter(|(key, _)| self.is_selected(key));
         let routine = routine.map(|(key, class)| (key.clone(), class)).collect();

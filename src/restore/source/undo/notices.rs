@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::decide::Selected;
-use super::facts::Origin;
+use super::facts::{Origin, Version};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Routine;
@@ -40,13 +40,60 @@ pub fn of_site(site: &Identity, selected: &Selected<'_>) -> Vec<RestoreFailure> 
     let (release, namespace) = (it.uninstalled.as_ref()?, it.key.namespace.as_ref()?);
     Some((Reason::WasBeingDeleted, format!("Helm counts a restored release as uninstalled; before its next upgrade, run `helm rollback {release} -n {namespace}`")))
 });
+    let earlier = named(selected.deleted_earlier.iter().copied()).map(|all| {
+        let why = format!(
+            "not taken from a backup, because they were deleted before this period: {all}. To \
+             restore one, choose an earlier --since and name it with --object"
+        );
+        (Reason::Excluded, why)
+    });
+    let repeated = selected.restored.iter().filter_map(|chosen| {
+        Some((Reason::SeveralVersions, versions(site, chosen, selected.later.get(&chosen.key)?)))
+    });
     from_backup
         .into_iter()
+        .chain(earlier)
         .chain(releases)
         .chain(purged)
         .chain(passed)
+        .chain(repeated)
         .map(|(reason, why)| failure(&site.name, None, reason, why))
         .collect()
+}
+
+/// Says which version of a name comes back, and how to get the last one.
+fn versions(site: &Identity, chosen: &Version, last: &Version) -> String {
+    let choice = format!(
+        "{} was deleted more than once, and gets its first version, from {}",
+        chosen.key, chosen.seen
+    );
+    if last.seen <= chosen.seen {
+        return format!("{choice}. The other is from the same second, so no undo can select it");
+    }
+
+    // The name of a Role or a RoleBinding can contain the shell's special characters.
+    let mut object = chosen.key.to_string();
+    if !object.chars().all(|it| it.is_ascii_alphanumeric() || "./-:_".contains(it)) {
+        object = format!("'{}'", object.replace('\'', r"'\''"));
+    }
+    format!(
+        "{choice}. For its last version, run `kubectl reprieve undo --site {} --since {} --object \
+         {object}` while the object does not exist",
+        site.id, last.seen
+    )
+}
+
+/// Fails a Site that has had objects of a kind which the API server cannot list.
+pub fn unreadable<'a>(
+    site: &Identity,
+    keys: impl Iterator<Item = &'a ObjectKey>,
+) -> Option<RestoreFailure> {
+    let why = format!(
+        "these were neither checked nor restored, because their kind cannot be listed: {}. Repair \
+         its CRD, conversion webhook or APIService, and run the undo again",
+        named(keys)?
+    );
+    Some(failure(&site.name, None, Reason::JournalGap, why))
 }
 
 /// Fails a Site for which neither the journal nor a backup can say what it has lost.
@@ -77,7 +124,7 @@ impl Skipped {
         self.0.into_iter().map(|(class, (count, names))| {
             let advice = match class {
                 Routine::RetiredReplica => "For their volumes, see `kubectl reprieve bin ls`",
-                _ => "To restore one, name it with --object",
+                _ => "To restore one, pass it to --object as written here",
             };
             let why = format!(
                 "skipped {} ({}): {}{}. {advice}",

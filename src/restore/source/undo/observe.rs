@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
-use kube::api::{DynamicObject, ObjectMeta};
+use kube::api::{DynamicObject, ListParams, ObjectMeta};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
@@ -11,6 +11,7 @@ use super::databases::LiveMember;
 use super::facts::{Body, Instance, Origin, Version};
 use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{Freshness, for_each};
 use crate::cluster::objects::routine::Lifetime;
@@ -22,6 +23,7 @@ use crate::restore::objects::created_by_us;
 use crate::store::bin;
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const PAGE: u32 = 500;
 
 #[derive(Default)]
@@ -97,6 +99,25 @@ fn claim_of(volume: &Value) -> Value {
     claim["status"] = json!({ "phase": "Bound" });
     claim["spec"].as_object_mut().into_iter().for_each(|spec| spec.retain(|_, it| !it.is_null()));
     claim
+}
+
+/// Returns the kinds whose watch is interrupted and which cannot be listed either.
+pub async fn broken_kinds(ctx: &Context, coverage: &Coverage) -> Result<HashSet<String>> {
+    let mut broken = HashSet::new();
+    for (qualified, _) in coverage.kinds.iter().filter(|(_, watch)| !watch.is_connected) {
+        // No workload may start without its PVCs and Secrets, so an undo waits for the core kinds.
+        let Some((name, group)) = qualified.split_once('.') else { continue };
+        let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
+        let Some(kind) = kinds.find_in_any_version(&format!("{group}/"), name) else { continue };
+
+        let api = Api::<DynamicObject>::all_with(ctx.client.clone(), &kind.resource);
+        let params = ListParams::default().limit(1);
+        let listed = tokio::time::timeout(PROBE_TIMEOUT, api.list_metadata(&params)).await;
+        if !matches!(listed, Ok(Ok(_))) {
+            broken.insert(qualified.clone());
+        }
+    }
+    Ok(broken)
 }
 
 /// A kind in a namespace: its group, its name and the namespace.

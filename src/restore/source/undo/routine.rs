@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 
 use super::databases::Databases;
-use super::decide::Facts;
 use super::facts::{Instance, Origin, Version};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Lifetime, Routine, classify};
@@ -15,8 +14,9 @@ pub type ByKey<'a> = HashMap<&'a ObjectKey, Vec<&'a Version>>;
 
 /// Returns the class of each routine deletion, by the UID of its object.
 pub fn find<'a>(
-    facts: &Facts<'a>,
     deleted: &ByKey<'a>,
+    live: &HashMap<ObjectKey, Instance>,
+    gone_owners: &HashSet<String>,
     databases: &Databases<'_>,
 ) -> HashMap<&'a str, Routine> {
     // Each object is judged by the version that knows most about it.
@@ -34,13 +34,13 @@ pub fn find<'a>(
             // A missing owner may have been lost unseen, which is too little to give up data.
             let trusts_absence = !version.key.is_pvc() || version.lifetime == Lifetime::OfJob;
             let is_gone = |uid: &str| {
-                trusts_absence && (found.contains_key(uid) || facts.gone_owners.contains(uid))
+                trusts_absence && (found.contains_key(uid) || gone_owners.contains(uid))
             };
             let evidence = Evidence {
                 is_replaced: match version.lifetime {
                     Lifetime::UntilPruned => was_pruned(version, &releases),
                     Lifetime::UntilRenewed => {
-                        was_renewed(version, &deleted[&version.key], facts.live.get(&version.key))
+                        was_renewed(version, &deleted[&version.key], live.get(&version.key))
                     }
                     _ => false,
                 },
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
     use crate::cluster::objects::routine::PULL_SECRET;
     use crate::restore::database_fixtures::{at, deleted};
-    use crate::restore::source::undo::decide::select;
+    use crate::restore::source::undo::decide::{Facts, select};
     use crate::restore::source::undo::facts::HELM_RELEASE;
 
     fn secret(name: &str, uid: &str, type_: &str, created: i64) -> Value {
@@ -107,6 +107,7 @@ mod tests {
             members: &[],
             gone_owners: &["gone".to_owned()].into(),
             include: &[],
+            earlier: &[],
         };
         let mut uids: Vec<_> = select(&facts).restored.iter().map(|it| &*it.instance.uid).collect();
         uids.sort_unstable();

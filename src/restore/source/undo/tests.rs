@@ -17,6 +17,7 @@ fn restored(journal: &[Value], live: &[Value]) -> String {
         apps: &HashMap::new(),
         gone_owners: &Default::default(),
         include: &[],
+        earlier: &[],
         volumes: &HashMap::new(),
         members: &live.iter().filter_map(LiveMember::of).collect::<Vec<_>>(),
     };

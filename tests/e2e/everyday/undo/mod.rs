@@ -1,12 +1,14 @@
 //! On-call reverses a script that has deleted objects inside Sites.
 
 mod breaker;
+mod broken_watch;
 mod churn;
 mod from_backup;
 mod journal;
 mod recreated;
 mod restarts;
 mod routine;
+mod versions;
 
 use std::time::Duration;
 
