@@ -16,6 +16,7 @@ use super::watch::Fleet;
 use super::watch::index::Rows;
 use crate::cluster::objects::site_objects;
 use crate::cluster::runtime::failures::WHOLE;
+use crate::cluster::runtime::metrics::ShrunkSites;
 use crate::cluster::{Context, Error, Result, Shutdown};
 use crate::kinds::{DeletionPhase, Inventory, RESTORE_STOPPED, Site, Time, names};
 
@@ -61,8 +62,7 @@ struct State {
     /// The recent counts of each Site that differ from their predecessor, oldest first. The first
     /// may be older than [`LOSS_WINDOW_SECONDS`], and is the size at the start of that window.
     recent: HashMap<String, Vec<Counted>>,
-    /// When each Site was found to have shrunk.
-    shrunk: HashMap<String, Time>,
+    shrunk: Arc<ShrunkSites>,
     /// The kinds that the counts have found, as `Kind.group`.
     kinds: BTreeSet<String>,
     wants_full_round: bool,
@@ -104,6 +104,10 @@ struct Counted {
 }
 
 impl Inventories {
+    pub fn new(shrunk: Arc<ShrunkSites>) -> Self {
+        Self(Arc::new(Mutex::new(State { shrunk, ..State::default() })))
+    }
+
     /// Returns a new count if one is available. Otherwise queues the Site if its numbers of Apps
     /// have changed or it has gained a namespace. The Site is requeued after it is counted.
     pub fn poll(&self, site: &Site, watched: Size, now: Time) -> Count {
@@ -237,16 +241,17 @@ impl Inventories {
             }
             if before.is_some() {
                 tracing::warn!(site = name, ?before, now = ?size, "the Site lost more than a quarter of its objects");
-                state.shrunk.insert(name, at);
+                state.shrunk.lock().insert(name, at);
             }
         }
     }
 
     /// Returns the number of Sites that shrank recently.
     fn shrunk(&self, now: Time) -> i64 {
-        let mut state = self.state();
-        state.shrunk.retain(|_, at| now.seconds_since(*at) < SHRUNK_REPORT_SECONDS);
-        state.shrunk.len().try_into().unwrap_or(i64::MAX)
+        let state = self.state();
+        let mut shrunk = state.shrunk.lock();
+        shrunk.retain(|_, at| now.seconds_since(*at) < SHRUNK_REPORT_SECONDS);
+        shrunk.len().try_into().unwrap_or(i64::MAX)
     }
 
     fn record(&self, sizes: BTreeMap<String, Size>, at: Time, everything: bool) {

@@ -57,7 +57,7 @@ const MAX_ROUNDS: usize = 3;
 /// Runs the Site and App controllers until shutdown.
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let (fleet, controllers) = Fleet::start(&ctx, &down);
-    let inventories = Inventories::default();
+    let inventories = Inventories::new(ctx.metrics.shrunk_sites());
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
     let holds = legal_hold::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
     let scheduled = scheduled::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());

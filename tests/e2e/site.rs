@@ -114,6 +114,7 @@ async fn site_manages_namespaces_and_reports_its_status() {
     repairs_the_service_account(&fixture);
     step("ServiceAccount");
     maintains_the_inventory(&fixture);
+    keeps_the_shrinkage_after_a_lost_lease(&mut fixture);
     step("inventory");
     if all_steps() {
         sends_no_requests_when_idle(&fixture);
@@ -266,6 +267,20 @@ fn maintains_the_inventory(fixture: &Fixture) {
     assert_eq!(left, full + 2 - 20);
     admin.wait_until("site own", "the shrinkage to be reported", |_| {
         shrunk() == "reprieve_sites_shrunk 1"
+    });
+}
+
+/// A mass deletion can slow the API server down until the operator loses its Lease.
+fn keeps_the_shrinkage_after_a_lost_lease(Fixture { operator, admin, .. }: &mut Fixture) {
+    operator.process_mut().pause().expect("pause the operator");
+    std::thread::sleep(Duration::from_secs(7));
+    operator.process_mut().resume().expect("resume the operator");
+
+    admin.wait_until("site own", "the shrinkage to be reported in the next term", |_| {
+        let log = operator.process().log_tail(200);
+        let (_, next_term) = log.rsplit_once("lost the Lease").unwrap_or_default();
+        let (_, metrics) = http(operator.listen(), "/metrics").expect("metrics");
+        next_term.contains("the guard is enforced") && metrics.contains("\nreprieve_sites_shrunk 1")
     });
 }
 

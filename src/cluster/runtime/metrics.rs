@@ -17,6 +17,7 @@ use prometheus_client::registry::Registry;
 
 use crate::cluster::runtime::failures::Failures;
 use crate::cluster::runtime::metric_set::{ControllerMetrics, Count, MetricSet, metrics};
+use crate::kinds::Time;
 
 metrics! {
     pub struct Metrics {
@@ -84,6 +85,7 @@ metrics! {
     }
     {
         failures: Arc<Failures>,
+        shrunk: Arc<ShrunkSites>,
         registry: Mutex<Registry>,
         open: Mutex<Option<Count<RequestCounts>>>,
         counters: Mutex<BTreeMap<&'static str, Count<Counts>>>,
@@ -157,6 +159,9 @@ pub struct Source {
     pub url: String,
 }
 
+/// When each Site was found to have shrunk.
+pub type ShrunkSites = Mutex<HashMap<String, Time>>;
+
 impl Metrics {
     pub fn new() -> Self {
         let mut registry = Registry::with_prefix("reprieve");
@@ -208,6 +213,11 @@ impl Metrics {
     /// Sets the callback that counts DeletionRequests at each scrape. Replaces any earlier one.
     pub fn count_requests(&self, count: impl Fn() -> RequestCounts + Send + Sync + 'static) {
         *self.open.lock() = Some(Count(Box::new(count)));
+    }
+
+    /// This outlasts a loss of the Lease, because the next count would find no difference.
+    pub(crate) fn shrunk_sites(&self) -> Arc<ShrunkSites> {
+        self.shrunk.clone()
     }
 
     /// Clears the values that are valid only while the controllers run.
