@@ -97,6 +97,7 @@ const PURE: &[&str] = &[
     "restore/site/create/policy",
     "restore/source/selection",
     "restore/source/undo/databases",
+    "restore/source/undo/failures",
     "restore/source/undo/notices",
     "restore/verdict",
     "restore/volume/claim",

@@ -39,6 +39,18 @@ pub fn selectors(objects: &[String]) -> Result<Vec<serde_json::Value>> {
     objects.iter().map(convert).collect()
 }
 
+/// The short names that kubectl accepts for common kinds.
+const SHORT_NAMES: [(&str, &str); 8] = [
+    ("cm", "ConfigMap"),
+    ("deploy", "Deployment"),
+    ("ds", "DaemonSet"),
+    ("ing", "Ingress"),
+    ("pvc", "PersistentVolumeClaim"),
+    ("sa", "ServiceAccount"),
+    ("sts", "StatefulSet"),
+    ("svc", "Service"),
+];
+
 /// Converts `Secret`, `secret/payment` or `Deployment.apps/acme/web`.
 fn selector(object: &str) -> Result<serde_json::Value> {
     let (kind, namespace, name) = match object.split('/').collect::<Vec<_>>()[..] {
@@ -50,5 +62,7 @@ fn selector(object: &str) -> Result<serde_json::Value> {
     };
     let (kind, group) =
         kind.split_once('.').map_or((kind, None), |(kind, group)| (kind, Some(group)));
+    let short = SHORT_NAMES.iter().find(|(short, _)| *short == kind && group.is_none());
+    let kind = short.map_or(kind, |(_, full)| full);
     Ok(json!({ "kind": kind, "group": group, "namespace": namespace, "name": name }))
 }

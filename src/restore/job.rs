@@ -17,6 +17,8 @@ pub struct Job {
     /// An earlier result of this Restore that is recorded in its status instead of on the Site.
     pub verified: Option<VerifiedSite>,
     pub scope: JobScope,
+    /// Whether this is an undo that creates a lost namespace again.
+    pub recreates_namespace: bool,
 }
 
 /// An older backup of the same ID. The Site may have had a different UID at that time.
@@ -46,7 +48,15 @@ pub enum JobScope {
 
 impl Job {
     pub fn new(name: String, site: Identity, backup: PlanBackup, scope: JobScope) -> Self {
-        Self { name, site, backup, earlier: vec![], verified: None, scope }
+        Self {
+            name,
+            site,
+            backup,
+            earlier: vec![],
+            verified: None,
+            scope,
+            recreates_namespace: false,
+        }
     }
 
     pub fn is_site(&self) -> bool {

@@ -14,6 +14,8 @@ const MAX_GAPS: usize = 1000;
 const MERGE_SECONDS: i64 = 60;
 /// The cause of a gap that is no fault, because the API's objects are deleted before it.
 pub const API_REMOVED: &str = "an API was removed";
+/// The cause of a gap that is no fault, because a new kind is watched within seconds.
+const NEW_KIND: &str = "some kinds were not watched yet";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
@@ -35,6 +37,11 @@ impl Gap {
         Self { kind: Some(kind.to_owned()), ..self }
     }
 
+    /// Whether an undo fails unless a backup covers the gap.
+    pub fn needs_backup(&self) -> bool {
+        ![API_REMOVED, NEW_KIND].contains(&self.cause.as_str())
+    }
+
     pub fn concerns(&self, key: &ObjectKey) -> bool {
         self.kind.as_ref().is_none_or(|it| *it == key.qualified_kind())
     }
@@ -48,11 +55,31 @@ pub struct Position {
     pub version: String,
     /// When the watch was last known to be current.
     pub time: Time,
+    /// No Site is known to have had an object of the kind, so an interruption is no gap.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
     #[serde(skip)]
     pub is_connected: bool,
     /// The watch has delivered everything that happened before this instant.
     #[serde(skip)]
     pub caught_up: Option<std::time::Instant>,
+}
+
+impl Position {
+    pub fn new(now: Time) -> Self {
+        Self {
+            since: now,
+            version: String::new(),
+            time: now,
+            is_unused: true,
+            is_connected: false,
+            caught_up: None,
+        }
+    }
+
+    pub fn is_interrupted(&self) -> bool {
+        !self.is_connected && !self.is_unused
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,22 +149,15 @@ impl Coverage {
             ),
         ));
         for (kind, it) in &self.kinds {
-            all.extend(
-                before(it.since, "some kinds were not watched yet").map(|gap| gap.of_kind(kind)),
-            );
+            all.extend(before(it.since, NEW_KIND).map(|gap| gap.of_kind(kind)));
         }
         all.extend(self.interruptions(site, since, now));
         all
     }
 
-    /// Returns a gap that a fault has caused in a period that the journal should cover.
-    pub fn fault_of(&self, site: &str, since: Time, now: Time) -> Option<Gap> {
-        self.interruptions(site, since, now).into_iter().find(|gap| gap.cause != API_REMOVED)
-    }
-
     fn interruptions(&self, site: &str, since: Time, now: Time) -> Vec<Gap> {
         let mut all = vec![];
-        for (kind, watch) in self.kinds.iter().filter(|(_, it)| !it.is_connected) {
+        for (kind, watch) in self.kinds.iter().filter(|(_, it)| it.is_interrupted()) {
             let cause = format!("the watch of {kind} is interrupted");
             all.push(Gap::new(watch.time.max(since), now, cause).of_kind(kind));
         }

@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use serde_json::Value;
 
 use crate::cluster::objects::key::group_of;
+use crate::kinds::Time;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
@@ -53,6 +54,13 @@ fn check(object: &Value) -> Check {
         ("apiextensions.k8s.io", "CustomResourceDefinition") => definition(object),
         _ => generic(object),
     }
+}
+
+/// Returns when the status of an object last changed.
+pub(crate) fn status_changed(object: &Value) -> Option<Time> {
+    let managers = object["metadata"]["managedFields"].as_array()?.iter();
+    let of_status = managers.filter(|it| it["subresource"] == "status");
+    of_status.filter_map(|it| serde_json::from_value(it["time"].clone()).ok()).max()
 }
 
 /// Returns the namespace controller's explanation of why a namespace is still terminating.

@@ -52,10 +52,10 @@ pub fn follows_pods(owners: &[Value]) -> bool {
 
 /// Whether an undo brings back objects of this kind. Others are deleted all the time, or only by a DeletionRequest.
 pub fn is_undoable_kind(group: &str, kind: &str) -> bool {
-    !matches!(
-        (group, kind),
-        ("", "Pod" | "Namespace") | ("batch", "Job") | (crate::kinds::names::GROUP, _)
-    )
+    match group {
+        crate::kinds::names::GROUP => kind == "App",
+        _ => !matches!((group, kind), ("", "Pod") | ("batch", "Job")),
+    }
 }
 
 pub fn is_undoable(key: &ObjectKey, live: &Value) -> bool {
@@ -63,7 +63,9 @@ pub fn is_undoable(key: &ObjectKey, live: &Value) -> bool {
     // Only the last state of a PVC says that its volume is in the bin because of a scale-in.
     let is_recorded = Lifetime::of(live) == Lifetime::OfPod
         || !super::exclusions::is_derived(live) && !is_transient(key, live);
-    is_undoable_kind(&key.group, &key.kind) && !is_movers && is_recorded
+    let is_requested =
+        key.group == crate::kinds::names::GROUP && live["status"]["deletion"].is_object();
+    is_undoable_kind(&key.group, &key.kind) && !is_requested && !is_movers && is_recorded
 }
 
 pub fn is_transient(key: &ObjectKey, live: &Value) -> bool {

@@ -9,6 +9,8 @@ use crate::cluster::objects::gaps::Position;
 
 /// A watch that is not connected or has not advanced after this time counts as a gap.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a kind that no Site uses, which may be broken for good.
+const UNUSED_TIMEOUT: Duration = Duration::from_secs(3);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
@@ -34,7 +36,8 @@ impl JournalProgress {
         let is_late = |watch: &Position| watch.caught_up < Some(asked);
         let is_done = |(kind, watch): (&String, &Position)| {
             let is_stuck = at_first.get(kind).is_some_and(|it| it.version == watch.version);
-            !is_late(watch) || (is_stuck || !watch.is_connected) && asked.elapsed() > WATCH_TIMEOUT
+            let timeout = if watch.is_unused { UNUSED_TIMEOUT } else { WATCH_TIMEOUT };
+            !is_late(watch) || (is_stuck || !watch.is_connected) && asked.elapsed() > timeout
         };
         let is_settled = |(began, coverage): &(Instant, Coverage)| {
             *began > asked && coverage.kinds.iter().all(is_done)
@@ -61,8 +64,7 @@ mod tests {
         let (progress, earlier, time) =
             (JournalProgress::default(), Instant::now(), chrono::Utc::now().into());
         let publish = |caught_up| {
-            let position =
-                Position { since: time, version: "1".into(), time, is_connected: true, caught_up };
+            let position = Position { is_connected: true, caught_up, ..Position::new(time) };
             progress.publish(
                 Instant::now(),
                 Coverage { kinds: [("Secret".into(), position)].into(), ..Coverage::default() },

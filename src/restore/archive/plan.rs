@@ -206,6 +206,12 @@ impl Plan {
         self.only.get_or_insert_with(all).remove(key);
     }
 
+    pub fn include(&mut self, key: &ObjectKey) {
+        if let Some(only) = &mut self.only {
+            only.insert(key.clone());
+        }
+    }
+
     /// Returns the desired state of an object, or `None` if it is not restored.
     pub fn item(&self, key: &ObjectKey) -> Option<&Item> {
         if self.only.as_ref().is_some_and(|only| !only.contains(key)) {

@@ -171,6 +171,16 @@ pub fn created_by_us(live: &Value, since: &str) -> bool {
     created >= since && entries(live).any(|entry| is_ours(entry) || was_restored(entry))
 }
 
+/// Whether someone has changed the data of a Secret since the operator restored it.
+pub fn is_edited_since_restore(live: &Value) -> bool {
+    let is_edit = |entry: &Value| {
+        let has_data =
+            ["f:data", "f:stringData"].iter().any(|it| entry["fieldsV1"][it].is_object());
+        has_data && !is_ours(entry) && !was_restored(entry)
+    };
+    created_by_us(live, "") && entries(live).any(is_edit)
+}
+
 /// Whether the operator created the object and has not restored its `managedFields` yet.
 pub fn lacks_managed_fields(live: &Value) -> bool {
     entries(live).any(is_ours) && !entries(live).any(was_restored)

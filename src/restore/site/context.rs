@@ -118,14 +118,14 @@ impl RestoreContext {
     }
 
     /// Whether the Restore selects single objects. The Site then stays in service and is not
-    /// annotated.
+    /// annotated, unless it has lost a namespace.
     pub fn is_partial(&self) -> bool {
         !self.selection.include.is_empty() || self.options.is_undo
     }
 
     /// Whether the job annotates its Site and reports progress there.
     pub fn marks(&self, job: &Job) -> bool {
-        job.is_site() && !self.is_partial()
+        job.is_site() && (!self.is_partial() || job.recreates_namespace)
     }
 
     /// Checks that an entry is unchanged since the archive was verified and indexed.

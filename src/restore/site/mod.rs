@@ -1,5 +1,6 @@
 //! Restores one site: creates its missing objects, then reads all of them back and verifies them.
 
+pub mod affected;
 pub mod app;
 pub mod attempt;
 pub mod context;
@@ -213,6 +214,9 @@ impl RestoreContext {
             restarted.extend(outcome.restarted.iter().cloned());
             not_serving =
                 Box::pin(self.check_started(plan, restarted, progress.wait_expired)).await?;
+            if self.options.is_undo && not_serving.is_empty() {
+                not_serving = Box::pin(self.check_affected(plan, progress.wait_expired)).await?;
+            }
         }
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();

@@ -37,6 +37,10 @@ impl RestoreContext {
                 continue;
             }
             for entry in self.newer_apps(job, &namespace.uid).await? {
+                // The archive of an undo lacks the Apps that the guard has kept.
+                if self.options.is_undo {
+                    plan.include(&entry.key);
+                }
                 plan.replace(entry);
             }
         }

@@ -133,11 +133,9 @@ impl RestoreContext {
             }
         }
         let mut plan = self.plan(job).await?;
-        if self.options.is_undo && !intact {
-            let restore = crate::kinds::Command::Restore { id: &job.site.id, at: None };
-            let why = format!(
-                "the Site lacks a namespace, which an undo cannot bring back; run `{restore}` first"
-            );
+        if self.options.is_undo && !intact && !(job.recreates_namespace && live.is_some()) {
+            let why = "the Site has lost a namespace since this undo began, or is not fully restored; \
+           undo again, or restore the Site";
             return Err(Interrupted::failed(job, Reason::NamespaceLost, why));
         }
         if !self.selection.include.is_empty()
@@ -149,7 +147,7 @@ impl RestoreContext {
         }
         if let Some(live) = live {
             plan.claims = self.claim_policy(job, &live);
-            if self.marks(job)
+            if !self.is_partial()
                 && live.status.as_ref().is_some_and(|status| !status.missing_volumes.is_empty())
             {
                 plan.surviving_namespaces = Some(namespaces::surviving(

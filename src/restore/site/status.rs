@@ -257,6 +257,13 @@ impl RestoreContext {
                 "verifiedTime": self.cluster.now(),
             });
             let mut status = json!({ "namespaces": namespaces, "restore": null, "lastRestore": last, "missingVolumes": null });
+            // The archive of an undo is no backup, and has only a part of the Site.
+            let index = index.filter(|_| !self.options.is_undo);
+            if let Some(before) = live.status.as_ref().filter(|_| self.options.is_undo) {
+                status["lastRestore"]["backup"] =
+                    json!(before.last_restore.as_ref().map(|it| &it.backup));
+                status["missingVolumes"] = json!(before.missing_volumes);
+            }
             // A recreated Site has no other record of its last backup.
             if live.status.as_ref().is_none_or(|status| status.last_backup.is_none())
                 && let Some(time) = index.and_then(|index| index.time)

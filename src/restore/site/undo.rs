@@ -12,7 +12,7 @@ use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::archive::Plan;
 use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;
-use crate::restore::objects::diff::created_by_us;
+use crate::restore::objects::diff::is_edited_since_restore;
 use crate::restore::source::undo::facts::HELM_RELEASE;
 use crate::store::RawEntry;
 
@@ -21,11 +21,12 @@ const FINALIZER_SECONDS: i64 = 30;
 
 pub const REGENERATED: &str = "was recreated with another value, which may not fit the restored data; to get the old value back, undo again with spec.revert";
 
-/// Whether something else has recreated a deleted Secret with another value. A change to one that Reprieve has restored is deliberate.
+/// Whether a deleted Secret is back with another value, which may be that of an older backup. An
+/// edit after its restore is deliberate.
 pub fn is_regenerated(entry: &RawEntry, live: &Value) -> bool {
     entry.key.is("", "Secret")
         && live["type"] != HELM_RELEASE
-        && !created_by_us(live, "")
+        && !is_edited_since_restore(live)
         && canonical_form(live.clone())["data"] != entry.object()["data"]
 }
 

@@ -291,7 +291,7 @@ impl RestoreContext {
             }
         }
         // A restore of the whole site clears the list when it releases the Site.
-        if self.marks(job) || volumes.is_empty() {
+        if self.marks(job) && !self.is_partial() || volumes.is_empty() {
             return Ok(());
         }
         let Some(site) = self.live(job).await? else { return Ok(()) };

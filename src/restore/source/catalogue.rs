@@ -218,6 +218,7 @@ async fn choose_for_request(store: &Store, apps: &[&PlanEntity]) -> Result<Choic
         };
         match store.entry_of(&backup.location).await {
             Ok(Some(entry)) => choice.chosen.push(Chosen {
+                recreates_namespace: false,
                 earlier: Earlier::of_hold(entity, &entry.site),
                 site: entry.site,
                 backup: backup.clone(),

@@ -99,7 +99,11 @@ fn scope_of_choice(choice: &Result<Choice, SourceError>) -> Result<RestoreScope,
     let jobs = chosen.iter().map(|chosen| {
         let scope = chosen.app.clone().map_or(JobScope::Site, JobScope::App);
         let job = Job::new(chosen.name(), chosen.site.clone(), chosen.backup.clone(), scope);
-        Job { earlier: chosen.earlier.clone(), ..job }
+        Job {
+            earlier: chosen.earlier.clone(),
+            recreates_namespace: chosen.recreates_namespace,
+            ..job
+        }
     });
     Ok(RestoreScope {
         jobs: jobs.collect(),

@@ -33,6 +33,9 @@ pub struct Chosen {
     /// Older backups that supply the objects that `backup` lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Earlier>,
+    /// Whether this is an undo that creates a lost namespace again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recreates_namespace: bool,
 }
 
 impl Chosen {
@@ -43,6 +46,7 @@ impl Chosen {
             earlier: vec![],
             time: entry.time,
             app: app.cloned(),
+            recreates_namespace: false,
         }
     }
 

@@ -84,7 +84,7 @@ impl Flusher {
     fn needs_saving(&self, coverage: &Coverage, saved: &Coverage) -> bool {
         let is_urgent = !self.batches.is_empty()
             || (&coverage.gaps, &coverage.policies) != (&saved.gaps, &saved.policies)
-            || saved.kinds.values().any(|it| it.version.is_empty());
+            || saved.kinds.values().any(|it| it.version.is_empty() && !it.is_unused);
         coverage != saved && (is_urgent || Instant::now() >= self.save_due)
     }
 

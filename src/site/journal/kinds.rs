@@ -1,9 +1,13 @@
-//! Runs one watch for each kind that Sites use, while a DeletionPolicy has a recycle bin. The circuit breaker alone needs only four.
+//! Runs one watch for each kind that a Site can have, while a DeletionPolicy has a recycle bin. The circuit breaker alone needs only four.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{Api, PartialObjectMeta};
+use kube::runtime::{WatchStreamExt, watcher};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::metrics::JournalMetrics;
@@ -12,14 +16,14 @@ use super::watch;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{API_REMOVED, Gap, Position};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::third_party::rules_for;
 use crate::cluster::objects::transient::is_undoable_kind;
-use crate::cluster::{Loop, Result};
+use crate::cluster::{Loop, Result, Shutdown};
 use crate::kinds::names::DEFAULT_POLICY;
 use crate::site::breaker;
 use crate::site::inventory::Inventories;
+use crate::site::watch::follow;
 
-/// These are watched without waiting for the inventory to find them.
+/// These count as used before a watch or the inventory has found them in a Site.
 const COMMON: [&str; 10] = [
     "ConfigMap",
     "Deployment.apps",
@@ -33,6 +37,10 @@ const COMMON: [&str; 10] = [
     "StatefulSet.apps",
 ];
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
+/// Discovery lags behind the change of a CRD, so it is repeated at every tick for this long.
+const DISCOVERY_LAG: Duration = Duration::from_secs(3);
+/// The annotations of a CRD can contain its whole schema.
+const CRD_PAGE: u32 = 20;
 const TICK: Duration = Duration::from_millis(500);
 
 pub struct Watches {
@@ -40,6 +48,7 @@ pub struct Watches {
     inventories: Inventories,
     /// Dropping an entry stops its watch.
     running: HashMap<String, (Kind, JoinSet<()>)>,
+    crd_changed: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Loop for Watches {
@@ -58,12 +67,19 @@ impl Loop for Watches {
 }
 
 impl Watches {
-    pub fn new(recorder: Arc<Recorder>, inventories: Inventories) -> Self {
-        Self { recorder, inventories, running: HashMap::new() }
+    pub fn new(recorder: Arc<Recorder>, inventories: Inventories, down: &Shutdown) -> Self {
+        let crd_changed = Arc::new(Mutex::new(None));
+        let changed = crd_changed.clone();
+        let api =
+            Api::<PartialObjectMeta<CustomResourceDefinition>>::all(recorder.ctx.client.clone());
+        let events = watcher(api, watcher::Config::default().page_size(CRD_PAGE)).default_backoff();
+        follow(None, events, down, move |_| *changed.lock() = Some(Instant::now()));
+
+        Self { recorder, inventories, running: HashMap::new(), crd_changed }
     }
 
     async fn update(&mut self) -> Result<()> {
-        let Self { recorder, inventories, running } = self;
+        let Self { recorder, inventories, running, crd_changed } = self;
         let windows: std::collections::BTreeMap<_, _> = recorder
             .fleet
             .rows()
@@ -85,8 +101,10 @@ impl Watches {
             *recorder.coverage.lock() = Default::default();
             return Ok(());
         }
-        let (served, used) =
-            (recorder.ctx.available_kinds(KINDS_MAX_AGE).await?, inventories.kinds());
+        let is_changing = crd_changed.lock().is_some_and(|at| at.elapsed() < DISCOVERY_LAG);
+        let served =
+            recorder.ctx.available_kinds(if is_changing { TICK } else { KINDS_MAX_AGE }).await?;
+        let used = inventories.kinds();
         let (mut coverage, now) = (recorder.coverage.lock(), recorder.ctx.now());
         if has_bin && coverage.policies.is_empty() {
             inventories.count_all();
@@ -96,27 +114,19 @@ impl Watches {
         for kind in served
             .namespaced_data()
             .chain(served.cluster_scoped_data())
+            .chain(served.find("v1", "Namespace"))
             .filter(|it| is_undoable_kind(&it.resource.group, &it.resource.kind))
         {
             let name = ObjectKey::new(&kind.resource.group, &kind.resource.kind, None, "")
                 .qualified_kind();
-            // The last status of a database says how to start it on its volumes.
-            let is_used = COMMON.contains(&&*name)
-                || rules_for(&kind.resource.group, &kind.resource.kind).pods.is_some()
-                || used.contains(&name)
-                || coverage.kinds.contains_key(&name);
-            if !(has_bin && is_used
-                || breaker::KINDS.contains(&(&kind.resource.api_version, &kind.resource.kind)))
+            if !has_bin
+                && !breaker::KINDS.contains(&(&kind.resource.api_version, &kind.resource.kind))
             {
                 continue;
             }
-            coverage.kinds.entry(name.clone()).or_insert(Position {
-                since: now,
-                version: String::new(),
-                time: now,
-                is_connected: false,
-                caught_up: None,
-            });
+
+            let position = coverage.kinds.entry(name.clone()).or_insert(Position::new(now));
+            position.is_unused &= !COMMON.contains(&&*name) && !used.contains(&name);
             let start = || {
                 (
                     kind.clone(),
@@ -129,7 +139,7 @@ impl Watches {
         }
         let gone =
             Vec::from_iter(coverage.kinds.extract_if(.., |name, _| !running.contains_key(name)));
-        for (name, last) in gone {
+        for (name, last) in gone.into_iter().filter(|(_, last)| !last.is_unused) {
             coverage.add(Gap::new(last.time, now, API_REMOVED).of_kind(&name));
         }
         Ok(())

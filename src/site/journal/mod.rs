@@ -44,6 +44,6 @@ pub(super) async fn run(
     tokio::join!(
         repeat(ctx.clone(), saver, down.clone()),
         repeat(ctx.clone(), Flusher::new(recorder.clone(), store), down.clone()),
-        repeat(ctx, Watches::new(recorder, inventories), down),
+        repeat(ctx, Watches::new(recorder, inventories, &down), down.clone()),
     );
 }

@@ -48,6 +48,11 @@ impl Recorder {
         self.initial.get_or_try_init(load).await
     }
 
+    pub fn is_of_site(&self, live: &Value) -> bool {
+        ObjectKey::of(live)
+            .is_some_and(|key| is_undoable(&key, live) && self.site_of(&key, live).is_some())
+    }
+
     pub async fn record(&self, live: &Value) {
         let Some(key) = ObjectKey::of(live).filter(|key| is_undoable(key, live)) else { return };
         let site = self.site_of(&key, live);
@@ -88,11 +93,20 @@ impl Recorder {
     }
 
     fn site_of(&self, key: &ObjectKey, live: &Value) -> Option<Arc<DeserializeGuard<Site>>> {
+        let Some(namespace) = &key.namespace else {
+            return self.fleet.shared_site(live["metadata"]["labels"][names::LABEL_SITE].as_str()?);
+        };
         let rows = self.fleet.rows();
-        self.fleet.shared_site(match &key.namespace {
-            Some(namespace) => rows.namespaces.get(namespace)?.site.as_deref()?,
-            None => live["metadata"]["labels"][names::LABEL_SITE].as_str()?,
-        })
+        if let Some(row) = rows.namespaces.get(namespace) {
+            return self.fleet.shared_site(row.site.as_deref()?);
+        }
+
+        // A watch can deliver the content of a namespace after that is gone.
+        let has_had_it = |site: &Site| {
+            site.status.iter().flat_map(|status| &status.namespaces).any(|it| it.name == *namespace)
+        };
+        let mut sites = rows.listing(namespace).filter_map(|name| self.fleet.shared_site(name));
+        sites.find(|site| site.0.as_ref().is_ok_and(has_had_it))
     }
 
     /// Returns the window of a Site's recycle bin, unless the Site is being purged or released.

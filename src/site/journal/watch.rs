@@ -21,6 +21,9 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 /// The API server sends a bookmark every minute, so a longer silence means a dead connection.
 const MAX_SILENCE: Duration = Duration::from_secs(90);
 
+/// A watch that takes longer to start leaves a gap.
+const START_SECONDS: i64 = 15;
+
 /// The subjects of its failures are kinds.
 pub const NAME: &str = "journal-watches";
 
@@ -44,7 +47,7 @@ pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
         };
         watch.position(|it| it.is_connected = false);
         pause = if result.is_ok() { RETRY.0 } else { RETRY.1.min(pause * 2) };
-        let error = result.during("watch its deletions").err();
+        let error = result.during("watch its deletions").err().filter(|_| !watch.is_unused());
         watch.recorder.ctx.failures().record(NAME, &watch.name, error.as_ref());
         tokio::time::sleep(pause).await;
     }
@@ -53,6 +56,10 @@ pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
 impl Watch {
     fn position<T>(&self, change: impl FnOnce(&mut Position) -> T) -> Option<T> {
         self.recorder.coverage.lock().kinds.get_mut(&self.name).map(change)
+    }
+
+    fn is_unused(&self) -> bool {
+        self.position(|it| it.is_unused).unwrap_or_default()
     }
 
     async fn latest_version(&self) -> kube::Result<String> {
@@ -65,11 +72,12 @@ impl Watch {
     async fn skip_to_now(&mut self) -> kube::Result<()> {
         let version = self.latest_version().await?;
         let now = self.recorder.ctx.now();
-        match self.position(|it| it.clone()).filter(|it| !it.version.is_empty()) {
-            Some(last) => {
-                self.recorder.add_gap(Gap::new(last.time, now, INTERRUPTED).of_kind(&self.name))
-            }
-            None => _ = self.position(|it| it.since = now),
+        let Some(last) = self.position(|it| it.clone()) else { return Ok(()) };
+
+        if last.version.is_empty() && now.seconds_since(last.time) <= START_SECONDS {
+            self.position(|it| it.since = now);
+        } else if !last.is_unused {
+            self.recorder.add_gap(Gap::new(last.time, now, INTERRUPTED).of_kind(&self.name));
         }
         self.position(|it| (it.version, it.time) = (version, now));
         self.recorded.clear();
@@ -131,9 +139,15 @@ impl Watch {
             WatchEvent::Bookmark(it) => return Ok(Some(it.metadata.resource_version)),
             WatchEvent::Error(status) => return Err(kube::Error::Api(status)),
         };
+        if self.is_unused() && self.recorder.is_of_site(&live) {
+            self.position(|it| it.is_unused = false);
+        }
+
         let metadata = &live["metadata"];
         let uid = metadata["uid"].as_str().unwrap_or_default();
         let is_first = match is_gone {
+            // A released namespace leaves the watch without a deletion, by losing its label.
+            true if live["kind"] == "Namespace" && metadata["deletionTimestamp"].is_null() => false,
             true => !self.recorded.remove(uid),
             false => {
                 metadata["deletionTimestamp"].is_string() && self.recorded.insert(uid.to_owned())

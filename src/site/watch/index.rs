@@ -74,9 +74,15 @@ impl Rows {
         self.claims.contains_key(namespace)
     }
 
+    /// Returns the Sites whose spec lists the namespace.
+    pub fn listing(&self, namespace: &str) -> impl Iterator<Item = &String> {
+        self.claims.get(namespace).into_iter().flatten()
+    }
+
     pub fn awaiting(&self, namespace: &str) -> Option<String> {
-        let mut claims = self.claims.get(namespace).into_iter().flatten();
-        claims.find(|name| self.sites.get(name).is_some_and(|site| site.awaiting)).cloned()
+        self.listing(namespace)
+            .find(|name| self.sites.get(name).is_some_and(|site| site.awaiting))
+            .cloned()
     }
 
     pub fn account(&self, namespace: &str) -> Account {

@@ -143,6 +143,12 @@ impl<'a> Results<'a> {
                 }
                 self.created.kept.insert(key);
             }
+            // Unlike a restore, an undo has been asked for this very object.
+            Verdict::LeftOut(reason @ Reason::SnapshotMissing, why)
+                if self.inputs.context.options.is_undo =>
+            {
+                self.refuse(&key, reason, why)
+            }
             Verdict::LeftOut(reason, why) => self.leave_out(&key, reason, why),
             Verdict::Refused(reason, why) => self.refuse(&key, reason, why),
             Verdict::Conflict(why) => {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::facts::{Body, Origin, Version};
 use crate::cluster::objects::apply_order::rank;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::readiness::{ObjectState, status_changed};
 use crate::cluster::objects::transient::is_undoable;
 use crate::kinds::{PlanBackup, Site, Time};
 use crate::store::bin::{self, BinFile};
@@ -16,6 +17,10 @@ use crate::store::{ArchiveWriter, Entry, Expected, Identity, Store, StoreError};
 const MAX_LOADED_BYTES: usize = 256 * 1024;
 /// No archive expires while a Restore is running.
 const KEEP_SECONDS: i64 = 3600;
+
+/// Pods are not in the journal, and are often deleted first. A workload counts as unready before
+/// the accident only if its status had not changed for this long.
+const POD_LEAD_SECONDS: i64 = 60;
 
 #[derive(Default)]
 pub struct Archives {
@@ -71,7 +76,7 @@ impl Archives {
         let (identity, name) = (Identity::of(site), "recycle-bin".to_owned());
         let location = BinFile::new_location(&identity, bin::UNDO, now, KEEP_SECONDS);
         let mut writer = store.write(&location, &bin::header(&identity, &name, since))?;
-        if let Err(error) = self.copy(store, site, chosen, &mut writer).await {
+        if let Err(error) = self.copy(store, site, chosen, since, &mut writer).await {
             writer.abort().await;
             return Err(error);
         }
@@ -90,6 +95,7 @@ impl Archives {
         store: &Store,
         site: &Site,
         chosen: &[&Version],
+        since: Time,
         writer: &mut ArchiveWriter,
     ) -> Result<(), StoreError> {
         let mut loaded = Vec::from_iter(bin::entry_of(json!(site)));
@@ -102,14 +108,14 @@ impl Archives {
         }
         loaded.sort_by_key(|it| rank(&it.key));
         for entry in loaded {
-            writer.add(&without_rollout(entry)).await?;
+            writer.add(&with_expected_state(entry, since)).await?;
         }
         for (source, keys) in stored {
             let (location, expected) = &self.sources[source];
             let mut reader = store.read(location, expected.clone()).await?;
             while let Some(entry) = reader.next().await? {
                 if keys.contains(&entry.key) {
-                    writer.add(&without_rollout(entry)).await?;
+                    writer.add(&with_expected_state(entry, since)).await?;
                 }
             }
         }
@@ -117,10 +123,18 @@ impl Archives {
     }
 }
 
-/// A paused Deployment starts no Pods without its ReplicaSets. The restore reports that for an entry that has no status.
-fn without_rollout(mut entry: Entry) -> Entry {
-    entry
-        .live
-        .take_if(|_| entry.key.is("apps", "Deployment") && entry.object["spec"]["paused"] == true);
+/// Says whether the restore is to wait for a workload.
+fn with_expected_state(mut entry: Entry, since: Time) -> Entry {
+    if entry.key.group != "apps" {
+        return entry;
+    }
+
+    let changed = entry.live.as_ref().and_then(|live| status_changed(&live.read()?));
+    if changed >= Some(since.plus_seconds(-POD_LEAD_SECONDS)) {
+        entry.state = ObjectState::Ready;
+    }
+    // A paused Deployment starts no Pods without its ReplicaSets. The restore reports that for an
+    // entry that has no status.
+    entry.live.take_if(|_| entry.object["spec"]["paused"] == true);
     entry
 }

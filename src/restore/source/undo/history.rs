@@ -26,17 +26,37 @@ pub async fn deleted_since(
     ctx.journal.settled().await;
     let files = store.bin_files(&layout::site_directory(&site.id)).await?;
 
+    let (versions, invalid) =
+        read(store, site, &files, |file| file.time >= since, is_wanted).await?;
+    for error in invalid {
+        tracing::warn!(%error, "skipping a file of the journal");
+    }
+    Ok(versions)
+}
+
+/// Returns the deletions in some files of the journal, and the errors of those that are invalid.
+pub(super) async fn read(
+    store: &Store,
+    site: &Identity,
+    files: &[bin::BinFile],
+    wants_file: impl Fn(&bin::BinFile) -> bool,
+    wants_object: impl Fn(&ObjectKey) -> bool,
+) -> Result<(Vec<Version>, Vec<StoreError>), StoreError> {
     let mut archives = Archives::default();
-    for file in files.into_iter().filter(|it| it.content == bin::JOURNAL && it.time >= since) {
-        let expected =
-            Expected { site: Identity { uid: file.site_uid, ..site.clone() }, digest: None };
-        match archives.read(store, &file.location, expected, Origin::Deletion, is_wanted).await {
+    let mut invalid = vec![];
+    for file in files {
+        if file.content != bin::JOURNAL || !wants_file(file) {
+            continue;
+        }
+        let site = Identity { uid: file.site_uid.clone(), ..site.clone() };
+        let expected = Expected { site, digest: None };
+        match archives.read(store, &file.location, expected, Origin::Deletion, &wants_object).await
+        {
             Err(error) if error.is_transient() => return Err(error),
-            Err(error) => tracing::warn!(%error, "skipping a file of the journal"),
-            Ok(()) => {}
+            read => invalid.extend(read.err()),
         }
     }
-    Ok(archives.versions)
+    Ok((archives.versions, invalid))
 }
 
 /// Returns the databases and PVCs in a backup.
@@ -60,21 +80,10 @@ pub(super) async fn deleted_before(
     let keys: HashSet<&ObjectKey> = saved().map(|it| &it.key).collect();
     let period = saved().map(|it| it.seen).min().unwrap_or(since)..since;
 
-    let mut archives = Archives::default();
-    let mut invalid = vec![];
-    for file in files {
-        if !period.contains(&file.time) {
-            continue;
-        }
-        let expected = Expected { site: site.clone(), digest: None };
-        let is_saved = |key: &ObjectKey| keys.contains(key);
-        match archives.read(store, &file.location, expected, Origin::Deletion, is_saved).await {
-            Err(error) if error.is_transient() => return Err(error),
-            read => invalid.extend(read.err()),
-        }
-    }
-
+    let is_in_period = |file: &bin::BinFile| period.contains(&file.time);
+    let (mut deleted, invalid) =
+        read(store, site, files, is_in_period, |key| keys.contains(key)).await?;
     // The time in a file's name is not signed.
-    archives.versions.retain(|it| it.seen < since);
-    Ok((archives.versions, invalid))
+    deleted.retain(|it| it.seen < since);
+    Ok((deleted, invalid))
 }

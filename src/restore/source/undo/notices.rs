@@ -8,15 +8,16 @@ use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Routine;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{Command, Reason, RestoreFailure};
+use crate::kinds::{Command, Reason, RestoreFailure, Time};
 use crate::restore::job::failure;
 use crate::store::Identity;
 
 const MAX_NAMED: usize = 10;
 
-fn named<'a>(keys: impl Iterator<Item = &'a ObjectKey>) -> Option<String> {
+pub fn named<'a>(keys: impl Iterator<Item = &'a ObjectKey>) -> Option<String> {
     let mut all: Vec<String> = keys.map(ToString::to_string).collect();
     all.sort();
+    all.dedup();
     (!all.is_empty()).then(|| listed(&all, MAX_NAMED))
 }
 
@@ -83,27 +84,16 @@ fn versions(site: &Identity, chosen: &Version, last: &Version) -> String {
     )
 }
 
-/// Fails a Site that has had objects of a kind which the API server cannot list.
-pub fn unreadable<'a>(
-    site: &Identity,
-    keys: impl Iterator<Item = &'a ObjectKey>,
-) -> Option<RestoreFailure> {
-    let why = format!(
-        "these were neither checked nor restored, because their kind cannot be listed: {}. Repair \
-         its CRD, conversion webhook or APIService, and run the undo again",
-        named(keys)?
-    );
-    Some(failure(&site.name, None, Reason::JournalGap, why))
+pub fn leaving(sites: &[String]) -> Option<RestoreFailure> {
+    let why = format!("not checked, because they are being deleted: {}", listed(sites, MAX_NAMED));
+    (!sites.is_empty()).then(|| failure("", None, Reason::Excluded, why))
 }
 
-/// Fails a Site for which neither the journal nor a backup can say what it has lost.
-pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreFailure {
-    let why = format!(
-        "objects that were deleted between {from} and {to} may stay lost, because {cause} and the \
-         Site has no backup from that time or before. Check the Site, and deploy it again if \
-         something is missing"
-    );
-    failure(&site.name, None, Reason::JournalGap, why)
+/// Gives the effective start for the Sites that were created during the period.
+pub fn newer(sites: impl Iterator<Item = (String, Time)>) -> Option<RestoreFailure> {
+    let sites = Vec::from_iter(sites.map(|(name, created)| format!("{name} ({created})")));
+    let why = format!("checked only since the creation of the Site: {}", listed(&sites, 3));
+    (!sites.is_empty()).then(|| failure("", None, Reason::Excluded, why))
 }
 
 /// Counts the routine deletions of the fleet, and keeps the first names of each class.

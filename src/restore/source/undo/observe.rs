@@ -104,7 +104,7 @@ fn claim_of(volume: &Value) -> Value {
 /// Returns the kinds whose watch is interrupted and which cannot be listed either.
 pub async fn broken_kinds(ctx: &Context, coverage: &Coverage) -> Result<HashSet<String>> {
     let mut broken = HashSet::new();
-    for (qualified, _) in coverage.kinds.iter().filter(|(_, watch)| !watch.is_connected) {
+    for (qualified, _) in coverage.kinds.iter().filter(|(_, watch)| watch.is_interrupted()) {
         // No workload may start without its PVCs and Secrets, so an undo waits for the core kinds.
         let Some((name, group)) = qualified.split_once('.') else { continue };
         let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
@@ -127,7 +127,7 @@ fn collection_of(key: &ObjectKey) -> Collection<'_> {
     (&key.group, &key.kind, key.namespace.as_deref())
 }
 
-/// Visits the metadata of each object. Returns whether the cluster serves the kind.
+/// Visits the metadata of each object. Returns whether the cluster serves the kind in namespaces.
 async fn list(
     ctx: &Context,
     (group, name, namespace): Collection<'_>,
@@ -149,7 +149,7 @@ async fn list(
         pages.advance(&page.metadata);
         page.into_iter().for_each(|it| visit(it.metadata));
     }
-    Ok(true)
+    Ok(kind.namespaced)
 }
 
 /// Lists the live objects that may have replaced a version from a backup, or renewed any other.
@@ -175,7 +175,7 @@ pub async fn live(ctx: &Context, versions: &[Version]) -> Result<HashMap<ObjectK
 }
 
 /// Returns the UIDs of the owners that neither exist nor have a version. That proves something only
-/// for a Job, which never comes back, and for an owner whose deletion `would_be_recorded`.
+/// for a Job, which never comes back, and for a namespaced owner whose deletion `would_be_recorded`.
 pub async fn gone_owners(
     ctx: &Context,
     versions: &[Version],

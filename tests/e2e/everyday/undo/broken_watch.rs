@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Office, undo_from_now};
 
-fn crd(versions: &[&str], conversion: &Value) -> String {
+pub(super) fn crd(versions: &[&str], conversion: &Value) -> String {
     let version = |name: &&str| {
         let schema = json!({"openAPIV3Schema": {"type": "object"}});
         json!({"name": name, "served": true, "storage": *name == "v1", "schema": schema})
@@ -26,18 +26,15 @@ fn crd(versions: &[&str], conversion: &Value) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
 async fn a_broken_watch_is_a_named_gap() {
-    let Some(mut office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
     office.admin.apply(&crd(&["v1"], &json!({"strategy": "None"}))).expect_ok();
     office.kubectl("wait --for=condition=Established crd/caches.example.com");
     let cache = json!({
         "apiVersion": "example.com/v1", "kind": "Cache", "metadata": {"name": "a", "namespace": "acme"},
     });
     office.admin.create(&cache).expect_ok();
-    // A start makes the inventory count every Site.
-    office.restart_operator().await;
-    office.admin.wait_until("configmap reprieve-journal -n reprieve-system", "a watch", |it| {
-        it.to_string().contains("Cache.example.com")
-    });
+    office.wait_for_journal("Cache.example.com");
+    office.kubectl("label cache a -n acme used=yes");
     office.run("oncall", "backup --all", 0, &[]);
 
     let webhook = json!({
@@ -46,8 +43,8 @@ async fn a_broken_watch_is_a_named_gap() {
     });
     let conversion = json!({"strategy": "Webhook", "webhook": webhook});
     office.admin.apply(&crd(&["v1", "v2"], &conversion)).expect_ok();
-    // The operator discovers the new version within a minute.
-    tokio::time::sleep(Duration::from_secs(65)).await;
+    // The operator discovers the new version within seconds.
+    tokio::time::sleep(Duration::from_secs(10)).await;
 
     let undo = undo_from_now();
     office.kubectl("delete secret -A --field-selector=metadata.name=db");

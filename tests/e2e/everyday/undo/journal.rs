@@ -4,21 +4,12 @@ use serde_json::json;
 
 use super::{Office, undo_from_now};
 use crate::support::expiry::Housekeeper;
-use crate::support::user::{APP, sample};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
     let Some(mut office) = Office::with_databases(&["acme", "bolt"]).await else { return };
-    office.kubectl("create quota rare -n bolt --hard=configmaps=50");
-    // A new App makes the inventory count its Site.
-    office.admin.set_up(&sample(APP, "bolt", 2));
     office.kubectl("create quota rare -n acme --hard=configmaps=50");
-    office.admin.wait_until(
-        "configmap reprieve-journal -n reprieve-system",
-        "a watch of the new kind",
-        |it| it.to_string().contains("ResourceQuota"),
-    );
     office.kubectl("create configmap unwanted -n acme");
     office.kubectl("delete configmap unwanted -n acme");
     office.kubectl(r#"patch secret db -n acme -p {"stringData":{"password":"changed"}}"#);

@@ -4,7 +4,9 @@ mod breaker;
 mod broken_watch;
 mod churn;
 mod from_backup;
+mod incomplete;
 mod journal;
+mod lost_namespace;
 mod recreated;
 mod restarts;
 mod routine;
@@ -15,6 +17,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::Office;
+use crate::support::checks::text;
 
 pub(super) const DATABASE: &str = include_str!("../../../../src/sandbox/demo/database.yaml");
 
@@ -28,6 +31,7 @@ impl Office {
     /// Creates Sites that have a database and no backup of it. Their IDs start at `site-1`.
     pub(super) async fn with_databases(sites: &[&str]) -> Option<Self> {
         let office = Self::start().await?;
+        office.wait_for_journal("Secret");
 
         for (site, number) in sites.iter().zip(1..) {
             let spec = format!("{{id: site-{number}, tenant: {{name: {site}}}}}");
@@ -62,6 +66,15 @@ impl Office {
         self.0.operator.wait_until_ready().await.expect("the operator is ready");
         self.kubectl("delete lease reprieve -n reprieve-system");
         self.admin.wait_until("lease reprieve -n reprieve-system", "a leader", Value::is_object);
+    }
+
+    /// Waits until the operator has saved a position for the watch of a kind.
+    fn wait_for_journal(&self, kind: &str) {
+        self.admin.wait_until("configmap reprieve-journal -n reprieve-system", kind, |it| {
+            let coverage: Value =
+                serde_json::from_str(text(&it["data"]["coverage.v1.json"])).unwrap_or_default();
+            !text(&coverage["kinds"][kind]["version"]).is_empty()
+        });
     }
 
     fn set_breaker(&self, settings: &str) {

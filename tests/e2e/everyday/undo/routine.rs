@@ -97,7 +97,7 @@ async fn routine_deletions_raise_no_alarm_and_are_not_undone() {
     scale_in(&tenants[1], 0);
     office.run("oncall", &format!("{undo} --site=bolt --dry-run"), 0, &["bolt/data-db-0"]);
     office.run("oncall", "backup bolt", 0, &["lacks 1 volume (PVC bolt/data-db-0"]);
-    let named = "--site=bolt --object=PersistentVolumeClaim/data-db-0 --object=secret/migrate";
+    let named = "--site=bolt --object=pvc/data-db-0 --object=secret/migrate";
     office.run("oncall", &format!("{undo} {named} --yes"), 0, &[]);
     assert_eq!(office.admin.get("pvc data-db-0 -n bolt")["spec"]["volumeName"], "bolt-disk");
     assert!(office.has("secret migrate -n bolt") && !office.has("secret once -n bolt"));

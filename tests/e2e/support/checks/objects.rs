@@ -72,7 +72,7 @@ impl Key {
             let field = |of: &str, value: &str| selector[of].is_null() || selector[of] == value;
             let own = key.is("", "Namespace").then_some(key.name.as_str());
             field("group", &key.group)
-                && field("kind", &key.kind)
+                && selector["kind"].as_str().is_none_or(|it| it.eq_ignore_ascii_case(&key.kind))
                 && field("name", &key.name)
                 && field("namespace", own.or(key.namespace.as_deref()).unwrap_or_default())
         };

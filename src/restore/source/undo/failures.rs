@@ -1,0 +1,73 @@
+//! Says why an undo cannot vouch for a Site. Pure.
+
+use super::facts::Version;
+use super::notices::named;
+use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::{Command, ObjectSelector, Reason, RestoreFailure, Site, Time};
+use crate::restore::job::failure;
+use crate::store::Identity;
+
+/// Fails a Site that has had objects of a kind which the API server cannot list.
+pub fn unreadable<'a>(
+    site: &Identity,
+    keys: impl Iterator<Item = &'a ObjectKey>,
+) -> Option<RestoreFailure> {
+    let why = format!(
+        "these were neither checked nor restored, because their kind cannot be listed: {}. Repair \
+         its CRD, conversion webhook or APIService, and run the undo again",
+        named(keys)?
+    );
+    Some(failure(&site.name, None, Reason::JournalGap, why))
+}
+
+/// Fails a Site for which neither the journal nor a backup can say what it has lost.
+pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreFailure {
+    let why = format!(
+        "objects that were deleted between {from} and {to} may stay lost, because {cause} and the \
+         Site has no backup from that time or before. Check the Site, and deploy it again if \
+         something is missing. If the accident began later, choose a later sinceTime"
+    );
+    failure(&site.name, None, Reason::JournalGap, why)
+}
+
+pub fn bin_off(site: &Site) -> RestoreFailure {
+    let why = format!(
+        "its deletions are not recorded, because the recycle bin is off in DeletionPolicy {}. Run \
+         `{}` to get what a backup has, or name only the other Sites with source.recycleBin.ids. See \
+         docs/recycle-bin.md",
+        site.spec.policy_ref.name,
+        Command::Restore { id: &site.spec.id, at: None },
+    );
+    failure(&Identity::of(site).name, None, Reason::JournalGap, why)
+}
+
+/// Fails a Site whose ID has had deletions in the period, for example in a lost cluster.
+pub fn before_creation(
+    site: &Identity,
+    created: Time,
+    deleted: &[Version],
+) -> Option<RestoreFailure> {
+    let why = format!(
+        "deletions from before {created} are not undone, because this Site object did not exist \
+         yet. They began at {} with {}. Restore those from an earlier backup, or choose a later \
+         sinceTime",
+        deleted.first()?.seen,
+        named(deleted.iter().map(|it| &it.key))?,
+    );
+    Some(failure(&site.name, None, Reason::JournalGap, why))
+}
+
+pub fn lost_namespace(site: &Identity, name: &str, why: &str) -> RestoreFailure {
+    let restore = Command::Restore { id: &site.id, at: None };
+    let why = format!(
+        "namespace {name} is lost, and {why}, or run `{restore}` and then undo with spec.revert"
+    );
+    failure(&site.name, None, Reason::NamespaceLost, why)
+}
+
+pub fn unmatched(selector: &ObjectSelector, since: Time) -> RestoreFailure {
+    let why =
+        format!("spec.include ({selector}) matches no deletion since {since} that can be undone");
+    failure("", None, Reason::NothingToRestore, why)
+}

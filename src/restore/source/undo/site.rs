@@ -1,0 +1,350 @@
+//! Gathers the deletions of one Site, and writes the archive that reverses them.
+
+use std::collections::{HashMap, HashSet};
+
+use super::archives::Archives;
+use super::databases::{self, LiveMember};
+use super::decide::{Facts, Selected, backups_for, select};
+use super::facts::{Instance, Origin, Version};
+use super::namespaces::State;
+use super::notices::{self, SiteGaps};
+use super::{Undo, failures, history, observe, unavailable};
+use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::routine::Routine;
+use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
+use crate::restore::job::{Earlier, failure};
+use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
+use crate::store::bin::{BinFile, JOURNAL};
+use crate::store::{CatalogueEntry, Expected, Identity, StoreError, layout};
+
+/// Later deletions in one Site count as a gap, which bounds the memory.
+const MAX_DELETIONS: usize = 20_000;
+/// So many files of an earlier Site object are read, to name some of its deletions.
+const MAX_SAMPLED_FILES: usize = 10;
+
+pub struct SiteUndo<'a> {
+    undo: &'a Undo<'a>,
+    site: Site,
+    identity: Identity,
+    since: Time,
+    now: Time,
+    lost_namespaces: HashMap<String, State>,
+    gaps: Vec<Gap>,
+    archives: Archives,
+    backups: Vec<CatalogueEntry>,
+    /// The time of the oldest backup that was read for the gaps.
+    backed_up: Option<Time>,
+    /// The deletions between the backups and `since`.
+    earlier: Vec<Version>,
+    failures: Vec<RestoreFailure>,
+}
+
+/// What the cluster says about the deleted objects. See [`Facts`].
+struct Observed {
+    live: HashMap<ObjectKey, Instance>,
+    apps: HashMap<String, Option<Time>>,
+    members: Vec<LiveMember>,
+    gone_owners: HashSet<String>,
+}
+
+/// One Site's part of an undo.
+pub struct Part {
+    pub choice: Choice,
+    pub gaps: SiteGaps,
+    pub restored: Vec<ObjectKey>,
+    pub routine: Vec<(ObjectKey, Routine)>,
+}
+
+fn is_app(key: &ObjectKey) -> bool {
+    key.is(names::GROUP, "App")
+}
+
+fn is_namespace(key: &ObjectKey) -> bool {
+    key.is("", "Namespace")
+}
+
+fn is_inside(namespaces: &[String], key: &ObjectKey) -> bool {
+    key.namespace.as_ref().is_none_or(|it| namespaces.contains(it))
+}
+
+impl<'a> SiteUndo<'a> {
+    pub(super) fn new(undo: &'a Undo<'a>, site: Site) -> Self {
+        let identity = Identity::of(&site);
+        let since = undo.since(&site);
+        let now = undo.ctx.now();
+        Self {
+            gaps: undo.coverage.gaps_of(&identity.name, &site.spec.policy_ref.name, since, now),
+            lost_namespaces: undo.namespaces.lost_by(&site),
+            archives: Archives::default(),
+            backups: vec![],
+            backed_up: None,
+            earlier: vec![],
+            failures: vec![],
+            undo,
+            site,
+            identity,
+            since,
+            now,
+        }
+    }
+
+    pub async fn choose(mut self) -> Result<Part, SourceError> {
+        let undo = self.undo;
+        let (files, foreign) = self.list_journal().await?;
+        self.read_journal(&files).await?;
+        self.read_backups(&files).await?;
+        // An undo of named objects asks for no others.
+        if undo.include.is_empty() {
+            self.check_coverage(foreign).await?;
+        }
+
+        let observed = self.observe().await.map_err(unavailable)?;
+        if let Some(claim) =
+            databases::awaiting_collection(&self.archives.versions, &observed.members, self.now)
+        {
+            let why =
+                format!("waiting for the garbage collector to reach {claim}, whose owner is gone");
+            return Err(SourceError::Waiting(Reason::Progressing, why));
+        }
+
+        let mut choice =
+            Choice { failures: std::mem::take(&mut self.failures), ..Choice::default() };
+        let mut selected = self.select(&observed);
+        let has_work = selected.restored.iter().any(|it| undo.is_selected(&it.key));
+        match self.check_namespaces(&selected) {
+            Some(failure) if has_work || undo.include.is_empty() => choice.failures.push(failure),
+            // The archive has unselected objects too, because a selected workload brings its PVCs.
+            None if has_work => choice.chosen.push(self.write(&selected.restored).await?),
+            _ => {}
+        }
+
+        selected.restored.retain(|it| undo.is_selected(&it.key));
+        selected.deleted_earlier.retain(|key| undo.is_selected(key));
+        selected.routine.retain(|(key, _)| undo.is_selected(key));
+        choice.notices = notices::of_site(&self.identity, &selected);
+        Ok(Part {
+            choice,
+            restored: selected.restored.iter().map(|it| it.key.clone()).collect(),
+            routine: selected.routine.iter().map(|(key, class)| ((*key).clone(), *class)).collect(),
+            gaps: SiteGaps {
+                site: self.identity.name,
+                gaps: self.gaps,
+                has_backup: self.backed_up.is_some(),
+            },
+        })
+    }
+
+    /// Returns the files of this Site object, and those of earlier ones with its ID.
+    async fn list_journal(&self) -> Result<(Vec<BinFile>, Vec<BinFile>), SourceError> {
+        let directory = layout::site_directory(&self.identity.id);
+        let files = self.undo.store.bin_files(&directory).await.map_err(|it| store_error(&it))?;
+        let journal = files.into_iter().filter(|it| it.content == JOURNAL);
+        Ok(journal.partition(|it| it.site_uid == self.identity.uid))
+    }
+
+    /// Records a permanent error as a failure, and returns one that is worth a retry.
+    fn record(&mut self, error: &StoreError) -> Result<(), SourceError> {
+        if error.is_transient() {
+            return Err(store_error(error));
+        }
+        self.failures.push(failure(
+            &self.identity.name,
+            None,
+            Reason::ArchiveInvalid,
+            error.to_string(),
+        ));
+        Ok(())
+    }
+
+    async fn read_journal(&mut self, files: &[BinFile]) -> Result<(), SourceError> {
+        let namespaces = self.site.namespace_names();
+        let is_own = |key: &ObjectKey| is_inside(&namespaces, key);
+        for file in &files[files.partition_point(|it| it.time < self.since)..] {
+            if self.archives.versions.len() > MAX_DELETIONS {
+                let cause = format!(
+                    "one undo reads only {MAX_DELETIONS} deletions of a Site; undo again from that time"
+                );
+                self.gaps.push(Gap::new(file.time, self.now, cause));
+                break;
+            }
+            let expected = Expected { site: self.identity.clone(), digest: None };
+            let read = self.archives.read(
+                self.undo.store,
+                &file.location,
+                expected,
+                Origin::Deletion,
+                is_own,
+            );
+            if let Err(error) = read.await {
+                self.record(&error)?;
+                self.gaps.push(Gap::new(file.time, file.time, "a file of the journal is invalid"));
+            }
+        }
+
+        // The time in a file's name is not signed.
+        self.archives.versions.retain(|it| it.seen >= self.since);
+        self.archives.versions.extend(self.undo.claims_of(&self.site));
+        Ok(())
+    }
+
+    /// Adds the objects that may have been deleted during the gaps.
+    async fn read_backups(&mut self, journal: &[BinFile]) -> Result<(), SourceError> {
+        let store = self.undo.store;
+        let period =
+            self.gaps.iter().map(|it| it.from).min().zip(self.gaps.iter().map(|it| it.to).max());
+        if period.is_some() || self.archives.versions.iter().any(|it| self.undo.has_lost_volume(it))
+        {
+            self.backups = self.undo.backups_of(&self.site).await?;
+        }
+        let Some((from, to)) = period else { return Ok(()) };
+
+        // Only the journal proves that no DeletionRequest has removed an App or a namespace.
+        let namespaces = self.site.namespace_names();
+        let is_wanted = |key: &ObjectKey| {
+            is_inside(&namespaces, key)
+                && !is_app(key)
+                && !is_namespace(key)
+                && self.gaps.iter().any(|it| it.concerns(key))
+        };
+        let mut errors = vec![];
+        for entry in backups_for(&self.backups, from, to) {
+            let expected =
+                Expected { site: entry.site.clone(), digest: Some(entry.digest.clone()) };
+            match self
+                .archives
+                .read(store, &entry.location, expected, Origin::Backup, is_wanted)
+                .await
+            {
+                Ok(()) => self.backed_up = self.backed_up.or(Some(entry.time)),
+                Err(error) => errors.push(error),
+            }
+        }
+
+        let (earlier, invalid) = history::deleted_before(
+            store,
+            &self.identity,
+            journal,
+            &self.archives.versions,
+            self.since,
+        )
+        .await
+        .map_err(|it| store_error(&it))?;
+        self.earlier = earlier;
+        errors.iter().chain(&invalid).try_for_each(|error| self.record(error))
+    }
+
+    /// Fails the Site if it may have lost something that this undo cannot bring back.
+    async fn check_coverage(&mut self, mut foreign: Vec<BinFile>) -> Result<(), SourceError> {
+        let is_uncovered =
+            |gap: &&Gap| gap.needs_backup() && self.backed_up.is_none_or(|time| time > gap.to);
+        if !self.undo.has_bin(&self.site) {
+            self.failures.push(failures::bin_off(&self.site));
+        } else if let Some(gap) = self.gaps.iter().filter(is_uncovered).max_by_key(|it| it.to) {
+            self.failures.push(failures::uncovered(&self.identity, gap));
+        }
+
+        foreign.retain(|it| it.time >= self.undo.source.since_time);
+        foreign.truncate(MAX_SAMPLED_FILES);
+        let (deleted, _) =
+            history::read(self.undo.store, &self.identity, &foreign, |_| true, |_| true)
+                .await
+                .map_err(|it| store_error(&it))?;
+        self.failures.extend(failures::before_creation(&self.identity, self.since, &deleted));
+        Ok(())
+    }
+
+    /// Also removes the versions that cannot come back, so that they block nothing else.
+    async fn observe(&mut self) -> crate::cluster::Result<Observed> {
+        let Undo { ctx, coverage, disks, broken_kinds, .. } = self.undo;
+        let versions = &mut self.archives.versions;
+
+        let broken: Vec<_> =
+            versions.extract_if(.., |it| broken_kinds.contains(&it.key.qualified_kind())).collect();
+        self.failures.extend(failures::unreadable(
+            &self.identity,
+            broken.iter().map(|it| &it.key).filter(|key| self.undo.is_selected(key)),
+        ));
+        observe::without_reinstalled(ctx, versions).await?;
+
+        // An App in the journal was not purged. It comes back only with its namespace.
+        let is_lost = |key: &ObjectKey| {
+            self.lost_namespaces.contains_key(key.namespace.as_ref().unwrap_or(&key.name))
+        };
+        let mut apps = observe::apps(ctx, versions).await?;
+        for app in versions.iter().rev().filter(|it| is_app(&it.key)) {
+            let name = app.key.claim_name();
+            if is_lost(&app.key) || apps.contains_key(&name) {
+                apps.insert(name, app.instance.created);
+            }
+        }
+        versions.retain(|it| !is_app(&it.key) && !is_namespace(&it.key) || is_lost(&it.key));
+
+        let would_be_recorded = |key: &ObjectKey| {
+            let watch = coverage.kinds.get(&key.qualified_kind());
+            watch.is_some_and(|it| !it.is_unused)
+                && !is_app(key)
+                && !self.gaps.iter().any(|it| it.concerns(key))
+        };
+        let gone_owners = observe::gone_owners(ctx, versions, would_be_recorded).await?;
+        let live = observe::live(ctx, versions).await?;
+        let namespaces = self.site.namespace_names();
+        let members = namespaces.iter().filter_map(|name| disks.members.get(name)).flatten();
+        Ok(Observed { live, apps, members: members.cloned().collect(), gone_owners })
+    }
+
+    fn select<'b>(&'b self, observed: &'b Observed) -> Selected<'b> {
+        let Observed { live, apps, members, gone_owners } = observed;
+        select(&Facts {
+            since: self.since,
+            include: self.undo.include,
+            earlier: &self.earlier,
+            versions: &self.archives.versions,
+            volumes: &self.undo.disks.volumes,
+            live,
+            apps,
+            members,
+            gone_owners,
+        })
+    }
+
+    /// Returns a failure if a lost namespace cannot come back with its content.
+    fn check_namespaces(&self, selected: &Selected<'_>) -> Option<RestoreFailure> {
+        self.lost_namespaces.iter().find_map(|(name, state)| {
+            let key = ObjectKey::new("", "Namespace", None, name);
+            let why = if *state != State::Emptied {
+                "Kubernetes has not emptied it yet. Undo again later"
+            } else if selected.restored.iter().all(|it| it.key != key) {
+                "the journal lacks its deletion in this period. Choose an earlier sinceTime"
+            } else if !self.undo.include.is_empty() || !self.undo.is_selected(&key) {
+                "it comes back only as a whole. Undo without selecting objects"
+            } else {
+                return None;
+            };
+            Some(failures::lost_namespace(&self.identity, name, why))
+        })
+    }
+
+    async fn write(&self, restored: &[&Version]) -> Result<Chosen, SourceError> {
+        let written =
+            self.archives.write(self.undo.store, &self.site, restored, self.since, self.now);
+        let backup = written.await.map_err(|it| store_error(&it))?;
+
+        let uses_backups =
+            restored.iter().any(|it| it.origin == Origin::Backup || self.undo.has_lost_volume(it));
+        let earlier = backups_for(&self.backups, self.since, self.now)
+            .into_iter()
+            .rev()
+            .filter(|_| uses_backups);
+        Ok(Chosen {
+            site: self.identity.clone(),
+            backup,
+            time: self.since,
+            app: None,
+            earlier: earlier
+                .map(|it| Earlier { site: it.site.clone(), backup: it.as_backup() })
+                .collect(),
+            recreates_namespace: !self.lost_namespaces.is_empty(),
+        })
+    }
+}
