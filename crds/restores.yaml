@@ -501,11 +501,25 @@ spec:
                         nullable: true
                         type: array
                         x-kubernetes-list-type: set
+                      listBursts:
+                        description: |-
+                          Lists the bursts of deletions in `status.undo` instead of a plan. Requires `dryRun`. Defaults
+                          to false.
+                        nullable: true
+                        type: boolean
                       sinceTime:
                         description: |-
                           Undoes the deletions from this time on. If a name was deleted several times, its first
                           deletion counts. Example: `2026-11-20T07:00:00Z`.
                         format: date-time
+                        type: string
+                      untilTime:
+                        description: |-
+                          Leaves the deletions after this time alone, apart from lost namespaces and the dependents
+                          of what comes back.
+                          Example: `2026-11-20T07:05:00Z`.
+                        format: date-time
+                        nullable: true
                         type: string
                     required:
                     - sinceTime
@@ -566,7 +580,9 @@ spec:
                     oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) ||
                     self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) &&
                     (!has(self.recycleBin) || self.recycleBin.sinceTime ==
-                    oldSelf.recycleBin.sinceTime && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) &&
+                    oldSelf.recycleBin.sinceTime && has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) &&
+                    (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime ==
+                    oldSelf.recycleBin.untilTime) && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) &&
                     (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))
               volume:
                 description: |-
@@ -648,6 +664,8 @@ spec:
               rule: "!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1"
             - message: volume is immutable; create a new Restore
               rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
+            - message: "source.recycleBin.listBursts requires dryRun: true"
+              rule: "!self.source.?recycleBin.?listBursts.orValue(false) || has(self.dryRun) && self.dryRun"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -1399,6 +1417,111 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              undo:
+                description: The grouped plan or the bursts of deletions, for the dry run of an undo.
+                nullable: true
+                properties:
+                  bursts:
+                    description: The five newest bursts and the five largest others, oldest first.
+                    items:
+                      description: >-
+                        Deletions that are not routine, and that followed each other in one Site or for
+                        one kind.
+                      properties:
+                        command:
+                          description: The command that reverses the burst.
+                          type: string
+                        endTime:
+                          description: The time of the last deletion.
+                          format: date-time
+                          type: string
+                        kinds:
+                          additionalProperties:
+                            format: int64
+                            type: integer
+                          description: The number of deleted objects by kind.
+                          type: object
+                        ongoing:
+                          description: >-
+                            True if more deletions may follow. The command then has no end, and covers
+                            every Site.
+                          type: boolean
+                        siteCount:
+                          description: The number of Sites.
+                          format: int64
+                          type: integer
+                        sites:
+                          description: The names of the first 1000 Sites.
+                          items:
+                            type: string
+                          type: array
+                        startTime:
+                          description: The time of the first deletion.
+                          format: date-time
+                          type: string
+                      required:
+                      - command
+                      - endTime
+                      - kinds
+                      - ongoing
+                      - siteCount
+                      - sites
+                      - startTime
+                      type: object
+                    type: array
+                  groups:
+                    description: The objects of the plan, up to 600 kB. Unchanged objects are not listed.
+                    items:
+                      description: Objects of a plan that differ only in their namespace.
+                      properties:
+                        kind:
+                          description: "The kind, with its API group. Example: `Deployment.apps`."
+                          type: string
+                        message:
+                          description: The cause of the outcome, or a side effect.
+                          type: string
+                        name:
+                          description: The name of the objects.
+                          type: string
+                        namespaces:
+                          description: The namespaces of the objects. Empty for a cluster-scoped object.
+                          items:
+                            type: string
+                          type: array
+                        outcome:
+                          description: What the undo would do.
+                          enum:
+                          - Refuse
+                          - Create
+                          - Revert
+                          - Run
+                          - Skip
+                          - Missing
+                          - Changed
+                          - New
+                          - Unchanged
+                          type: string
+                        warning:
+                          description: True if the undo would grant permissions, or run or restart something.
+                          type: boolean
+                      required:
+                      - kind
+                      - name
+                      - outcome
+                      type: object
+                    type: array
+                  omitted:
+                    description: The number of objects or bursts that are not listed.
+                    format: int64
+                    type: integer
+                  sites:
+                    description: The number of Sites in the plan.
+                    format: int64
+                    type: integer
+                required:
+                - omitted
+                - sites
+                type: object
               verifiedSites:
                 description: |-
                   Verified results that are not recorded on a Site. A Site records its own result in

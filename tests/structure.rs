@@ -96,6 +96,7 @@ const PURE: &[&str] = &[
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",
+    "restore/source/undo/bursts",
     "restore/source/undo/databases",
     "restore/source/undo/failures",
     "restore/source/undo/notices",

@@ -18,7 +18,8 @@ groups:
     annotations:
       description: >-
         The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl
-        reprieve undo --since {{ (toTime $value).Format "2006-01-02T15:04:05Z" }}`.
+        reprieve undo`. It lists the deletions since about {{ (toTime $value).Format
+        "2006-01-02T15:04:05Z" }}, and the command that reverses them.
       runbook: docs/runbooks/breaker.md
       runbook_url: docs/runbooks/breaker.md
       summary: Something is deleting objects in many Sites

@@ -1,12 +1,27 @@
 //! Parses the times and durations that users type.
 
-use anyhow::{Result, anyhow};
-use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone as _, Utc};
+use std::sync::LazyLock;
+
+use anyhow::{Result, anyhow, bail};
+use chrono::{
+    DateTime, Datelike as _, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone as _,
+    Utc,
+};
+use regex::Regex;
 
 use crate::kinds::Time;
 
 /// Keeps the arithmetic on times in range.
 const MAX_SECONDS: u64 = 100 * 366 * 86_400;
+
+static MONTHS: LazyLock<Regex> = LazyLock::new(|| pattern(r"\d\s*M($|[^[:alpha:]])"));
+static SHORT_YEAR: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"^\d{1,2}[-./]\d{1,2}[-./]\d{1,2}($|\D)|^\d{1,2} [[:alpha:]]+ \d\d,? ")
+});
+
+fn pattern(text: &str) -> Regex {
+    Regex::new(text).expect("the pattern is valid")
+}
 
 /// Parses a number of seconds, or a duration such as `72h` or `1h30m`.
 pub fn seconds(text: &str) -> Result<i64> {
@@ -19,14 +34,26 @@ pub fn seconds(text: &str) -> Result<i64> {
 /// Parses the time of a backup. A date means the end of that day, and a duration means that long ago.
 pub fn at(text: &str) -> Result<Time> {
     let now = Time::from(Utc::now());
+    check_year(text)?;
     let Ok(date) = text.trim().parse::<NaiveDate>() else { return since(text) };
     let end = local(date.and_hms_opt(23, 59, 59).unwrap_or_default())?;
     Ok(if date == Local::now().date_naive() { now } else { end })
 }
 
+/// Parses the end of a period, which includes the whole minute of a time without seconds.
+pub fn until(text: &str) -> Result<Time> {
+    let has_no_seconds = text.split(' ').any(|word| word.matches(':').count() == 1);
+    Ok(at(text)?.plus_seconds(if has_no_seconds { 59 } else { 0 }))
+}
+
 /// Parses the start of a period. A duration means that long ago.
 pub fn since(text: &str) -> Result<Time> {
-    parse(text, -1)
+    if MONTHS.is_match(text) {
+        bail!(
+            "M could mean minutes or months. Write m for minutes, as in 30m, or months, as in 3months"
+        );
+    }
+    parse(text.trim().trim_end_matches(" ago"), -1)
 }
 
 /// Parses a time ahead. A duration means that long from now.
@@ -37,6 +64,7 @@ pub fn ahead(text: &str) -> Result<Time> {
 /// A date means the start of that day. A time without a zone is local.
 fn parse(text: &str, direction: i64) -> Result<Time> {
     let text = text.trim();
+    check_year(text)?;
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Ok(time.to_utc().into());
     }
@@ -44,14 +72,58 @@ fn parse(text: &str, direction: i64) -> Result<Time> {
     if let Some(seconds) = seconds(text).ok().filter(|_| text.ends_with(char::is_alphabetic)) {
         return Ok(Time::from(Utc::now()).plus_seconds(direction * seconds));
     }
-    let spaced = text.replace('T', " ");
-    let with_time = ["%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M"]
-        .iter()
-        .find_map(|it| NaiveDateTime::parse_from_str(&spaced, it).ok());
-    let time = with_time.or_else(|| Some(text.parse::<NaiveDate>().ok()?.and_time(NaiveTime::MIN)));
-    local(time.ok_or_else(|| {
-        anyhow!("expected a time such as 2026-11-20T06:00:00Z, 2026-11-20 07:00, 2026-11-20 or 72h")
-    })?)
+    let expected = || {
+        anyhow!(
+            "expected a time such as 2026-11-20T06:00:00Z, 2026-11-20 07:00, 2026-11-20, 07:00 or 72h"
+        )
+    };
+
+    // Reprieve prints a time in two zones, as in `22 Dec 00:30 (23:30 UTC)`.
+    let (text, second) = text.split_once(" (").unwrap_or((text, ""));
+    if let Some(text) = text.strip_suffix(" UTC") {
+        let time = without_zone(text, Utc::now().date_naive()).ok_or_else(expected)?;
+        return Ok(time.and_utc().into());
+    }
+    let time = without_zone(text, Local::now().date_naive()).ok_or_else(expected)?;
+    if second.is_empty() {
+        return local(time);
+    }
+    let utc = NaiveTime::parse_from_str(second, "%H:%M UTC)").map_err(|_| expected())?;
+    Ok(with_utc_clock(time, utc))
+}
+
+fn check_year(text: &str) -> Result<()> {
+    if SHORT_YEAR.is_match(text.trim()) {
+        bail!("a year with two digits could also be the day. Write all four, as in 2026-11-20");
+    }
+    Ok(())
+}
+
+/// A missing date or year is that of today.
+fn without_zone(text: &str, today: NaiveDate) -> Option<NaiveDateTime> {
+    if let Ok(date) = text.parse::<NaiveDate>() {
+        return Some(date.and_time(NaiveTime::MIN));
+    }
+    let (day, clock) = text.rsplit_once([' ', 'T']).unwrap_or(("", text));
+    let day = day.trim_end_matches([',', ' ']);
+    let in_words = |day: &str| NaiveDate::parse_from_str(day, "%d %B %Y").ok();
+    let date = match day {
+        "" => today,
+        _ => day.parse().ok().or(in_words(day)).or(in_words(&format!("{day} {}", today.year())))?,
+    };
+    Some(date.and_time(clock.parse().ok()?))
+}
+
+/// The time may have been printed in a colleague's zone, which the clock in UTC reveals.
+fn with_utc_clock(time: NaiveDateTime, utc: NaiveTime) -> Time {
+    let same_day = time.date().and_time(utc);
+    let days = match (time - same_day).num_minutes() {
+        ..-720 => -1,
+        721.. => 1,
+        _ => 0,
+    };
+    let own = local(time).ok().filter(|it| it.utc().time() == utc);
+    own.unwrap_or((same_day + TimeDelta::days(days)).and_utc().into())
 }
 
 fn local(time: NaiveDateTime) -> Result<Time> {
@@ -64,6 +136,38 @@ fn local(time: NaiveDateTime) -> Result<Time> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn accepts_printed_times_and_names_an_ambiguity() {
+        let today = Utc::now().date_naive();
+        for (text, expected) in [
+            ("12:05 UTC", format!("{today}T12:05:00Z")),
+            ("22 Dec 12:05 UTC", format!("{}-12-22T12:05:00Z", today.year())),
+            ("22 Dec 2026 00:30 (23:30 UTC)", "2026-12-21T23:30:00Z".to_owned()),
+            ("2 Jan 2027 22:00 (03:00 UTC)", "2027-01-03T03:00:00Z".to_owned()),
+            (
+                "20 December 2026, 15:20 UTC (16:20 in Europe/Berlin)",
+                "2026-12-20T15:20:00Z".to_owned(),
+            ),
+        ] {
+            assert_eq!(since(text).unwrap().to_string(), expected);
+        }
+        assert_eq!(until("13:05 UTC").unwrap(), until("13:05:59 UTC").unwrap());
+        assert_eq!(since("13:05:07").unwrap().seconds_since(since("13:05").unwrap()), 7);
+        assert!(
+            since("1 hour 5 minutes ago").unwrap().seconds_since(since("65m").unwrap()).abs() < 30
+        );
+
+        for (text, cause) in [
+            ("30M", "months"),
+            ("1h 30M", "months"),
+            ("26-11-20", "two digits"),
+            ("20-11-26 07:00", "two digits"),
+            ("2 Jan 27 09:00", "two digits"),
+        ] {
+            assert!(at(text).unwrap_err().to_string().contains(cause), "{text}");
+        }
+    }
 
     #[test]
     fn parses_times_dates_and_durations() {

@@ -47,6 +47,14 @@ pub fn listed(names: &[String], limit: usize) -> String {
     }
 }
 
+/// Quotes an argument of a printed command, if the shell would change it.
+pub(crate) fn shell_word(text: &str) -> String {
+    match text.chars().all(|it| it.is_ascii_alphanumeric() || "./-:_".contains(it)) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 /// Makes user-supplied text safe to embed in a message, and truncates it to `limit` characters.
 /// Text that could be misread is quoted and escaped, for example if it contains line breaks,
 /// control characters, bidirectional marks or commas.

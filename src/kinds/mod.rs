@@ -85,7 +85,7 @@ pub use restore::report::{
     EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
     VerifiedSite,
 };
-pub use restore::undo::UndoSource;
+pub use restore::undo::{Burst, ObjectGroup, UndoReport, UndoSource};
 pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
     RestoreSpec, RestoreStatus, RestoreStore,

@@ -8,11 +8,11 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
-use super::output::{print_value, say, show};
+use super::output::{is_for_programs, print_value, say, show};
 use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::view::advice::with_flags;
-use super::view::report;
+use super::view::{report, undo};
 use super::{Exit, Interrupted, kinds};
 use crate::cli::terminal::{Interrupt, confirm};
 use crate::cli::times;
@@ -71,19 +71,8 @@ pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exi
         }
         status => status?,
     };
-    let report = status.report.clone().unwrap_or_default();
     if !print_value(&status)? {
-        show!(
-            "{}{}",
-            report::volumes(&status.volumes, &session.reader),
-            report::preview(&report, &session.reader)
-        );
-        for it in status.failures.iter().chain(&status.notices) {
-            say!(
-                "{}",
-                format!("{}: {}", it.site, with_flags(&it.message)).trim_start_matches(": ")
-            );
-        }
+        show_plan(session, &status);
     }
     let go_on = match is_all {
         true => status.conditions.is_true(ConditionType::Succeeded),
@@ -93,6 +82,20 @@ pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exi
         say!("Nothing was changed.");
     }
     Ok(if go_on { Exit::Success } else { Exit::Unsuccessful })
+}
+
+fn show_plan(session: &Session, status: &RestoreStatus) {
+    let reader = &session.reader;
+    if let Some(plan) = &status.undo {
+        show!("{}", undo::plan(plan, status, reader));
+        return;
+    }
+
+    let report = status.report.clone().unwrap_or_default();
+    show!("{}{}", report::volumes(&status.volumes, reader), report::preview(&report, reader));
+    for it in status.failures.iter().chain(&status.notices) {
+        say!("{}", format!("{}: {}", it.site, with_flags(&it.message)).trim_start_matches(": "));
+    }
 }
 
 /// Returns the report for a spec with `report`, or its failure as an error.
@@ -105,7 +108,7 @@ pub async fn report(session: &Session, spec: Value) -> Result<DryRunReport> {
 }
 
 /// Runs a Restore with this spec as a dry run, and returns its status.
-async fn run(session: &Session, mut spec: Value) -> Result<RestoreStatus> {
+pub async fn run(session: &Session, mut spec: Value) -> Result<RestoreStatus> {
     // An operator that predates dry runs would restore for real. It obeys `cancel`, which a dry run ignores.
     (spec["dryRun"], spec["cancel"]) = (json!(true), json!(true));
     let interrupt = Interrupt::catch();
@@ -127,7 +130,7 @@ async fn run(session: &Session, mut spec: Value) -> Result<RestoreStatus> {
 }
 
 async fn wait(session: &Session, name: &str) -> Result<RestoreStatus> {
-    for _ in 0..MAX_CHECKS {
+    for check in 0..MAX_CHECKS {
         let live = session.wait_until(name, CHECK_INTERVAL, Restore::has_ended).await?;
         if live.has_ended() {
             return match live.status.filter(|status| status.report.is_some()) {
@@ -137,6 +140,9 @@ async fn wait(session: &Session, name: &str) -> Result<RestoreStatus> {
         }
         if let Some(down) = session.operator_down().await {
             bail!("{down}");
+        }
+        if check == 0 && !is_for_programs() {
+            eprintln!("Waiting for the operator to read the backup store and the cluster.");
         }
     }
     bail!("timed out waiting for the operator. Check `kubectl reprieve doctor`")

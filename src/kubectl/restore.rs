@@ -255,6 +255,7 @@ async fn is_in_service(session: &Session, source: Source, names: &[String]) -> R
 /// Restore.
 pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
     let mut printed = String::new();
+    let mut was_down = false;
     loop {
         let update = session.wait_until(name, Duration::from_secs(5), |live: &Restore| {
             live.has_ended() || progress(live, &session.reader) != printed
@@ -264,6 +265,12 @@ pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
         if progress(&live, &reader) != printed {
             printed = progress(&live, &reader);
             say!("{}  {printed}", reader.clock());
+        } else if !live.has_ended() {
+            let down = session.operator_down().await;
+            if let Some(down) = down.as_ref().filter(|_| !was_down) {
+                say!("{}  waiting for the operator. {down}", reader.clock());
+            }
+            was_down = down.is_some();
         }
         if live.has_ended() {
             return Ok(report_result(&live, &reader));

@@ -18,6 +18,7 @@ pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Res
             it.spec.volume.clone(),
             it.spec.dry_run,
             it.spec.revert,
+            it.spec.source.recycle_bin.as_ref().map(|of| (of.until_time, of.list_bursts)),
         )
     };
     if safeguards(&restore) != Default::default() {

@@ -3,20 +3,40 @@
 use anyhow::{Result, bail};
 use serde_json::json;
 
-use super::output::is_for_programs;
+use super::output::{is_for_programs, print_value, say, show};
 use super::restore_object::selectors;
 use super::session::Session;
+use super::view::undo as view;
 use super::{Exit, dry_run, kinds, restore};
 use crate::cli::terminal::is_interactive;
 use crate::cli::times;
-use crate::kinds::{Time, names};
+use crate::kinds::{Time, UndoSource, names};
+
+/// How far back the list of bursts reaches.
+const LISTED_SECONDS: i64 = 86_400;
+/// These mean nothing for the list of bursts. A script that has lost its time must not succeed.
+const NEED_SINCE: [&str; 9] = [
+    "object",
+    "exclude",
+    "revert",
+    "restart",
+    "accept_data_loss",
+    "skip_safety_backup",
+    "yes",
+    "name",
+    "no_wait",
+];
 
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("acting").args(NEED_SINCE).multiple(true).requires("since"))]
 pub struct Args {
-    /// Undo the deletions from this time on: `30m` ago, `2026-11-20 07:00` in your local time zone, or
+    /// Undo the deletions from this time on: `30m` ago, `07:00` or `2026-11-20 07:00` in your local time zone, or
     /// `2026-11-20T06:00:00Z`.
     #[arg(long, value_name = "TIME", value_parser = times::since)]
-    since: Time,
+    since: Option<Time>,
+    /// Leave the deletions after this time alone. Without --since, list the 24 hours before it.
+    #[arg(long, value_name = "TIME", value_parser = times::until)]
+    until: Option<Time>,
     /// ID or name of a Site. Can be repeated. Default: every Site that has lost something.
     #[arg(long, value_name = "SITE")]
     site: Vec<String>,
@@ -57,8 +77,22 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
     for site in &args.site {
         ids.insert(kinds::site_id(session, site).await?);
     }
+    let end = args.until.unwrap_or(session.reader.now);
+    let source = UndoSource {
+        since_time: args.since.unwrap_or(end.plus_seconds(-LISTED_SECONDS)),
+        until_time: args.until,
+        ids: (!ids.is_empty()).then(|| Vec::from_iter(ids)),
+        list_bursts: args.since.is_none(),
+    };
+    if !is_for_programs() {
+        say!("{}", view::period(&source, &session.reader));
+    }
+    if source.list_bursts {
+        return list(session, &source).await;
+    }
+
     let spec = json!({
-        "source": { "recycleBin": { "sinceTime": args.since, "ids": Some(ids).filter(|it| !it.is_empty()) } },
+        "source": { "recycleBin": source },
         "include": Some(selectors(&args.object)?).filter(|it| !it.is_empty()),
         "exclude": Some(selectors(&args.exclude)?).filter(|it| !it.is_empty()),
         "revert": args.revert,
@@ -79,4 +113,15 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
     let metadata = json!({ "name": args.name, "generateName": "undo-" });
     let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
     restore::start(session, manifest, args.no_wait).await
+}
+
+async fn list(session: &Session, source: &UndoSource) -> Result<Exit> {
+    let status = dry_run::run(session, json!({ "source": { "recycleBin": source } })).await?;
+    let Some(report) = &status.undo else {
+        bail!("the operator is too old to list deletions. Upgrade Reprieve, or add --since");
+    };
+    if !print_value(&status)? {
+        show!("{}", view::bursts(report, &status, &session.reader));
+    }
+    Ok(if status.failures.is_empty() { Exit::Success } else { Exit::Unsuccessful })
 }

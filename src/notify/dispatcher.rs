@@ -135,7 +135,7 @@ impl Dispatcher {
         while self.record_writes.try_join_next().is_some() {}
         let now = self.ctx.now();
         let mut facts = self.watches.facts(self.ctx.guard.problems());
-        facts.trip.clone_from(&self.ctx.trip.lock());
+        facts.trip = self.ctx.trip.lock().clone().filter(|it| it.is_ready_to_send(now));
         let topics = topics(&facts, self.records.values(), now);
         for notifier in facts.notifiers.clone() {
             let uid = notifier.uid().unwrap_or_default();

@@ -4,6 +4,7 @@
 //! This controller must not overwrite or delete existing objects. The exceptions are a confirmed
 //! [`rollback`], which replaces PVCs and keeps their volumes, and a [`site::revert`] of named objects.
 
+mod accident;
 mod archive;
 mod backups;
 #[cfg(test)]
@@ -41,7 +42,7 @@ use tokio::sync::watch;
 
 use self::volume::facts::Options;
 use crate::cluster::objects::disks::index::VolumeIndex;
-use crate::cluster::{Context, Result, Shutdown, controller, drive, write_status};
+use crate::cluster::{Context, Result, Shutdown, controller, drive, repeat, write_status};
 use crate::data::{self, Movers};
 use crate::kinds::{ConditionType, Conditions, Restore, RestoreSpec, Time};
 use crate::snapshots::{cleanup, objects::Owner};
@@ -76,6 +77,8 @@ pub async fn run(ctx: Context, store: Store, movers: Option<Movers>, down: Shutd
     let restores: Api<DeserializeGuard<Restore>> = Api::all(ctx.client.clone());
     let controller = controller(restores);
     let seen = controller.store();
+    let accident =
+        repeat(ctx.clone(), accident::Lookup::new(ctx.clone(), store.clone()), down.clone());
     let reconciler = Reconciler {
         ctx: ctx.clone(),
         store,
@@ -88,7 +91,7 @@ pub async fn run(ctx: Context, store: Store, movers: Option<Movers>, down: Shutd
     let restores = drive("restore", controller, ctx, TIMEOUT, down, move |restore| {
         reconcile(reconciler.clone(), restore)
     });
-    tokio::join!(restores, orphans);
+    tokio::join!(restores, orphans, accident);
 }
 
 async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Action> {

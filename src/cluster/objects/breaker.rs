@@ -7,9 +7,21 @@ use serde_json::{Value, json};
 use super::untyped;
 use crate::cluster::client::error::Result;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{Time, names};
+use crate::kinds::{Burst, Time, names};
 
 const ANNOTATION: &str = "reprieve.dev/breaker";
+/// A longer command would not fit into a chat message.
+const MAX_COMMAND_BYTES: usize = 500;
+/// How long a notification waits for the command.
+const LOOKUP_SECONDS: i64 = 30;
+
+/// The API version and name of the kinds whose deletion can be a hit.
+pub const KINDS: [(&str, &str); 4] = [
+    ("apps/v1", "Deployment"),
+    ("apps/v1", "StatefulSet"),
+    ("v1", "PersistentVolumeClaim"),
+    ("v1", "Secret"),
+];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,15 +38,46 @@ pub struct Trip {
     pub since: Time,
     /// The first Sites that were hit.
     pub sites: Vec<String>,
-    /// How many Sites were hit until the trip.
+    /// How many Sites have been hit, also after the trip.
     pub count: usize,
     #[serde(default)]
     pub frozen: bool,
+    /// The times of the first and the last hit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hits: Option<(Time, Time)>,
+    /// What reverses the deletions, once they have been looked up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+}
+
+/// What the journal has about the hits of a trip.
+#[derive(Clone, Debug)]
+pub struct Accident {
+    pub hits: (Time, Time),
+    pub burst: Option<Burst>,
 }
 
 impl Trip {
+    /// Takes the command from a lookup, unless that was for an earlier trip.
+    pub fn explain(&mut self, accident: &Accident) {
+        let Some((_, last)) = self.hits.filter(|(first, _)| *first == accident.hits.0) else {
+            return;
+        };
+        self.since = accident.burst.iter().map(|it| it.start_time).fold(self.since, Time::min);
+        self.command = Some(match &accident.burst {
+            Some(burst) if last > accident.hits.1 => Burst::open_command(burst.start_time),
+            Some(burst) if burst.command.len() <= MAX_COMMAND_BYTES => burst.command.clone(),
+            _ => Burst::LIST_COMMAND.to_owned(),
+        });
+    }
+
+    pub fn is_ready_to_send(&self, now: Time) -> bool {
+        self.command.is_some() || now.seconds_since(self.time) >= LOOKUP_SECONDS
+    }
+
     pub fn describe(&self) -> String {
-        let Self { time, since, .. } = self;
+        let time = self.time;
+        let command = self.command.as_deref().unwrap_or(Burst::LIST_COMMAND);
         let frozen = if self.frozen {
             ". Deletions are frozen until you run `kubectl reprieve unfreeze --reason TEXT`"
         } else {
@@ -42,7 +85,8 @@ impl Trip {
         };
         let (count, sites) = (counted(self.count, "Site"), listed(&self.sites, self.sites.len()));
         format!(
-            "the circuit breaker tripped at {time}, because {count} lost workloads, PVCs or Secrets, starting with {sites}. To reverse that, run `kubectl reprieve undo --since {since}`{frozen}"
+            "the circuit breaker tripped at {time}. So far, {count} lost workloads, PVCs or \
+             Secrets, starting with {sites}. To reverse that, run `{command}`{frozen}"
         )
     }
 }

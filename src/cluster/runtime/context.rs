@@ -14,7 +14,7 @@ use super::journal::JournalProgress;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
 use crate::cluster::objects::bindings::Bindings;
-use crate::cluster::objects::breaker::Trip;
+use crate::cluster::objects::breaker::{Accident, Trip};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::{Kinds, discover};
 use crate::cluster::objects::pages::Lists;
@@ -60,6 +60,8 @@ pub struct Context {
     pub journal: Arc<JournalProgress>,
     /// The current trip of the circuit breaker.
     pub trip: Arc<parking_lot::Mutex<Option<Trip>>>,
+    /// The last lookup of the deletions behind a trip.
+    pub accident: Arc<parking_lot::Mutex<Option<Accident>>>,
     pub concurrency: u16,
     recorders: Arc<[Recorder]>,
     kinds: Arc<Mutex<Option<Discovered>>>,
@@ -99,6 +101,7 @@ impl Context {
             store_emptied: watch::Sender::default(),
             journal: Arc::default(),
             trip: Arc::default(),
+            accident: Arc::default(),
             recorders,
             kinds: Arc::default(),
             api_time: Arc::default(),

@@ -15,7 +15,8 @@ use crate::kinds::{Command, DeletionRequest, RestoreDrill, RestoreSource};
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
 
 /// Patterns of API fields, and their equivalents in the plugin. `NAME` stands for [`NAME`].
-const FIELDS: [(&str, &str); 19] = [
+const FIELDS: [(&str, &str); 20] = [
+    ("untilTime", "--until"),
     ("sinceTime", "--since"),
     (r"source\.recycleBin\.ids", "--site"),
     (r"spec\.notBeforeTime", "--not-before"),

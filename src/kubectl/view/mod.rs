@@ -15,4 +15,5 @@ pub mod reasons;
 pub mod report;
 pub mod store_owner;
 pub mod terms;
+pub mod undo;
 pub mod volumes;

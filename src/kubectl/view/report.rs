@@ -52,7 +52,7 @@ fn objects(report: &DryRunReport, reader: &Reader, head: [&str; 3]) -> String {
     text
 }
 
-fn totals(report: &DryRunReport) -> String {
+pub fn totals(report: &DryRunReport) -> String {
     let total = |same: &[crate::kinds::OutcomeCount]| {
         format!("{:?}: {}", same[0].outcome, same.iter().map(|it| it.count).sum::<i64>())
     };

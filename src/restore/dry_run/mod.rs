@@ -2,6 +2,7 @@
 
 mod catalogue;
 mod diff;
+mod groups;
 mod preview;
 mod tally;
 
@@ -11,6 +12,7 @@ use kube::runtime::controller::Action;
 use kube::{Api, Client};
 use tower::BoxError;
 
+use self::groups::Groups;
 use self::tally::Tally;
 use super::job::{SitePhase, failure};
 use super::site::attempt::Interrupted;
@@ -21,7 +23,7 @@ use crate::cluster::{Result, write_status};
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, ReportType, Restore, RestoreFailure, RestoreStatus,
 };
-use crate::kinds::{ObjectOutcome, Reason};
+use crate::kinds::{ObjectOutcome, Reason, UndoSource};
 use crate::restore::new_claim;
 
 const MAX_ENTRIES: usize = 100;
@@ -38,7 +40,12 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
     context.cluster.bulk = context.cluster.client.clone();
     let start_time = Some(context.cluster.now());
     let mut tally = Tally::new(context.is_partial());
-    let mut failures = run(&context, &facts, &mut tally).await;
+    tally.groups = context.options.is_undo.then(Groups::default);
+    let (mut failures, mut notices) = match &restore.spec.source.recycle_bin {
+        Some(source) if source.list_bursts => list_bursts(&context, source, &mut tally).await,
+        _ => (run(&context, &facts, &mut tally).await, source::notices(&facts)),
+    };
+
     let (now, generation) = (context.cluster.now(), restore.metadata.generation);
     let refused = tally.count(ObjectOutcome::Refuse);
     let (outcome, reason, message) = match failures.first() {
@@ -46,7 +53,6 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
         None if refused > 0 => (ConditionStatus::False, Reason::DryRunFailed, tally.summary()),
         None => (ConditionStatus::True, Reason::DryRun, tally.summary()),
     };
-    let mut notices = source::notices(&facts);
     notices.truncate(MAX_ENTRIES);
     failures.truncate(MAX_ENTRIES);
     let mut status = RestoreStatus {
@@ -56,12 +62,28 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
         failures,
         notices,
         volumes: super::decide::limited(&tally.volumes),
+        undo: tally.groups.take().map(Groups::finish),
         report: Some(tally.finish()),
         ..RestoreStatus::default()
     };
     status.conditions.set(ConditionType::Succeeded, outcome, reason, message, generation, now);
     write_status(&api, restore, restore.status.as_ref(), &status, false).await?;
     Ok(Action::await_change())
+}
+
+/// Returns the failures and the notices.
+async fn list_bursts(
+    context: &RestoreContext,
+    source: &UndoSource,
+    tally: &mut Tally,
+) -> (Vec<RestoreFailure>, Vec<RestoreFailure>) {
+    match Box::pin(source::undo::find_bursts(&context.cluster, &context.store, source)).await {
+        Ok((bursts, choice)) => {
+            tally.groups.get_or_insert_default().report = bursts.report();
+            (choice.failures, choice.notices)
+        }
+        Err(error) => (vec![source_failure("", error)], vec![]),
+    }
 }
 
 async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<RestoreFailure> {
@@ -89,6 +111,9 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
         Ok(scope) => scope,
         Err(error) => return vec![source_failure("", error)],
     };
+    if let Some(groups) = &mut tally.groups {
+        groups.report.sites = scope.jobs.len() as i64;
+    }
     let refused = scope.failed.into_iter().flat_map(|site| match site.phase {
         SitePhase::Failed(failures) => failures,
         _ => vec![],

@@ -323,6 +323,11 @@ fn side_effect(desired: &DesiredObject<'_>) -> Option<String> {
         (RBAC, _) => {
             Some("grants its permissions again to the subjects of its bindings".to_owned())
         }
+        ("", "Secret")
+            if desired.entry.object()["type"] == "kubernetes.io/service-account-token" =>
+        {
+            Some("grants a token of its ServiceAccount again".to_owned())
+        }
         ("batch", "Job") | ("", "Pod") if !desired.item.ended => Some("runs again".to_owned()),
         _ => None,
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::groups::Groups;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ClaimResult;
 use crate::kinds::format::counted;
@@ -23,6 +24,8 @@ pub struct Tally {
     pub backups: Vec<ReportedBackup>,
     pub older_backups: i64,
     pub volumes: Vec<ClaimResult>,
+    /// Only an undo has these.
+    pub groups: Option<Groups>,
 }
 
 impl Tally {
@@ -49,6 +52,9 @@ impl Tally {
     fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
         let object =
             || ReportedObject { object: key.to_string(), outcome, message: cut(message), warning };
+        if let Some(groups) = self.groups.as_mut().filter(|_| outcome != ObjectOutcome::Unchanged) {
+            groups.add(key, object());
+        }
         if warning || outcome == ObjectOutcome::Refuse {
             self.important.extend((self.important.len() < MAX_OBJECTS).then(object));
         } else if self.lists(key, outcome) {
@@ -76,6 +82,9 @@ impl Tally {
         outcomes.dedup();
         let part = |outcome: &ObjectOutcome| format!("{outcome:?}: {}", self.count(*outcome));
         let parts = match outcomes.is_empty() {
+            true if self.groups.is_some() => {
+                return "nothing was changed; see status.undo".to_owned();
+            }
             true => counted(self.backups.len(), "backup"),
             false => outcomes.iter().map(part).collect::<Vec<_>>().join(", "),
         };

@@ -29,7 +29,9 @@ pub async fn load_choice(
     request: Option<&DeletionRequest>,
 ) -> Option<Result<Choice, SourceError>> {
     // A report chooses its own backups.
-    if restore.spec.report.is_some() {
+    if restore.spec.report.is_some()
+        || restore.spec.source.recycle_bin.iter().any(|it| it.list_bursts)
+    {
         return None;
     }
     if let Some(apps) = request.map(purged_apps).filter(|apps| !apps.is_empty()) {

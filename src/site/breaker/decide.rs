@@ -1,6 +1,6 @@
 //! Decides when the circuit breaker trips and resets. Pure.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::cluster::objects::breaker::{BreakerState, Trip};
 use crate::kinds::format::{counted, duration};
@@ -13,24 +13,28 @@ const MARGIN_SECONDS: i64 = 60;
 #[derive(Debug, Default)]
 pub struct Counter {
     pub state: BreakerState,
-    /// When each Site was first hit within the window.
+    /// When each Site was hit within the window.
     pub hits: HashMap<String, Time>,
+    /// The Sites that this process has counted for the current trip.
+    damaged: HashSet<String>,
 }
 
 impl Counter {
+    /// After a trip, a second hit in a Site extends the period to undo.
     pub fn counts(&self, site: &str) -> bool {
-        self.state.paused_until.is_none() && !self.hits.contains_key(site)
+        self.state.paused_until.is_none()
+            && (self.state.trip.is_some() || !self.hits.contains_key(site))
     }
 
     pub fn reset(&mut self, order: &Unfreeze, now: Time) {
         let paused_until =
             (order.seconds > 0).then(|| now.plus_seconds(order.seconds.min(Unfreeze::MAX_SECONDS)));
-        *self = Self { state: BreakerState { trip: None, paused_until }, hits: HashMap::new() };
+        *self = Self { state: BreakerState { trip: None, paused_until }, ..Self::default() };
     }
 
-    /// Applies the hits and the time to the state. Returns whether that has changed it.
+    /// Applies the hits and the time to the state. Returns whether that has tripped the breaker.
     pub fn update(&mut self, settings: Option<&Breaker>, now: Time) -> bool {
-        let before = self.state.clone();
+        let was_tripped = self.state.trip.is_some();
         let is_recent =
             |time: Time| settings.is_some_and(|it| now.seconds_since(time) < it.window_seconds);
         self.hits.retain(|_, time| is_recent(*time));
@@ -43,7 +47,17 @@ impl Counter {
             // Only a person lifts a freeze. A sync may have changed or deleted the policy.
             None => _ = self.state.trip.take_if(|it| !it.frozen && !is_recent(it.time)),
         }
-        self.state != before
+
+        let Some(trip) = &mut self.state.trip else {
+            self.damaged.clear();
+            return false;
+        };
+        for (site, time) in &self.hits {
+            trip.count += usize::from(self.damaged.insert(site.clone()));
+            let (first, last) = trip.hits.unwrap_or((trip.time, trip.time));
+            trip.hits = Some((first.min(*time), last.max(*time)));
+        }
+        !was_tripped
     }
 
     /// Returns the condition `Tripped`.
@@ -82,7 +96,9 @@ fn trip(hits: &HashMap<String, Time>, now: Time) -> Trip {
     Trip {
         time: now,
         since,
-        count: all.len(),
+        count: 0,
+        hits: None,
+        command: None,
         frozen: false,
         sites: all.iter().take(MAX_NAMED).map(|it| it.1.clone()).collect(),
     }
@@ -126,6 +142,7 @@ mod tests {
         assert!(!hit(counter, settings, &[0, 100, 100, 200, 300, 600]));
         assert!(hit(counter, settings, &[601, 1200]));
         assert_eq!(counter.state.trip.as_ref().unwrap().since, at(40));
+        assert_eq!(counter.state.trip.as_ref().unwrap().count, 6);
         assert!(!hit(counter, settings, &[1201]));
         counter.reset(&Unfreeze { seconds: 10, ..Unfreeze::default() }, at(1300));
         assert!(!hit(counter, settings, &Vec::from_iter(1300..1314)));

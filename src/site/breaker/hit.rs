@@ -6,13 +6,6 @@ use serde_json::{Value, json};
 use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::kinds::Time;
 
-/// The API version and name of the kinds whose deletion can be a hit.
-pub const KINDS: [(&str, &str); 4] = [
-    ("apps/v1", "Deployment"),
-    ("apps/v1", "StatefulSet"),
-    ("v1", "PersistentVolumeClaim"),
-    ("v1", "Secret"),
-];
 /// An upgrade deletes a renamed workload within this time after it has created the new one.
 const RENAME_SECONDS: i64 = 300;
 

@@ -16,7 +16,6 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use self::decide::Counter;
-pub(super) use self::hit::KINDS;
 pub(super) use self::observe::Suspects;
 use self::switch::Switch;
 use super::watch::{Fleet, follow};
@@ -83,7 +82,12 @@ impl Loop for Controller {
     }
 
     async fn woken(&mut self) {
-        tokio::select! { () = self.suspects.added.notified() => {}, Ok(()) = self.policy.changed() => {} }
+        // After a trip, each hit changes the stored count, for which a tick is soon enough.
+        tokio::select! {
+            () = self.suspects.added.notified(), if self.counter.state.trip.is_none() => {}
+            Ok(()) = self.policy.changed() => {}
+            else => std::future::pending().await,
+        }
     }
 }
 
@@ -104,6 +108,12 @@ impl Controller {
     async fn enforce(&mut self, policy: Option<&DeletionPolicy>) -> Result<()> {
         let settings = policy.and_then(|it| it.spec.breaker());
         let counted = self.count(settings).await;
+        if let (Some(trip), Some(accident)) =
+            (&mut self.counter.state.trip, &*self.ctx.accident.lock())
+        {
+            trip.explain(accident);
+        }
+
         // The alert comes before the writes, which may fail.
         let (metrics, trip) =
             (self.ctx.metrics.of::<metrics::BreakerMetrics>(), &self.counter.state.trip);
@@ -132,7 +142,7 @@ impl Controller {
         let check = |it| async move {
             (tokio::time::timeout(observe::TIMEOUT, observe::is_hit(ctx, &it)).await, it)
         };
-        let mut checks = stream::iter(all).map(check).buffer_unordered(MAX_IN_FLIGHT);
+        let mut checks = stream::iter(all.clone()).map(check).buffer_unordered(MAX_IN_FLIGHT);
         let mut outcome = Ok(());
         while let Some((result, suspect)) = checks.next().await {
             match result.unwrap_or(Err(Error::Timeout { seconds: observe::TIMEOUT.as_secs() })) {
@@ -142,7 +152,8 @@ impl Controller {
                     outcome = Err(error);
                 }
             }
-            if self.counter.update(settings, ctx.now()) && self.counter.state.trip.is_some() {
+            if self.counter.update(settings, ctx.now()) {
+                all.into_iter().for_each(|it| self.suspects.put_back(it));
                 break;
             }
         }
@@ -182,7 +193,7 @@ impl Controller {
                 status.conditions.unset(type_);
                 continue;
             };
-            let is_new = status.conditions.get(type_).is_none_or(|it| it.message != message);
+            let is_new = status.conditions.get(type_).is_none_or(|it| it.reason != reason.as_str());
             events.extend(
                 (is_new && value == abnormal)
                     .then(|| EventRecord::warning(reason, message.clone())),

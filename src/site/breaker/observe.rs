@@ -11,7 +11,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use super::hit::{KINDS, is_excused_by, is_lasting};
+use super::hit::{is_excused_by, is_lasting};
+use crate::cluster::objects::breaker::KINDS;
 use crate::cluster::objects::routine::PULL_SECRET;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Pages, Result};
@@ -21,6 +22,7 @@ const PAGE: u32 = 50;
 /// A check that takes longer is repeated, so that it cannot delay the others.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
 
+#[derive(Clone)]
 pub struct Suspect {
     pub site: String,
     kind: (&'static str, &'static str),

@@ -13,13 +13,13 @@ use tokio::task::JoinSet;
 use super::metrics::JournalMetrics;
 use super::recorder::Recorder;
 use super::watch;
+use crate::cluster::objects::breaker;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{API_REMOVED, Gap, Position};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::transient::is_undoable_kind;
 use crate::cluster::{Loop, Result, Shutdown};
 use crate::kinds::names::DEFAULT_POLICY;
-use crate::site::breaker;
 use crate::site::inventory::Inventories;
 use crate::site::watch::follow;
 

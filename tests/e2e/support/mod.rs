@@ -1,5 +1,6 @@
 //! Shared helpers: test users, external servers and independent checks.
 
+pub mod alert_rules;
 pub mod alertmanager;
 pub mod audit;
 pub mod checks;

@@ -16,6 +16,7 @@ const MAX_LATER_BACKUPS: usize = 3;
 
 pub struct Facts<'a> {
     pub since: Time,
+    pub until: Option<Time>,
     /// Those of each origin are in the order of time.
     pub versions: &'a [Version],
     /// The deletions between the backups and `since`.
@@ -35,6 +36,10 @@ pub struct Facts<'a> {
 #[derive(Default)]
 pub struct Selected<'a> {
     pub restored: Vec<&'a Version>,
+    /// Each deletion that may be an accident, including those after `until`.
+    pub suspect: Vec<&'a Version>,
+    /// The names that stay as they are, because they were deleted only after `until`.
+    pub after: Vec<&'a Version>,
     /// What a DeletionRequest has deleted.
     pub purged: Vec<&'a ObjectKey>,
     /// The volumes that have lost their PVCs in the period, and stay in the bin.
@@ -59,10 +64,19 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
     let classes = routine::find(&by_key, facts.live, facts.gone_owners, &databases);
     let class_of = |version: &Version| classes.get(version.instance.uid.as_str()).copied();
 
+    let late = facts.late_uids();
     let mut in_bin = vec![];
     for (key, mut all) in by_key {
         all.retain(|it| !facts.is_purged(it) && !purged.contains(&*it.instance.uid));
         selected.purged.extend(all.is_empty().then_some(key));
+
+        let suspect = facts.each_once(all.iter().copied().filter(|it| class_of(it).is_none()));
+        let is_late = |it: &&Version| late.contains(it.instance.uid.as_str());
+        if all.iter().all(|it| is_late(it) || class_of(it).is_some()) {
+            selected.after.extend(suspect.first());
+            all.retain(|it| !is_late(it));
+        }
+        selected.suspect.extend(suspect);
 
         let is_routine = all.iter().all(|it| class_of(it).is_some());
         if is_routine && !facts.is_named(key) {
@@ -110,6 +124,50 @@ fn without_earlier<'a>(by_key: &mut ByKey<'a>, earlier: &'a [Version]) -> Vec<&'
 }
 
 impl<'a> Facts<'a> {
+    /// Returns one version of each object whose deletion has a time, unless a rollback has deleted it.
+    fn each_once(&self, versions: impl Iterator<Item = &'a Version>) -> Vec<&'a Version> {
+        let is_replaced = |it: &Version| self.volume(it).is_some_and(|volume| volume.is_replaced);
+        let mut all: Vec<_> =
+            versions.filter(|it| it.origin != Origin::Backup && !is_replaced(it)).collect();
+        all.sort_by_key(|it| it.origin);
+
+        let mut uids = HashSet::new();
+        all.retain(|it| uids.insert(&it.instance.uid));
+        all
+    }
+
+    /// Returns the objects that were deleted after `until`, unless they belong to an owner or a
+    /// StatefulSet that comes back, or to a namespace that is still lost.
+    fn late_uids(&self) -> HashSet<&'a str> {
+        let Some(until) = self.until else { return HashSet::new() };
+        let deletions = || self.versions.iter().filter(|it| it.origin != Origin::Backup);
+        let namespaces: HashSet<_> =
+            deletions().filter(|it| it.key.is("", "Namespace")).map(|it| &it.key.name).collect();
+
+        let sets: Vec<_> = deletions().filter(|it| !it.claim_templates.is_empty()).collect();
+
+        let mut timely = HashSet::new();
+        loop {
+            let count = timely.len();
+            for it in deletions() {
+                let has_followed = it.owners.iter().any(|owner| timely.contains(&*owner.uid))
+                    || it.key.is("", "Namespace")
+                    || it.key.namespace.iter().any(|name| namespaces.contains(name))
+                    || it.origin == Origin::Deletion
+                        && sets
+                            .iter()
+                            .any(|set| set.had_claim(it) && timely.contains(&*set.instance.uid));
+                if it.seen <= until || has_followed {
+                    timely.insert(it.instance.uid.as_str());
+                }
+            }
+            if timely.len() == count {
+                let uids = deletions().map(|it| it.instance.uid.as_str());
+                return uids.filter(|uid| !timely.contains(uid)).collect();
+            }
+        }
+    }
+
     fn is_named(&self, key: &ObjectKey) -> bool {
         let mut by_name = self.include.iter().filter(|it| it.name.is_some());
         by_name.any(|it| it.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name))
@@ -210,11 +268,12 @@ mod tests {
         Version::of(key.parse().unwrap(), &live, origin, at(seen), Body::Stored(0))
     }
 
-    /// Returns the times of the versions that an undo since the time 100 restores.
+    /// Returns the times of the versions that an undo from the time 100 to 200 restores.
     fn restored(versions: &[Version], live: &[Version], first_volume: Volume) -> Vec<i64> {
         let live = &live.iter().map(|it| (it.key.clone(), it.instance.clone())).collect();
         let facts = Facts {
             since: at(100),
+            until: Some(at(200)),
             members: &[],
             gone_owners: &HashSet::new(),
             include: &[],
@@ -241,6 +300,25 @@ mod tests {
             let all = [first, second]
                 .map(|(origin, created, seen)| version("Secret/a/b", origin, created, seen));
             assert_eq!(restored(&all, &[], Volume::default()), [expected], "{first:?}, {second:?}");
+        }
+    }
+
+    #[test]
+    fn a_later_deletion_stays_unless_it_followed_from_one_in_the_period() {
+        let owner = version("Service/a/b", Deletion, 2, 200);
+        let late = version("Secret/a/b", Deletion, 3, 201);
+        let owners = vec![Controller { key: owner.key.clone(), uid: "2".into() }];
+        let set = Version { claim_templates: vec!["data".into()], ..owner.clone() };
+        let claim = |created| version("PersistentVolumeClaim/a/data-b-0", Deletion, created, 300);
+        for (all, count) in [
+            ([set.clone(), claim(3)], 2),
+            ([set, claim(250)], 1),
+            ([owner.clone(), late.clone()], 1),
+            ([version("Secret/a/b", Backup, 3, 50), late.clone()], 0),
+            ([version("Namespace/a", Deletion, 2, 200), late.clone()], 2),
+            ([Version { owners, ..late }, owner], 2),
+        ] {
+            assert_eq!(restored(&all, &[], Volume::default()).len(), count, "{all:?}");
         }
     }
 

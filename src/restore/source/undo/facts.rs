@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Lifetime;
 use crate::cluster::objects::third_party::{Controller, Member, Roles};
@@ -33,6 +34,8 @@ pub struct Version {
     /// The App that has applied it, as `namespace/name`.
     pub app: Option<String>,
     pub volume: Option<String>,
+    /// For a StatefulSet, the names of its `volumeClaimTemplates`.
+    pub claim_templates: Vec<String>,
     /// The Helm release of which this Secret is a revision.
     pub release: Option<String>,
     /// Whether Helm may prune this revision.
@@ -61,6 +64,17 @@ pub struct Instance {
 }
 
 impl Version {
+    /// Whether this StatefulSet had the PVC, which it would replace with an empty one.
+    pub fn had_claim(&self, claim: &Self) -> bool {
+        claim.key.is_pvc()
+            && claim.key.namespace == self.key.namespace
+            && claim.instance.created <= Some(self.seen)
+            && self
+                .claim_templates
+                .iter()
+                .any(|it| is_created_by(&claim.key.name, it, &self.key.name))
+    }
+
     pub fn of(key: ObjectKey, live: &Value, origin: Origin, seen: Time, body: Body) -> Self {
         let (metadata, text) = (&live["metadata"], |it: &Value| it.as_str().map(str::to_owned));
         let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
@@ -71,6 +85,7 @@ impl Version {
             text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
         let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
         Self {
+            claim_templates: claim_templates(live),
             instance: Instance {
                 uid: text(&metadata["uid"]).unwrap_or_default(),
                 created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),

@@ -1,10 +1,12 @@
 //! Turns the deletions inside Sites into one archive for each Site, which is then restored like a backup.
 
 mod archives;
+pub mod bursts;
 pub mod databases;
 mod decide;
 pub mod facts;
 mod failures;
+mod fleet;
 pub mod history;
 mod namespaces;
 mod notices;
@@ -14,46 +16,22 @@ mod site;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::sync::Arc;
 
 use futures::{StreamExt, stream};
-use kube::{Api, ResourceExt};
 
-use self::facts::Version;
-use self::namespaces::{Namespaces, State};
-use self::notices::Skipped;
-use self::observe::Disks;
+use self::bursts::{Bursts, Unrecorded};
+use self::fleet::Undo;
+use self::notices::{Outside, Skipped};
 use self::site::SiteUndo;
-use super::selection::{Choice, SourceError, id_failure, store_error};
-use crate::cluster::objects::gaps::Coverage;
-use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::{Context, Error, list_where};
-use crate::kinds::{ObjectSelector, Reason, RestoreSpec, Site, Time, UndoSource};
+use super::selection::{Choice, SourceError};
+use crate::cluster::Context;
+use crate::kinds::{Reason, RestoreSpec, UndoSource};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::failure;
-use crate::store::{CatalogueEntry, Store, emptied};
+use crate::store::Store;
 
 const MAX_IN_FLIGHT: usize = 8;
-/// A namespace that takes longer to empty fails its Site, and no longer delays the others.
-const EMPTYING_SECONDS: i64 = 300;
-
-/// What the Sites of one undo share.
-struct Undo<'a> {
-    ctx: &'a Context,
-    store: &'a Store,
-    source: &'a UndoSource,
-    /// Empty for all objects.
-    include: &'a [ObjectSelector],
-    exclude: &'a [ObjectSelector],
-    disks: Disks,
-    namespaces: Namespaces,
-    coverage: Coverage,
-    broken_kinds: HashSet<String>,
-}
-
-fn unavailable(error: Error) -> SourceError {
-    SourceError::Waiting(Reason::Progressing, error.to_string())
-}
 
 pub async fn choose(
     ctx: &Context,
@@ -70,6 +48,9 @@ pub async fn choose(
     let (sites, mut choice) = undo.scope(sites);
     sites.iter().try_for_each(|site| undo.check_emptied(site))?;
 
+    let since = source.since_time;
+    let mut before = Outside::default();
+    let mut after = Outside::default();
     let mut gaps = vec![];
     let mut skipped = Skipped::default();
     let mut unmatched = undo.include.to_vec();
@@ -81,11 +62,17 @@ pub async fn choose(
         choice.notices.extend(part.choice.notices);
         gaps.push(part.gaps);
         skipped.add(part.routine);
+        for (key, time) in part.outside {
+            let side = if time < since { &mut before } else { &mut after };
+            side.add(&key, time);
+        }
         unmatched.retain(|selector| !part.restored.iter().any(|key| matches(selector, key)));
     }
-    choice.notices.splice(..0, notices::of_gaps(&gaps).into_iter().chain(skipped.notices()));
+    let mut of_fleet = notices::of_gaps(&gaps);
+    of_fleet.extend(before.notice("before").into_iter().chain(after.notice("after")));
+    of_fleet.extend(skipped.notices());
+    choice.notices.splice(..0, of_fleet);
 
-    let since = source.since_time;
     if !choice.chosen.is_empty() {
         let named = unmatched.iter().filter(|it| it.name.is_some());
         choice.failures.extend(named.map(|it| failures::unmatched(it, since)));
@@ -104,137 +91,32 @@ pub async fn choose(
     Ok(choice)
 }
 
-impl<'a> Undo<'a> {
-    /// Also returns the Sites that the source asks for.
-    async fn observe(
-        ctx: &'a Context,
-        store: &'a Store,
-        source: &'a UndoSource,
-    ) -> Result<(Self, Vec<Site>), SourceError> {
-        if let Err(error) = store.check_available().await.and(store.check_writable()) {
-            let why = format!("{error}; `kubectl reprieve bin restore` needs no store");
-            return Err(SourceError::Waiting(Reason::StoreUnavailable, why));
-        }
+/// Finds the bursts of deletions. The choice has only failures and notices.
+pub async fn find_bursts(
+    ctx: &Context,
+    store: &Store,
+    source: &UndoSource,
+) -> Result<(Bursts, Choice), SourceError> {
+    let now = ctx.now();
+    let (undo, sites) = Undo::observe(ctx, store, source).await?;
+    let (sites, mut choice) = undo.scope(sites);
 
-        // In this order, a new namespace does not look lost, and an emptied one is in the journal.
-        let is_wanted =
-            |site: &Site| source.ids.as_ref().is_none_or(|ids| ids.contains(&site.spec.id));
-        let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
-            .await
-            .map_err(unavailable)?;
-        let namespaces = Namespaces::read(ctx).await.map_err(unavailable)?;
-        let Some(mut coverage) = ctx.journal.settled().await else {
-            let why =
-                "the latest deletions are not in the backup store yet; see the operator's log";
-            return Err(SourceError::Waiting(Reason::StoreUnavailable, why.to_owned()));
-        };
-        if let Some(time) = emptied::observe(ctx, store).await.map_err(unavailable)? {
-            coverage.add(emptied::gap(time));
-        }
-
-        let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
-        let broken_kinds = observe::broken_kinds(ctx, &coverage).await.map_err(unavailable)?;
-        let undo = Self {
-            ctx,
-            store,
-            source,
-            include: &[],
-            exclude: &[],
-            disks,
-            namespaces,
-            coverage,
-            broken_kinds,
-        };
-        Ok((undo, sites))
+    let mut deletions = vec![];
+    let mut unrecorded = vec![];
+    let mut gaps = vec![];
+    let parts = stream::iter(sites).map(|site| SiteUndo::new(&undo, site).deletions());
+    let mut parts = parts.buffered(MAX_IN_FLIGHT);
+    while let Some((of_site, site_gaps)) = parts.next().await.transpose()? {
+        deletions.extend(of_site);
+        let site = Arc::new(site_gaps.site.clone());
+        let periods = site_gaps.gaps.iter().map(|gap| (gap.from, gap.to));
+        unrecorded.extend(periods.map(|(from, to)| Unrecorded { site: site.clone(), from, to }));
+        gaps.push(site_gaps);
     }
+    choice.notices.extend(notices::of_gaps(&gaps));
 
-    /// Returns the Sites to check, and what there is to say about the others.
-    fn scope(&self, mut sites: Vec<Site>) -> (Vec<Site>, Choice) {
-        let mut choice = Choice::default();
-        if let Some(ids) = &self.source.ids {
-            for id in ids.iter().filter(|id| sites.iter().all(|it| it.spec.id != **id)) {
-                let why =
-                    "no existing Site has this ID. For a Site that is gone, use source.sites.ids";
-                choice.failures.push(id_failure("", id, Reason::UnknownId, why.to_owned()));
-            }
-        } else {
-            let leaving =
-                sites.extract_if(.., |site| site.status.iter().any(|it| it.deletion.is_some()));
-            choice
-                .notices
-                .extend(notices::leaving(&Vec::from_iter(leaving.map(|it| it.name_any()))));
-
-            let unrecorded =
-                sites.extract_if(.., |it| !self.has_bin(it) && self.claims_of(it).is_empty());
-            choice.failures.extend(unrecorded.map(|it| failures::bin_off(&it)));
-        }
-
-        let newer = sites.iter().filter(|it| self.since(it) > self.source.since_time);
-        choice.notices.extend(notices::newer(newer.map(|it| (it.name_any(), self.since(it)))));
-        (sites, choice)
-    }
-
-    fn check_emptied(&self, site: &Site) -> Result<(), SourceError> {
-        for (name, state) in self.namespaces.lost_by(site) {
-            if let State::Emptying(since) = state
-                && self.ctx.now().seconds_since(since) < EMPTYING_SECONDS
-            {
-                let why = format!("waiting for Kubernetes to empty the deleted namespace {name}");
-                return Err(SourceError::Waiting(Reason::StillTerminating, why));
-            }
-        }
-        Ok(())
-    }
-
-    fn has_bin(&self, site: &Site) -> bool {
-        self.coverage.policies.contains_key(&site.spec.policy_ref.name)
-    }
-
-    /// What was deleted before the Site existed may have been another tenant's.
-    fn since(&self, site: &Site) -> Time {
-        site.metadata
-            .creation_timestamp
-            .iter()
-            .map(Time::from)
-            .fold(self.source.since_time, Time::max)
-    }
-
-    fn claims_of(&self, site: &Site) -> Vec<Version> {
-        let is_own = |it: &&Version| {
-            let volume = it.volume.as_ref().and_then(|name| self.disks.volumes.get(name));
-            it.seen >= self.since(site)
-                && volume.and_then(|it| it.site_id.as_ref()).is_none_or(|id| *id == site.spec.id)
-        };
-        let namespaces = site.status.iter().flat_map(|it| &it.namespaces);
-        namespaces
-            .filter_map(|it| self.disks.claims.get(&it.name))
-            .flatten()
-            .filter(is_own)
-            .cloned()
-            .collect()
-    }
-
-    async fn backups_of(&self, site: &Site) -> Result<Vec<CatalogueEntry>, SourceError> {
-        let restored =
-            site.status.as_ref().and_then(|it| it.last_restore.as_ref()?.backup.as_ref());
-        let mut all = self.store.backups_of(&site.spec.id).await.map_err(|it| store_error(&it))?;
-        all.retain(|it| {
-            site.metadata.uid.as_ref() == Some(&it.site.uid)
-                || restored.is_some_and(|of| of.location == it.location)
-        });
-        Ok(all)
-    }
-
-    fn is_selected(&self, key: &ObjectKey) -> bool {
-        (self.include.is_empty() || self.include.iter().any(|it| matches(it, key)))
-            && !self.exclude.iter().any(|it| matches(it, key))
-    }
-
-    /// Whether a PVC needs a backup for its data.
-    fn has_lost_volume(&self, version: &Version) -> bool {
-        version
-            .volume
-            .as_ref()
-            .is_some_and(|name| self.disks.volumes.get(name).is_none_or(|it| !it.is_retained))
-    }
+    let mut bursts = Bursts::new(deletions, source, now);
+    bursts.unrecorded = unrecorded;
+    bursts.has_failing_sites = !choice.failures.is_empty();
+    Ok((bursts, choice))
 }

@@ -7,7 +7,7 @@ use super::facts::{Origin, Version};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Routine;
-use crate::kinds::format::{counted, listed};
+use crate::kinds::format::{counted, listed, shell_word};
 use crate::kinds::{Command, Reason, RestoreFailure, Time};
 use crate::restore::job::failure;
 use crate::store::Identity;
@@ -73,14 +73,12 @@ fn versions(site: &Identity, chosen: &Version, last: &Version) -> String {
     }
 
     // The name of a Role or a RoleBinding can contain the shell's special characters.
-    let mut object = chosen.key.to_string();
-    if !object.chars().all(|it| it.is_ascii_alphanumeric() || "./-:_".contains(it)) {
-        object = format!("'{}'", object.replace('\'', r"'\''"));
-    }
+    let object = shell_word(&chosen.key.to_string());
     format!(
         "{choice}. For its last version, run `kubectl reprieve undo --site {} --since {} --object \
          {object}` while the object does not exist",
-        site.id, last.seen
+        shell_word(&site.id),
+        last.seen
     )
 }
 
@@ -128,11 +126,48 @@ impl Skipped {
     }
 }
 
+/// Counts the deletions of the restored Sites that the period just misses.
+#[derive(Default)]
+pub struct Outside {
+    count: usize,
+    names: Vec<String>,
+    period: Option<(Time, Time)>,
+}
+
+impl Outside {
+    pub fn add(&mut self, key: &ObjectKey, time: Time) {
+        self.count += 1;
+        self.names.extend((self.count <= MAX_NAMED).then(|| key.to_string()));
+        let (first, last) = self.period.unwrap_or((time, time));
+        self.period = Some((first.min(time), last.max(time)));
+    }
+
+    /// `side` is "before" or "after".
+    pub fn notice(self, side: &str) -> Option<RestoreFailure> {
+        let (first, last) = self.period?;
+        let why = format!(
+            "not undone: {} {side} this period, from {first} to {last}: {}{}",
+            counted(self.count, "deletion"),
+            self.names.join(", "),
+            if self.count > self.names.len() { " and others" } else { "" },
+        );
+        Some(failure("", None, Reason::Excluded, why))
+    }
+}
+
 /// The gaps of one Site.
 pub struct SiteGaps {
-    pub site: String,
+    pub site: Identity,
     pub gaps: Vec<Gap>,
-    pub has_backup: bool,
+    pub remedy: Remedy,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remedy {
+    OnlyVolumes,
+    Backups,
+    /// The list of bursts reads no backups.
+    NotListed,
 }
 
 /// Reports each cause once, because most gaps concern the whole fleet.
@@ -141,14 +176,23 @@ pub fn of_gaps(all: &[SiteGaps]) -> Vec<RestoreFailure> {
     for it in all {
         for gap in &it.gaps {
             let (from, to, sites) =
-                by_cause.entry((it.has_backup, &gap.cause)).or_insert((gap.from, gap.to, vec![]));
+                by_cause.entry((it.remedy, &gap.cause)).or_insert((gap.from, gap.to, vec![]));
             (*from, *to) = (gap.from.min(*from), gap.to.max(*to));
-            sites.extend((sites.last() != Some(&it.site)).then(|| it.site.clone()));
+            sites.extend((sites.last() != Some(&it.site.name)).then(|| it.site.name.clone()));
         }
     }
-    let notices = by_cause.into_iter().map(|((has_backup, cause), (from, to, sites))| {
-        let effect = if has_backup { "Backups are used instead" } else { "Without a backup, only the PVCs among them can be restored" };
-        let why = format!("deletions between {from} and {to} may be unrecorded, because {cause}. {effect}, in {}: {}", counted(sites.len(), "Site"), listed(&sites, MAX_NAMED));
+    let notices = by_cause.into_iter().map(|((remedy, cause), (from, to, sites))| {
+        let effect = match remedy {
+            Remedy::OnlyVolumes => "Without a backup, only the PVCs among them can be restored",
+            Remedy::Backups => "Backups are used instead",
+            Remedy::NotListed => "The list may lack them",
+        };
+        let why = format!(
+            "deletions between {from} and {to} may be unrecorded, because {cause}. {effect}, \
+             in {}: {}",
+            counted(sites.len(), "Site"),
+            listed(&sites, MAX_NAMED)
+        );
         failure("", None, Reason::JournalGap, why)
     });
     notices.collect()

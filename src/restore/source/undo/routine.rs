@@ -100,6 +100,7 @@ mod tests {
     fn restored(journal: &[Value]) -> String {
         let facts = Facts {
             since: at(0),
+            until: None,
             versions: &deleted(journal),
             live: &HashMap::new(),
             apps: &HashMap::new(),

@@ -1,17 +1,20 @@
 //! Gathers the deletions of one Site, and writes the archive that reverses them.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use super::archives::Archives;
+use super::bursts::Deletion;
 use super::databases::{self, LiveMember};
 use super::decide::{Facts, Selected, backups_for, select};
 use super::facts::{Instance, Origin, Version};
+use super::fleet::{Undo, unavailable};
 use super::namespaces::State;
-use super::notices::{self, SiteGaps};
-use super::{Undo, failures, history, observe, unavailable};
+use super::notices::{self, Remedy, SiteGaps};
+use super::{failures, history, observe};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::Routine;
+use crate::cluster::objects::routine::{Evidence, Routine, classify};
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
 use crate::restore::job::{Earlier, failure};
 use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
@@ -20,7 +23,11 @@ use crate::store::{CatalogueEntry, Expected, Identity, StoreError, layout};
 
 /// Later deletions in one Site count as a gap, which bounds the memory.
 const MAX_DELETIONS: usize = 20_000;
-/// So many files of an earlier Site object are read, to name some of its deletions.
+/// The list of bursts reads only so many of a Site's newest files.
+const MAX_LISTED_FILES: usize = 1000;
+/// A deletion this long before the period may be the real start of the accident.
+const LEAD_SECONDS: i64 = 300;
+/// So many files are read to name some of the deletions that an undo does not cover.
 const MAX_SAMPLED_FILES: usize = 10;
 
 pub struct SiteUndo<'a> {
@@ -54,6 +61,8 @@ pub struct Part {
     pub gaps: SiteGaps,
     pub restored: Vec<ObjectKey>,
     pub routine: Vec<(ObjectKey, Routine)>,
+    /// The deletions shortly before the period, and after it.
+    pub outside: Vec<(ObjectKey, Time)>,
 }
 
 fn is_app(key: &ObjectKey) -> bool {
@@ -69,12 +78,16 @@ fn is_inside(namespaces: &[String], key: &ObjectKey) -> bool {
 }
 
 impl<'a> SiteUndo<'a> {
-    pub(super) fn new(undo: &'a Undo<'a>, site: Site) -> Self {
+    pub fn new(undo: &'a Undo<'a>, site: Site) -> Self {
         let identity = Identity::of(&site);
         let since = undo.since(&site);
         let now = undo.ctx.now();
+        let mut gaps =
+            undo.coverage.gaps_of(&identity.name, &site.spec.policy_ref.name, since, now);
+        gaps.retain(|gap| undo.source.until_time.is_none_or(|until| gap.from <= until));
+
         Self {
-            gaps: undo.coverage.gaps_of(&identity.name, &site.spec.policy_ref.name, since, now),
+            gaps,
             lost_namespaces: undo.namespaces.lost_by(&site),
             archives: Archives::default(),
             backups: vec![],
@@ -119,20 +132,78 @@ impl<'a> SiteUndo<'a> {
             _ => {}
         }
 
+        let mut outside = vec![];
+        if has_work || undo.source.ids.is_some() {
+            outside = self.outside(&files, &selected).await?;
+        }
+
         selected.restored.retain(|it| undo.is_selected(&it.key));
         selected.deleted_earlier.retain(|key| undo.is_selected(key));
         selected.routine.retain(|(key, _)| undo.is_selected(key));
         choice.notices = notices::of_site(&self.identity, &selected);
         Ok(Part {
+            outside,
             choice,
             restored: selected.restored.iter().map(|it| it.key.clone()).collect(),
             routine: selected.routine.iter().map(|(key, class)| ((*key).clone(), *class)).collect(),
             gaps: SiteGaps {
-                site: self.identity.name,
+                site: self.identity,
                 gaps: self.gaps,
-                has_backup: self.backed_up.is_some(),
+                remedy: self.backed_up.map_or(Remedy::OnlyVolumes, |_| Remedy::Backups),
             },
         })
+    }
+
+    /// Returns the deletions that may be an accident, and writes nothing.
+    pub async fn deletions(mut self) -> Result<(Vec<Deletion>, SiteGaps), SourceError> {
+        let (files, _) = self.list_journal().await?;
+        let until = self.undo.source.until_time.unwrap_or(self.now);
+        let in_period = files.iter().filter(|it| (self.since..=until).contains(&it.time));
+        if let Some(unread) = in_period.rev().nth(MAX_LISTED_FILES) {
+            let cause = "the Site has too many; to list earlier ones, set untilTime";
+            self.gaps.push(Gap::new(self.since, unread.time, cause));
+            self.since = unread.time;
+        }
+        self.read_journal(&files).await?;
+
+        let observed = self.observe().await.map_err(unavailable)?;
+        let site = Arc::new(self.identity.clone());
+        let deletion = |it: &Version| Deletion {
+            site: site.clone(),
+            time: it.seen,
+            kind: it.key.qualified_kind(),
+        };
+        let deletions = self.select(&observed).suspect.into_iter().map(deletion).collect();
+
+        self.gaps.retain(Gap::needs_backup);
+        Ok((
+            deletions,
+            SiteGaps { site: self.identity, gaps: self.gaps, remedy: Remedy::NotListed },
+        ))
+    }
+
+    async fn outside(
+        &self,
+        files: &[BinFile],
+        selected: &Selected<'_>,
+    ) -> Result<Vec<(ObjectKey, Time)>, SourceError> {
+        let end = files.partition_point(|it| it.time < self.since);
+        let last_files = &files[end.saturating_sub(MAX_SAMPLED_FILES)..end];
+        let is_recent = |file: &BinFile| self.since.seconds_since(file.time) <= LEAD_SECONDS;
+        let restored: HashSet<_> = selected.restored.iter().map(|it| &it.key).collect();
+        let (mut before, _) =
+            history::read(self.undo.store, &self.identity, last_files, is_recent, |key| {
+                !restored.contains(key)
+            })
+            .await
+            .map_err(|it| store_error(&it))?;
+        before.retain(|it| classify(it.lifetime, Evidence::usual(it.lifetime)).is_none());
+
+        let all = before.iter().chain(selected.after.iter().copied());
+        Ok(all
+            .filter(|it| self.undo.is_selected(&it.key))
+            .map(|it| (it.key.clone(), it.seen))
+            .collect())
     }
 
     /// Returns the files of this Site object, and those of earlier ones with its ID.
@@ -244,7 +315,9 @@ impl<'a> SiteUndo<'a> {
             self.failures.push(failures::uncovered(&self.identity, gap));
         }
 
-        foreign.retain(|it| it.time >= self.undo.source.since_time);
+        let source = self.undo.source;
+        let period = source.since_time..=source.until_time.unwrap_or(self.now);
+        foreign.retain(|it| period.contains(&it.time));
         foreign.truncate(MAX_SAMPLED_FILES);
         let (deleted, _) =
             history::read(self.undo.store, &self.identity, &foreign, |_| true, |_| true)
@@ -297,6 +370,7 @@ impl<'a> SiteUndo<'a> {
         let Observed { live, apps, members, gone_owners } = observed;
         select(&Facts {
             since: self.since,
+            until: self.undo.source.until_time,
             include: self.undo.include,
             earlier: &self.earlier,
             versions: &self.archives.versions,

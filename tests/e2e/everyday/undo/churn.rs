@@ -16,8 +16,8 @@ fn pod() -> Value {
     json!({"containers": [{"name": "a", "image": "shop:1"}]})
 }
 
-fn workload() -> Value {
-    json!({"selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {"labels": {"a": "b"}}, "spec": pod()}})
+fn workload(name: &str) -> Value {
+    json!({"selector": {"matchLabels": {"app": name}}, "template": {"metadata": {"labels": {"app": name}}, "spec": pod()}})
 }
 
 pub(super) struct Tenant<'a>(pub &'a Office, pub String);
@@ -37,8 +37,8 @@ impl Tenant<'_> {
         });
     }
 
-    fn roll_out(&self) {
-        let mut spec = workload();
+    pub fn roll_out(&self) {
+        let mut spec = workload("web");
         spec["revisionHistoryLimit"] = json!(0);
         self.create("apps/v1", "Deployment", "web", spec);
         self.kubectl("set image deployment/web a=shop:2");
@@ -70,7 +70,7 @@ impl Tenant<'_> {
     }
 
     fn scale_down(&self) {
-        let mut spec = workload();
+        let mut spec = workload("cache");
         spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim()}]);
         spec["persistentVolumeClaimRetentionPolicy"] = json!({"whenScaled": "Delete"});
         self.create("apps/v1", "StatefulSet", "cache", spec);
@@ -80,7 +80,7 @@ impl Tenant<'_> {
     }
 
     /// Each release runs a hook, renames a Deployment and a Secret, and prunes the history.
-    fn upgrade_release(&self) {
+    pub fn upgrade_release(&self) {
         self.install_three_revisions("shop-{{ .Release.Revision }}");
     }
 
@@ -94,7 +94,7 @@ impl Tenant<'_> {
             ("Chart.yaml", json!({"apiVersion": "v2", "name": "shop", "version": "1.0.0"})),
             (
                 "templates/a.yaml",
-                json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": named, "spec": workload()}),
+                json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": named, "spec": workload("shop")}),
             ),
             ("templates/b.yaml", json!({"apiVersion": "v1", "kind": "Secret", "metadata": named})),
             ("templates/c.yaml", json!({"apiVersion": "v1", "kind": "Secret", "metadata": hook})),
@@ -128,7 +128,7 @@ impl Tenant<'_> {
 
     /// Changes an immutable field of a StatefulSet while its Pods keep running.
     pub fn recreate_stateful_set(&self) {
-        let mut spec = workload();
+        let mut spec = workload("queue");
         self.create("apps/v1", "StatefulSet", "queue", spec.clone());
         std::thread::sleep(std::time::Duration::from_secs(1));
         self.kubectl("delete sts queue --cascade=orphan");
@@ -137,7 +137,7 @@ impl Tenant<'_> {
     }
 
     /// Sends the requests of a database operator.
-    fn replace_replica(&self) {
+    pub fn replace_replica(&self) {
         self.create("v1", "PersistentVolumeClaim", "db-1", claim());
         self.create("v1", "PersistentVolumeClaim", "db-2", claim());
         self.kubectl("delete pvc db-1");
@@ -192,7 +192,7 @@ async fn ordinary_work_hits_no_site() {
             office.admin.get("dpol default")["status"]
         );
     }
-    tenants[7].create("apps/v1", "StatefulSet", "db", workload());
+    tenants[7].create("apps/v1", "StatefulSet", "db", workload("db"));
     tenants[7].kubectl("delete sts db");
     office.wait_for_breaker("Tripped", "starting with t7.");
 }

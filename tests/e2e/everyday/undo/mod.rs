@@ -2,6 +2,8 @@
 
 mod breaker;
 mod broken_watch;
+mod bursts;
+mod busy_fleet;
 mod churn;
 mod from_backup;
 mod incomplete;
@@ -93,6 +95,14 @@ impl Office {
         self.admin.wait_until("dpol default", text, |it| {
             crate::support::user::condition(it, type_).contains(text)
         });
+    }
+
+    /// Returns the circuit breaker's command once the burst has ended, without `kubectl reprieve`.
+    fn exact_command(&self) -> String {
+        self.wait_for_breaker("Tripped", "--until");
+        let message = crate::support::user::condition(&self.admin.get("dpol default"), "Tripped");
+        let command = message.split('`').find_map(|it| it.strip_prefix("kubectl reprieve "));
+        command.expect(&message).to_owned()
     }
 
     pub(super) fn has(&self, object: &str) -> bool {

@@ -11,7 +11,7 @@ use crate::support::user::{User, condition};
 const EXAMPLES: &str = include_str!("../../../../src/cluster/objects/routine/examples.yaml");
 
 /// Gives the database a second replica on a new volume.
-fn scale_out(tenant @ Tenant(office, site): &Tenant<'_>, volume: &str) {
+pub(super) fn scale_out(tenant @ Tenant(office, site): &Tenant<'_>, volume: &str) {
     let volume = format!("{site}-{volume}");
     let spec = json!({
         "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
@@ -35,7 +35,7 @@ fn scale_out(tenant @ Tenant(office, site): &Tenant<'_>, volume: &str) {
     });
 }
 
-fn scale_in(tenant: &Tenant<'_>, replicas: u32) {
+pub(super) fn scale_in(tenant: &Tenant<'_>, replicas: u32) {
     tenant.kubectl(&format!("scale sts db --replicas={replicas}"));
     tenant.wait_for(&format!("pvc data-db-{replicas}"), false);
 }

@@ -1,9 +1,37 @@
 //! The ordinary work of a database operator raises no alarm, and survives a freeze.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::tenant::Tenant;
 use crate::real_node::stage::Stage;
+use crate::support::checks::elements;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all controllers"]
+async fn the_listed_command_leaves_a_database_alone_that_replaces_a_replica() {
+    let Some(stage) = Stage::with_cloudnative_pg().await else { return };
+    let [healthy, damaged] = ["acme", "bolt"].map(|site| Tenant::applied(&stage, site));
+    let volumes = || {
+        let claims = healthy.get("pvc");
+        let identify = |it: &Value| json!([it["metadata"]["uid"], it["spec"]["volumeName"]]);
+        Vec::from_iter(elements(&claims["items"]).iter().map(identify))
+    };
+
+    let committed = damaged.client().committed();
+    damaged.kubectl("delete cluster db");
+    healthy.kubectl("delete pvc/db-2 pod/db-2");
+    healthy.wait_until_healthy();
+    let before = volumes();
+
+    let list = damaged.reprieve("undo", 0, &["in 1 Site: bolt"]);
+    let commands =
+        Vec::from_iter(list.lines().filter_map(|it| it.strip_prefix("  kubectl reprieve ")));
+    assert_eq!(commands.len(), 1, "{list}");
+    damaged.reprieve(&format!("{} --yes", commands[0]), 0, &["1 of 1 sites"]);
+    damaged.client().wait_for_writes();
+    assert!(damaged.rows("db-rw").is_superset(&committed));
+    assert_eq!(volumes(), before);
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all controllers"]

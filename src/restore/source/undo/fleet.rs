@@ -1,0 +1,177 @@
+//! Reads what all Sites of an undo share, and decides which of them it checks.
+
+use std::collections::HashSet;
+
+use kube::{Api, ResourceExt};
+
+use super::facts::Version;
+use super::namespaces::{Namespaces, State};
+use super::observe::{self, Disks};
+use super::{failures, notices};
+use crate::cluster::objects::gaps::Coverage;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::{Context, Error, list_where};
+use crate::kinds::{ObjectSelector, Reason, Site, Time, UndoSource};
+use crate::restore::archive::plan::matches;
+use crate::restore::source::selection::{Choice, SourceError, id_failure, store_error};
+use crate::store::{CatalogueEntry, Store, emptied};
+
+/// A namespace that takes longer to empty fails its Site, and no longer delays the others.
+const EMPTYING_SECONDS: i64 = 300;
+
+/// What the Sites of one undo share.
+pub struct Undo<'a> {
+    pub ctx: &'a Context,
+    pub store: &'a Store,
+    pub source: &'a UndoSource,
+    /// Empty for all objects.
+    pub include: &'a [ObjectSelector],
+    pub exclude: &'a [ObjectSelector],
+    pub disks: Disks,
+    pub namespaces: Namespaces,
+    pub coverage: Coverage,
+    pub broken_kinds: HashSet<String>,
+}
+
+pub fn unavailable(error: Error) -> SourceError {
+    SourceError::Waiting(Reason::Progressing, error.to_string())
+}
+
+impl<'a> Undo<'a> {
+    /// Also returns the Sites that the source asks for.
+    pub async fn observe(
+        ctx: &'a Context,
+        store: &'a Store,
+        source: &'a UndoSource,
+    ) -> Result<(Self, Vec<Site>), SourceError> {
+        if let Some(until) = source.until_time.filter(|until| *until < source.since_time) {
+            let why = format!("untilTime {until} is earlier than sinceTime {}", source.since_time);
+            return Err(SourceError::Refused(Reason::NothingToRestore, why));
+        }
+        if let Err(error) = store.check_available().await.and(store.check_writable()) {
+            let why = format!("{error}; `kubectl reprieve bin restore` needs no store");
+            return Err(SourceError::Waiting(Reason::StoreUnavailable, why));
+        }
+
+        // In this order, a new namespace does not look lost, and an emptied one is in the journal.
+        let is_wanted =
+            |site: &Site| source.ids.as_ref().is_none_or(|ids| ids.contains(&site.spec.id));
+        let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
+            .await
+            .map_err(unavailable)?;
+        let namespaces = Namespaces::read(ctx).await.map_err(unavailable)?;
+        let Some(mut coverage) = ctx.journal.settled().await else {
+            let why =
+                "the latest deletions are not in the backup store yet; see the operator's log";
+            return Err(SourceError::Waiting(Reason::StoreUnavailable, why.to_owned()));
+        };
+        if let Some(time) = emptied::observe(ctx, store).await.map_err(unavailable)? {
+            coverage.add(emptied::gap(time));
+        }
+
+        let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
+        let broken_kinds = observe::broken_kinds(ctx, &coverage).await.map_err(unavailable)?;
+        let undo = Self {
+            ctx,
+            store,
+            source,
+            include: &[],
+            exclude: &[],
+            disks,
+            namespaces,
+            coverage,
+            broken_kinds,
+        };
+        Ok((undo, sites))
+    }
+
+    /// Returns the Sites to check, and what there is to say about the others.
+    pub fn scope(&self, mut sites: Vec<Site>) -> (Vec<Site>, Choice) {
+        let mut choice = Choice::default();
+        if let Some(ids) = &self.source.ids {
+            for id in ids.iter().filter(|id| sites.iter().all(|it| it.spec.id != **id)) {
+                let why =
+                    "no existing Site has this ID. For a Site that is gone, use source.sites.ids";
+                choice.failures.push(id_failure("", id, Reason::UnknownId, why.to_owned()));
+            }
+        } else {
+            let leaving =
+                sites.extract_if(.., |site| site.status.iter().any(|it| it.deletion.is_some()));
+            choice
+                .notices
+                .extend(notices::leaving(&Vec::from_iter(leaving.map(|it| it.name_any()))));
+
+            let unrecorded =
+                sites.extract_if(.., |it| !self.has_bin(it) && self.claims_of(it).is_empty());
+            choice.failures.extend(unrecorded.map(|it| failures::bin_off(&it)));
+        }
+
+        let newer = sites.iter().filter(|it| self.since(it) > self.source.since_time);
+        choice.notices.extend(notices::newer(newer.map(|it| (it.name_any(), self.since(it)))));
+        (sites, choice)
+    }
+
+    pub fn check_emptied(&self, site: &Site) -> Result<(), SourceError> {
+        for (name, state) in self.namespaces.lost_by(site) {
+            if let State::Emptying(since) = state
+                && self.ctx.now().seconds_since(since) < EMPTYING_SECONDS
+            {
+                let why = format!("waiting for Kubernetes to empty the deleted namespace {name}");
+                return Err(SourceError::Waiting(Reason::StillTerminating, why));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn has_bin(&self, site: &Site) -> bool {
+        self.coverage.policies.contains_key(&site.spec.policy_ref.name)
+    }
+
+    /// What was deleted before the Site existed may have been another tenant's.
+    pub fn since(&self, site: &Site) -> Time {
+        site.metadata
+            .creation_timestamp
+            .iter()
+            .map(Time::from)
+            .fold(self.source.since_time, Time::max)
+    }
+
+    pub fn claims_of(&self, site: &Site) -> Vec<Version> {
+        let is_own = |it: &&Version| {
+            let volume = it.volume.as_ref().and_then(|name| self.disks.volumes.get(name));
+            it.seen >= self.since(site)
+                && volume.and_then(|it| it.site_id.as_ref()).is_none_or(|id| *id == site.spec.id)
+        };
+        let namespaces = site.status.iter().flat_map(|it| &it.namespaces);
+        namespaces
+            .filter_map(|it| self.disks.claims.get(&it.name))
+            .flatten()
+            .filter(is_own)
+            .cloned()
+            .collect()
+    }
+
+    pub async fn backups_of(&self, site: &Site) -> Result<Vec<CatalogueEntry>, SourceError> {
+        let restored =
+            site.status.as_ref().and_then(|it| it.last_restore.as_ref()?.backup.as_ref());
+        let mut all = self.store.backups_of(&site.spec.id).await.map_err(|it| store_error(&it))?;
+        all.retain(|it| {
+            site.metadata.uid.as_ref() == Some(&it.site.uid)
+                || restored.is_some_and(|of| of.location == it.location)
+        });
+        Ok(all)
+    }
+
+    pub fn is_selected(&self, key: &ObjectKey) -> bool {
+        (self.include.is_empty() || self.include.iter().any(|it| matches(it, key)))
+            && !self.exclude.iter().any(|it| matches(it, key))
+    }
+
+    /// Whether a PVC needs a backup for its data.
+    pub fn has_lost_volume(&self, version: &Version) -> bool {
+        version
+            .volume
+            .as_ref()
+            .is_some_and(|name| self.disks.volumes.get(name).is_none_or(|it| !it.is_retained))
+    }
+}

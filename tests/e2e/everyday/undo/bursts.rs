@@ -1,0 +1,73 @@
+//! On-call finds an accident without knowing its time or its Sites.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::Office;
+use crate::everyday::PLUGIN;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
+    let damaged = ["acme", "bolt", "cork"];
+    let Some(mut office) = Office::with_databases(&["acme", "bolt", "cork", "dune"]).await else {
+        return;
+    };
+    office.set_breaker(r#"{"sites":2}"#);
+    office.run("oncall", "undo", 0, &["The journal has none"]);
+    office.run("oncall", "undo --yes", 2, &["--since"]);
+    office.run("oncall", "undo --since=30M", 2, &["minutes or months"]);
+    office.run("oncall", "undo --since=1m --until=2m --yes", 3, &["is earlier than --since"]);
+
+    // The first deletion is more than a minute before the first hit.
+    for (site, number) in ["acme", "acme", "bolt", "bolt", "cork"].into_iter().zip(0..) {
+        let name = format!("team-{number}");
+        office
+            .kubectl(&format!("create rolebinding {name} -n {site} --clusterrole=edit --user=ed"));
+        office.kubectl(&format!("delete rolebinding {name} -n {site}"));
+        tokio::time::sleep(Duration::from_secs(13)).await;
+    }
+    office.kubectl("create configmap unwanted -n dune");
+    office.kubectl("delete configmap unwanted -n dune");
+    for site in damaged.iter().rev() {
+        office.kubectl(&format!("delete sts db -n {site}"));
+    }
+    office.run("oncall", "undo", 0, &["may not be over"]);
+
+    let undo = office.exact_command();
+    office.run("auditor", "status", 0, &["3 Sites lost", &undo]);
+    eprintln!("{}", office.run("oncall", "undo", 0, &["5 RoleBinding", "1 Site: dune", &undo]));
+    office.kubectl("delete secret db -n cork");
+    let parts = [
+        "3 Sites. Create: 8",
+        "StatefulSet.apps/{acme, bolt, cork}/db",
+        "granted again:",
+        "1 deletion after",
+    ];
+    eprintln!("{}", office.run("oncall", &format!("{undo} --dry-run"), 0, &parts));
+    let plan = office.json("oncall", &format!("{undo} --dry-run"));
+    assert_eq!(plan["undo"]["groups"][5]["namespaces"], json!(damaged));
+    office.run("oncall", "undo --since=0s --site=acme --dry-run", 0, &["3 deletions before"]);
+
+    office.0.operator.process_mut().kill().expect("the operator stops");
+    let mut plugin = Command::new(PLUGIN);
+    plugin.args(undo.split(' ')).arg("--yes").env("KUBECONFIG", office.kubeconfig("oncall"));
+    let mut plugin = plugin.stdout(Stdio::piped()).spawn().expect("the plugin starts");
+    let (sender, lines) = std::sync::mpsc::channel();
+    let output = BufReader::new(plugin.stdout.take().expect("a pipe"));
+    std::thread::spawn(move || {
+        output.lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
+    });
+    office.admin.wait_until("restores", "the cause of the wait", |_| {
+        lines.try_iter().any(|line| line.contains("The operator has been down"))
+    });
+    office.restart_operator().await;
+
+    assert!(plugin.wait().expect("the plugin ends").success());
+    assert!(damaged.iter().all(|site| office.has(&format!("sts db -n {site}"))));
+    assert!(office.has("rolebinding team-0 -n acme"));
+    assert!(!office.has("configmap unwanted -n dune") && !office.has("secret db -n cork"));
+}
