@@ -352,6 +352,13 @@ pub fn rules() -> Vec<Case> {
         create(
             "Restore",
             ".spec",
+            &["listBursts requires"],
+            json!({"/spec/dryRun": true, "/spec/source": {"recycleBin": {"sinceTime": "2030-01-02T00:00:00Z", "listBursts": true}}}),
+            json!({"/spec/source": {"recycleBin": {"sinceTime": "2030-01-02T00:00:00Z", "listBursts": true}}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
             &["revert requires"],
             json!({"/spec/revert": true, "/spec/include": [{"kind": "Secret", "name": "a"}]}),
             json!({"/spec/revert": true, "/spec/include": [{"kind": "Secret"}]}),
