@@ -59,7 +59,12 @@ impl<'a> Undo<'a> {
         let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
             .await
             .map_err(unavailable)?;
-        let namespaces = Namespaces::read(ctx).await.map_err(unavailable)?;
+        let mut namespaces = Namespaces::read(ctx).await.map_err(unavailable)?;
+        if !source.list_bursts {
+            for site in &sites {
+                namespaces.find_emptied(ctx, site).await.map_err(unavailable)?;
+            }
+        }
         let Some(mut coverage) = ctx.journal.settled().await else {
             let why =
                 "the latest deletions are not in the backup store yet; see the operator's log";

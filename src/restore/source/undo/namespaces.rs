@@ -1,21 +1,23 @@
 //! Finds the namespaces that Sites have lost.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::{Freshness, for_each};
+use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, Error, Result};
-use crate::kinds::{Site, Time};
+use crate::kinds::{Site, Time, names};
 
-/// The namespace controller sets this condition after it has gone through all kinds once.
-const SWEPT: &str = "NamespaceContentRemaining";
+const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     Present,
-    /// It was deleted at this time, but some of its objects are not in the journal yet.
+    /// It was deleted at this time, but some of its objects may not be in the journal yet.
     Emptying(Time),
     Emptied,
 }
@@ -28,12 +30,8 @@ impl Namespaces {
         let mut all = HashMap::new();
         let mut take = |live: Value| {
             let metadata = &live["metadata"];
-            let mut conditions = live["status"]["conditions"].as_array().into_iter().flatten();
-            let state = match serde_json::from_value(metadata["deletionTimestamp"].clone()) {
-                Err(_) => State::Present,
-                Ok(_) if conditions.any(|it| it["type"] == SWEPT) => State::Emptied,
-                Ok(time) => State::Emptying(time),
-            };
+            let deleted = serde_json::from_value(metadata["deletionTimestamp"].clone());
+            let state = deleted.map_or(State::Present, State::Emptying);
             all.insert(metadata["uid"].as_str().unwrap_or_default().to_owned(), state);
         };
 
@@ -41,6 +39,22 @@ impl Namespaces {
         let listed = for_each(&ctx.client, &kind, None, Freshness::Live, &mut take).await;
         listed.map_err(|error| Error::other("list namespaces", error))?;
         Ok(Self(all))
+    }
+
+    /// Looks into the Site's terminating namespaces. Their conditions prove nothing, because
+    /// Kubernetes sets them when it has deleted only the Pods.
+    pub async fn find_emptied(&mut self, ctx: &Context, site: &Site) -> Result<()> {
+        let Some(status) = site.status.as_ref().filter(|it| it.deletion.is_none()) else {
+            return Ok(());
+        };
+        for namespace in &status.namespaces {
+            if let Some(state @ State::Emptying(_)) = self.0.get_mut(&namespace.uid)
+                && is_emptied(ctx, &namespace.name).await?
+            {
+                *state = State::Emptied;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the namespaces that a Site has lost without a DeletionRequest, by name.
@@ -54,4 +68,24 @@ impl Namespaces {
             })
             .collect()
     }
+}
+
+/// Whether everything is deleted, apart from the Apps that the guard keeps. A kind that cannot be
+/// listed may still have objects.
+async fn is_emptied(ctx: &Context, namespace: &str) -> Result<bool> {
+    let served = ctx.available_kinds(KINDS_MAX_AGE).await?;
+    let kinds: Vec<_> =
+        served.namespaced_data().filter(|it| it.resource.group != names::GROUP).collect();
+    for kind in kinds {
+        let mut has_content = false;
+        let mut take = |live: Value| {
+            has_content |= live["metadata"]["deletionTimestamp"].is_null()
+                && ObjectKey::of(&live).is_some_and(|key| is_undoable(&key, &live));
+        };
+        let listed = for_each(&ctx.client, kind, Some(namespace), Freshness::Live, &mut take).await;
+        if listed.is_err() || has_content {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

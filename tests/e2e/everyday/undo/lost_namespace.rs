@@ -31,9 +31,15 @@ async fn an_undo_restores_a_lost_namespace_with_its_last_values() {
     office.run("oncall", &format!("{undo} --object=secret --yes"), 3, &["only as a whole"]);
     office.run("oncall", &(undo_from_now() + " --yes"), 3, &["namespace acme is lost"]);
 
-    // The third is not emptied yet, and the guard keeps its App.
+    // A slow Pod delays the deletion of the third one's objects, and the guard keeps its App.
+    office.kubectl(r#"patch pod db-0 -n bolt -p {"metadata":{"finalizers":["example.com/slow"]}}"#);
     office.kubectl("delete namespace bolt --wait=false");
     office.sandbox.install().await.expect("install the guard again");
+    office
+        .admin
+        .wait_until("namespace bolt", "a first pass", |it| it["status"]["conditions"].is_array());
+    office.run("oncall", &format!("{undo} --dry-run"), 3, &["empty the deleted namespace bolt"]);
+    office.kubectl(r#"patch pod db-0 -n bolt -p {"metadata":{"finalizers":null}}"#);
     for _ in 0..2 {
         let output = office.run("oncall", &format!("{undo} --yes"), 0, &["3 of 3 sites"]);
         assert!(!output.contains("purged"), "{output}");
