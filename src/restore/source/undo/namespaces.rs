@@ -1,12 +1,12 @@
 //! Finds the namespaces that Sites have lost.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::pages::{Freshness, for_each};
+use crate::cluster::objects::pages::{Freshness, for_each, in_namespaces};
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, Error, Result};
@@ -76,14 +76,15 @@ async fn is_emptied(ctx: &Context, namespace: &str) -> Result<bool> {
     let served = ctx.available_kinds(KINDS_MAX_AGE).await?;
     let kinds: Vec<_> =
         served.namespaced_data().filter(|it| it.resource.group != names::GROUP).collect();
+    let namespaces = BTreeSet::from([namespace.to_owned()]);
+    let remains = |live: Value| {
+        live["metadata"]["deletionTimestamp"].is_null()
+            && ObjectKey::of(&live).is_some_and(|key| is_undoable(&key, &live))
+    };
+
     for kind in kinds {
-        let mut has_content = false;
-        let mut take = |live: Value| {
-            has_content |= live["metadata"]["deletionTimestamp"].is_null()
-                && ObjectKey::of(&live).is_some_and(|key| is_undoable(&key, &live));
-        };
-        let listed = for_each(&ctx.client, kind, Some(namespace), Freshness::Live, &mut take).await;
-        if listed.is_err() || has_content {
+        let listed = in_namespaces(&ctx.client, kind, &namespaces, remains).await;
+        if listed.ok().is_none_or(|all| all.contains(&true)) {
             return Ok(false);
         }
     }
