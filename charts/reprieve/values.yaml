@@ -3,8 +3,9 @@
 # `cargo generate` builds the table in README.md from the comment above each value.
 
 store:
-  # Required. The backup store, outside this cluster: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`,
-  # `az://CONTAINER/PREFIX`, or `file:///PATH` on a volume from `extraVolumes`.
+  # The backup store, outside this cluster: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`,
+  # `az://CONTAINER/PREFIX`, or `file:///PATH` on a volume from `extraVolumes`. Required unless
+  # `store.pvc.enabled` is set.
   url: ""
   # A Secret whose entries become environment variables of the operator, such as
   # `AWS_ACCESS_KEY_ID`. It does not have to exist if you use workload identity.
@@ -12,6 +13,28 @@ store:
   # Restore from the store without writing to it, for example in a rehearsal. Read-only credentials
   # are sufficient.
   readOnly: false
+  pvc:
+    # Keep the backups on the PVC `reprieve-store`, with one operator Pod. They are lost with the
+    # cluster, so use this only for a trial.
+    enabled: false
+    # The size of that PVC.
+    size: 10Gi
+    # Its StorageClass. If empty, the default class is used.
+    storageClass: ""
+
+policy:
+  # Let the operator create the DeletionPolicy `default` if it is missing at startup. Neither the
+  # operator nor Helm changes an existing policy, so edit it with kubectl.
+  create: false
+  # The spec of that policy. The guard refuses one that is weaker than the built-in policy, or that
+  # has `alerts`.
+  spec:
+    environment: Production
+    recycleBin:
+      keepSeconds: 604800
+    protectCrds: true
+    breaker:
+      mode: Alert
 
 keys:
   # A Secret whose entries are mounted in `/etc/reprieve/keys`, for the settings

@@ -13,7 +13,6 @@ mod decide;
 mod decision;
 mod evidence;
 mod facts;
-pub mod initial;
 pub(crate) mod metrics;
 mod observe;
 mod on_demand;

@@ -229,3 +229,7 @@ pub const ANNOTATION_POLICY_BEFORE_BIN: &str = "reprieve.dev/policy-before-bin";
 pub const ANNOTATION_FAILURES: &str = "reprieve.dev/failures";
 /// On the store's Lease: when files were found to have vanished from the store. Nothing expires while it is set.
 pub const ANNOTATION_STORE_EMPTIED: &str = "reprieve.dev/store-emptied";
+/// On the store's Lease, with the value `true`: the store is on the chart's PVC, and is lost with the cluster.
+pub const ANNOTATION_STORE_ON_PVC: &str = "reprieve.dev/store-on-pvc";
+/// The URL that the chart gives a store on its PVC.
+pub(crate) const PVC_STORE_URL: &str = "file:///var/lib/reprieve/trial-store";

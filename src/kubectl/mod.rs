@@ -19,6 +19,7 @@ mod fleet;
 mod help;
 mod history;
 mod ids;
+mod init;
 mod inspect;
 mod kinds;
 mod legal_hold;
@@ -137,6 +138,11 @@ enum Command {
     /// The copy is in scratch namespaces that a NetworkPolicy isolates. Its workloads are scaled to
     /// zero. The Site itself is not changed.
     Inspect(inspect::Args),
+    /// Prepare an installation: create the keys and Secrets, and print the chart's values.
+    ///
+    /// Checks the cluster and the store first, and never replaces a key or a Secret. Save the output
+    /// as values.yaml, and pass that file to `helm install`.
+    Init(init::Args),
     /// Check the installation and suggest fixes.
     Doctor,
     /// Create Sites for existing namespaces, after a preview and confirmation.
@@ -254,6 +260,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
         Command::Bin(command) => bin::run(&session().await?, command).await,
         Command::Backup(args) => backup::backup(&session().await?, args).await,
         Command::Drill(args) => drill::drill(&session().await?, args).await,
+        Command::Init(args) => init::init(&session().await?, args).await,
         Command::Doctor => doctor::doctor(&session().await?).await,
         Command::Completion => completion::print_script(),
         Command::Complete(args) => completion::complete(args).await,

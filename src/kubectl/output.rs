@@ -39,7 +39,7 @@ pub(super) use {say, show};
 
 /// Adds the flag to a command and its subcommands, unless it has formats of its own or no result.
 pub fn with_flag(command: clap::Command) -> clap::Command {
-    if ["adopt", "complete", "completion", "history"].contains(&command.get_name()) {
+    if ["adopt", "complete", "completion", "history", "init"].contains(&command.get_name()) {
         return command;
     }
     let flag =

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use kube::ResourceExt;
 use kube::api::{Api, PostParams};
-use kube::{Resource, ResourceExt};
 use serde_json::json;
 
 use super::job::failure;
@@ -69,7 +69,7 @@ async fn create(
             let why = format!(
                 "not restored, because the operator may not create it. A user with the role \
                  reprieve-policy-admin can run `{}`. The API server's response was: {}",
-                command(policy),
+                policy.create_command(),
                 status.message
             );
             Ok(Some(notice(policy, why)))
@@ -88,14 +88,6 @@ fn differs(before: &StoredPolicy) -> RestoreFailure {
         json!(before.spec)
     );
     notice(before, why)
-}
-
-fn command(policy: &StoredPolicy) -> String {
-    let object = json!({
-        "apiVersion": names::API_VERSION, "kind": DeletionPolicy::kind(&()),
-        "metadata": { "name": policy.name }, "spec": policy.spec,
-    });
-    format!("echo '{object}' | kubectl create -f -")
 }
 
 fn notice(policy: &StoredPolicy, message: String) -> RestoreFailure {

@@ -9,6 +9,7 @@ use super::objects::class_problem;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, object_path};
 use crate::cluster::objects::disks::class::Class;
+use crate::cluster::objects::disks::class::IS_DEFAULT;
 use crate::cluster::objects::disks::snapshot_lists::{self, content_kind, snapshot_kind};
 use crate::cluster::{During, Error, Result};
 
@@ -61,9 +62,7 @@ pub async fn class_for(client: &Client, spec: &Value) -> Result<Option<Class>> {
     }
     let all = Api::<StorageClass>::all(client.clone()).list(&ListParams::default()).await;
     let all = all.during("list StorageClasses")?.into_iter().map(|it| json!(it));
-    let defaults = all.filter(|it| {
-        it["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true"
-    });
+    let defaults = all.filter(|it| it["metadata"]["annotations"][IS_DEFAULT] == "true");
     Ok(defaults
         .max_by_key(|it| it["metadata"]["creationTimestamp"].to_string())
         .as_ref()

@@ -21,7 +21,7 @@ const EARLY: [&str; 2] = ["docs/kubectl.md", "docs/deletion.md"];
 
 /// The pages that share a cluster, in order. The last ones end open requests and remove the guard.
 const SHARED: &[&str] = &[
-    "docs/install.md",
+    "docs/install-manually.md",
     "docs/sites-and-apps.md",
     "docs/backups.md",
     "docs/snapshots.md",
@@ -71,9 +71,10 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("README.md", "cargo demo", "tests/e2e/demo.rs runs the demo"),
     ("docs/install.md", "cargo install ", "needs a registry; tests/image checks the image"),
     ("docs/install.md", "helm ", "tests/e2e/install runs it"),
-    ("docs/install.md", "age-keygen ", "needs age; the tests have their own identity"),
+    ("docs/install.md", "kubectl reprieve ", "needs a new cluster; see tests/e2e/install/init.rs"),
+    ("docs/install-manually.md", "age-keygen ", "needs age; the tests have their own identity"),
     (
-        "docs/install.md",
+        "docs/install-manually.md",
         "kubectl apply --server-side -f deploy/samples/policy.yaml",
         "the sandbox has its own default policy, whose environment is immutable",
     ),

@@ -31,7 +31,7 @@ labels:
 
 {{/* The operator's flags as environment variables. */}}
 {{- define "reprieve.settings" -}}
-REPRIEVE_STORE_URL: {{ .Values.store.url | quote }}
+REPRIEVE_STORE_URL: {{ .Values.store.url | default "file:///var/lib/reprieve/trial-store" | quote }}
 {{- if .Values.store.readOnly }}
 REPRIEVE_STORE_READ_ONLY: "true"
 {{- end }}
@@ -104,11 +104,21 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- if ne .Release.Namespace "reprieve-system" }}
 {{- fail (printf "cannot install into namespace %s, because the guard accepts only the operator's ServiceAccount in reprieve-system. Use --namespace reprieve-system --create-namespace" .Release.Namespace) }}
 {{- end }}
-{{- if not .Values.store.url }}
+{{- if (.Values.store.pvc).enabled }}
+{{- if .Values.store.url }}
+{{- fail "store.url and store.pvc.enabled exclude each other. To use the URL, add --set store.pvc.enabled=false" }}
+{{- end }}
+{{- if (.Values.data).enabled }}
+{{- fail "data.enabled needs a bucket. Set store.url, and store.pvc.enabled=false" }}
+{{- end }}
+{{- else if not .Values.store.url }}
 {{- fail "store.url is required. Set the backup store, for example: --set store.url=s3://my-bucket/reprieve" }}
 {{- end }}
 {{- if and (.Values.data).enabled (not (and .Values.data.gateway .Values.data.mover)) }}
 {{- fail "the defaults for data are missing. Use --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
+{{- if and (.Values.policy).create (not .Values.policy.spec) }}
+{{- fail "policy.spec is missing. Use --reset-then-reuse-values instead of --reuse-values" }}
 {{- end }}
 {{- if and .Values.drill.data (not (.Values.data).enabled) }}
 {{- fail "drill.data requires data.enabled. Add --set data.enabled=true" }}

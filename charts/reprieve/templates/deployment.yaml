@@ -4,7 +4,14 @@ kind: Deployment
 metadata:
   {{- include "reprieve.metadata" . | nindent 2 }}
 spec:
+  {{- if (.Values.store.pvc).enabled }}
+  # Only one node can mount the PVC.
+  replicas: {{ min 1 .Values.replicaCount }}
+  strategy:
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+  {{- else }}
   replicas: {{ .Values.replicaCount }}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "reprieve.selector" . | nindent 6 }}
@@ -84,6 +91,10 @@ spec:
             - name: REPRIEVE_INITIAL_DRILL
               value: {{ include "reprieve.initialDrill" . | quote }}
             {{- end }}
+            {{- if (.Values.policy).create }}
+            - name: REPRIEVE_INITIAL_POLICY
+              value: {{ dict "metadata" (dict "name" "default") "spec" .Values.policy.spec | toJson | quote }}
+            {{- end }}
             {{- if .Values.caConfigMap }}
             {{- include "reprieve.ca.env" . | nindent 12 }}
             {{- end }}
@@ -116,6 +127,10 @@ spec:
             - name: keys
               mountPath: /etc/reprieve/keys
               readOnly: true
+            {{- if (.Values.store.pvc).enabled }}
+            - name: trial-store
+              mountPath: /var/lib/reprieve/trial-store
+            {{- end }}
             {{- if (.Values.data).enabled }}
             # restic creates each new repository here.
             - name: restic-tmp
@@ -132,6 +147,11 @@ spec:
           secret:
             secretName: {{ .Values.keys.secretName }}
             optional: true
+        {{- if (.Values.store.pvc).enabled }}
+        - name: trial-store
+          persistentVolumeClaim:
+            claimName: reprieve-store
+        {{- end }}
         {{- if (.Values.data).enabled }}
         - name: restic-tmp
           emptyDir: {}

@@ -7,11 +7,10 @@ use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 use url::Url;
 
+use super::initial::{self, Initial};
 use crate::cluster::runtime::leader_election::LeaseConfig;
 use crate::cluster::{DEFAULT_CONCURRENCY, chain};
 use crate::data::MoverSettings;
-use crate::drill;
-use crate::kinds::RestoreDrill;
 use crate::notify::PageSettings;
 use crate::store::{PageFiles, StoreArgs, StoreError};
 
@@ -103,8 +102,13 @@ pub struct Args {
 
     /// A RestoreDrill, as JSON, to create if none has its name. The Helm chart sets this until its
     /// first upgrade.
-    #[arg(long, env = "REPRIEVE_INITIAL_DRILL", value_name = "JSON", value_parser = drill::initial::parse)]
-    pub(super) initial_drill: Option<Box<RestoreDrill>>,
+    #[arg(long, env = "REPRIEVE_INITIAL_DRILL", value_name = "JSON", value_parser = initial::parse_drill)]
+    pub(super) initial_drill: Option<Box<Initial>>,
+
+    /// A DeletionPolicy, as JSON, to create at startup if none has its name. The Helm chart sets
+    /// this with `policy.create`.
+    #[arg(long, env = "REPRIEVE_INITIAL_POLICY", value_name = "JSON", value_parser = initial::parse_policy)]
+    pub(super) initial_policy: Option<Box<Initial>>,
 
     /// How long standby operators wait after the leader's last renewal before they take over. Use
     /// whole seconds, such as 15s. Leader election cannot be disabled.

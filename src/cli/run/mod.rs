@@ -4,6 +4,7 @@ mod args;
 mod checks;
 mod crd_check;
 mod health;
+mod initial;
 mod installation;
 mod keys_secret;
 pub(super) mod metrics;
@@ -22,6 +23,7 @@ use tracing_subscriber::EnvFilter;
 
 use self::args::LogFormat;
 use self::health::{Readiness, Stage};
+use self::initial::Initial;
 use self::ownership::StoreMetrics;
 use crate::cli::kubeconfig;
 use crate::cluster::client::concurrency_limit::Limiter;
@@ -29,7 +31,6 @@ use crate::cluster::client::fence::{Term, client_without_retries, fenced_client,
 use crate::cluster::runtime::leader_election::{self, Attempt, Elector};
 use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown, spawn_all};
 use crate::data::{self, MoverSettings, Movers};
-use crate::kinds::RestoreDrill;
 use crate::notify::PageSettings;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
@@ -118,6 +119,7 @@ async fn run(args: &Args) -> Result<ExitCode> {
             data_movers: args.data_movers,
             restic: args.restic.clone().unwrap_or_else(data::default_restic),
             initial_drill: args.initial_drill.clone(),
+            initial_policy: args.initial_policy.clone(),
         },
         ready: ready.clone(),
         metrics,
@@ -154,7 +156,8 @@ struct Settings {
     mover: Option<Box<MoverSettings>>,
     data_movers: u16,
     restic: PathBuf,
-    initial_drill: Option<Box<RestoreDrill>>,
+    initial_drill: Option<Box<Initial>>,
+    initial_policy: Option<Box<Initial>>,
 }
 
 struct Operator {
@@ -312,7 +315,8 @@ async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: S
         restore::run(ctx.clone(), store.clone(), movers.clone(), down.clone()).boxed(),
         data::cleanup::run(movers, down.clone()).boxed(),
         drill::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        drill::initial::create(ctx.clone(), initial_drill, down.clone()).boxed(),
+        initial::create(ctx.clone(), initial_drill, down.clone()).boxed(),
+        initial::create(ctx.clone(), settings.initial_policy, down.clone()).boxed(),
         notify::run(ctx, store, pages, down).boxed(),
     ])
     .await;

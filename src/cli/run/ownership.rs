@@ -126,6 +126,10 @@ impl Controller {
             (names::ANNOTATION_STORE_MESSAGE, Some(message.as_str())),
             (names::ANNOTATION_STORE_SEEN_OWNER, seen.map(|seen| seen.cluster.as_str())),
             (names::ANNOTATION_STORE_URL, seen.map(|seen| seen.store_url.as_str())),
+            (
+                names::ANNOTATION_STORE_ON_PVC,
+                (self.store.url() == names::PVC_STORE_URL).then_some("true"),
+            ),
             // A command applies once, or it could replace a later owner unexpectedly.
             (names::ANNOTATION_TAKE_OVER_STORE, None),
         ]);

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::kinds::format::shell_word;
 use crate::kinds::time::Time;
 
 /// The start of every command.
@@ -46,10 +47,7 @@ impl fmt::Display for Command<'_> {
             Self::FromBin { id, volumes } => ("bin restore", id, None, &volumes[..], ""),
             Self::Undo { restore } => return write!(f, "{PLUGIN} rollback --undo {restore}"),
         };
-        match id.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c)) {
-            true => write!(f, "{PLUGIN} {verb} {id}")?,
-            false => write!(f, "{PLUGIN} {verb} '{}'", id.replace('\'', r"'\''"))?,
-        }
+        write!(f, "{PLUGIN} {verb} {}", shell_word(id))?;
         at.iter().try_for_each(|at| write!(f, " --at {at}"))?;
         let option = if matches!(self, Self::FromBin { .. }) { "volume" } else { "claim" };
         names.iter().try_for_each(|name| write!(f, " --{option} {name}"))?;

@@ -25,3 +25,8 @@ pub fn good(what: impl Into<String>) -> Finding {
 pub fn bad(what: impl Into<String>, remedy: &str) -> Finding {
     Finding { health: Health::Bad, summary: what.into(), remedy: Some(remedy.to_owned()) }
 }
+
+/// A finding that does not change the exit code.
+pub fn warning(what: impl Into<String>, remedy: &str) -> Finding {
+    Finding { health: Health::Unknown, summary: what.into(), remedy: Some(remedy.to_owned()) }
+}

@@ -6,7 +6,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::ResourceExt;
 
-use super::finding::{Finding, Health, MAX_LISTED, bad, good};
+use super::finding::{Finding, Health, MAX_LISTED, bad, good, warning};
 use super::reader::Reader;
 use super::volumes::{self, Storage};
 use crate::cluster::objects::disks::volumes::split_claim;
@@ -368,6 +368,10 @@ fn policy_readiness(facts: &Facts) -> Vec<Finding> {
         let status = policy.status.clone().unwrap_or_default();
         let name = policy.name_any();
         match status.conditions.get(ConditionType::Ready) {
+            Some(ready) if ready.reason == Reason::NotConfigured.as_str() => warning(
+                format!("DeletionPolicy {name}: {}", ready.message),
+                "Backups and undo work without it. See docs/operating.md#alerts",
+            ),
             Some(ready) if status.conditions.is_true(ConditionType::Ready) => {
                 good(format!("DeletionPolicy {name}: {}", ready.message))
             }

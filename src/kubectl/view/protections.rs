@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt as _;
 
-use super::finding::{Finding, Health, MAX_LISTED, bad, good};
+use super::finding::{Finding, MAX_LISTED, bad, good, warning};
 use super::health::Facts;
 use crate::cli::text::printable;
 use crate::cluster::runtime::failures::Summary;
@@ -20,15 +20,11 @@ pub fn findings(facts: &Facts, now: Time) -> [Finding; 2] {
     [recycle_bin(facts, failures), crd_guard(facts, failures)]
 }
 
-fn unknown(summary: String, remedy: &str) -> Finding {
-    Finding { health: Health::Unknown, summary, remedy: Some(remedy.to_owned()) }
-}
-
 /// Judges a protection that is on by the loops that provide it.
 fn measured(failures: Option<&[Summary]>, is_on: &str, loops: &[&str]) -> Finding {
     let Some(failures) = failures else {
         let summary = format!("{is_on}, but no operator reports whether that works");
-        return unknown(summary, "Check that the operator runs, and has the version of the plugin");
+        return warning(summary, "Check that the operator runs, and has the version of the plugin");
     };
     match failures.iter().find(|it| loops.contains(&it.controller.as_str())) {
         Some(failure) => {
@@ -63,7 +59,7 @@ fn recycle_bin(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
         "the recycle bin is off in DeletionPolicy {}, so deleting a PVC may destroy its disk",
         listed(&Vec::from_iter(off), MAX_LISTED)
     );
-    unknown(summary, "Set spec.recycleBin in each policy. See docs/recycle-bin.md")
+    warning(summary, "Set spec.recycleBin in each policy. See docs/recycle-bin.md")
 }
 
 fn crd_guard(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
@@ -71,7 +67,7 @@ fn crd_guard(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
     if policy.is_some_and(|it| it.spec.protect_crds) {
         return measured(failures, "protectCrds is on", &["crd-guard", "inventory"]);
     }
-    unknown(
+    warning(
         "protectCrds is off, so deleting a CRD deletes its objects in all Sites".to_owned(),
         "Set spec.protectCrds in the policy default. See docs/gitops.md",
     )

@@ -1,9 +1,9 @@
-//! The `doctor` check of whether this cluster owns its backup store.
+//! The `doctor` checks of the backup store: its owner, and whether it outlives the cluster.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
 
-use super::finding::{Finding, Health};
+use super::finding::{Finding, Health, warning};
 use crate::kinds::names;
 
 /// `lease` is `None` if the Lease does not exist or the user cannot read it.
@@ -21,4 +21,13 @@ pub fn finding(lease: Option<&Lease>) -> Finding {
     } else {
         Finding { health: Health::Bad, summary: what, remedy }
     }
+}
+
+pub fn trial(lease: Option<&Lease>) -> Option<Finding> {
+    lease?.annotations().contains_key(names::ANNOTATION_STORE_ON_PVC).then(|| {
+        warning(
+            "the backup store is a PVC that is lost with this cluster, so it is fit only for a trial",
+            "Move to a bucket before you rely on the backups. See docs/install.md#from-a-pvc-to-a-bucket",
+        )
+    })
 }

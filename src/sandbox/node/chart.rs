@@ -5,8 +5,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use age::secrecy::ExposeSecret as _;
-use age::x25519::Identity;
 use anyhow::{Context as _, Result, anyhow};
 use serde_json::{Value, json};
 
@@ -17,6 +15,7 @@ use crate::sandbox::certs::write_private;
 use crate::sandbox::cluster::Sandbox;
 use crate::sandbox::install::finish;
 use crate::sandbox::process::output;
+use crate::store::{Encryption, generate};
 
 impl Sandbox {
     /// Installs the Helm chart on the real node, with an image of this sandbox's `reprieve` binary
@@ -28,14 +27,10 @@ impl Sandbox {
     pub async fn install_chart(&self, helm_args: &[&str]) -> Result<()> {
         let dirs = self.node_directories()?;
         let step = self.progress.step("installing the Helm chart");
-        let identity = key(&dirs.storage, "identity.txt", || {
-            Ok(Identity::generate().to_string().expose_secret().to_owned())
-        })?;
-        let signing = key(&dirs.storage, "signing.pem", || {
-            Ok(rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519)?.serialize_pem())
-        })?;
-        let recipient =
-            identity.parse::<Identity>().map_err(|why| anyhow!("identity.txt: {why}"))?;
+        let identity = key(&dirs.storage, "identity.txt", || Ok(generate::identity()))?;
+        let signing = key(&dirs.storage, "signing.pem", || Ok(generate::signing_key()?))?;
+        let encryption = Encryption::of_identities(identity.as_bytes());
+        let recipient = encryption.map_err(|why| anyhow!("identity.txt: {why}"))?.names().remove(0);
         let store = json!({
             "AWS_ENDPOINT": format!("http://{ADDRESS}:8333"), "AWS_ALLOW_HTTP": "true",
             "AWS_REGION": "us-east-1",
@@ -51,8 +46,7 @@ impl Sandbox {
         helm.args(["install", "reprieve", "--namespace", OPERATOR_NAMESPACE, "--wait"]);
         helm.arg(dirs.checkout.join("charts/reprieve"));
         helm.arg("--values").arg(dirs.config().join("values.yaml"));
-        helm.arg("--set")
-            .arg(format!("settings.REPRIEVE_AGE_RECIPIENTS={}", recipient.to_public()));
+        helm.arg("--set").arg(format!("settings.REPRIEVE_AGE_RECIPIENTS={recipient}"));
         helm.args(helm_args);
         tokio::task::spawn_blocking(move || output(&mut helm)).await??;
         finish(&self.admin()).await?;

@@ -82,17 +82,29 @@ impl Encryption {
             file: file.display().to_string(),
             why,
         };
+        let text = text_file::read(file).map_err(|error| bad(error.to_string()))?;
+        self.add_identities(&text).map_err(|why| bad(why.to_owned()))
+    }
+
+    fn add_identities(&mut self, text: &str) -> Result<(), &'static str> {
         let hint =
             "expected age identities (AGE-SECRET-KEY-1…); create one with: age-keygen -o FILE";
-        let text = text_file::read(file).map_err(|error| bad(error.to_string()))?;
         let lines = text.lines().filter(|l| !l.is_empty() && !l.starts_with('#'));
         let mut found = 0;
         for line in lines {
             // Never include the line in an error, because it may be a secret key with a typo.
-            self.identities.push(Identity::from_str(line).map_err(|_| bad(hint.to_owned()))?);
+            self.identities.push(Identity::from_str(line).map_err(|_| hint)?);
             found += 1;
         }
-        if found == 0 { Err(bad(hint.to_owned())) } else { Ok(()) }
+        if found == 0 { Err(hint) } else { Ok(()) }
+    }
+
+    /// Encrypts to every identity in the content of an identity file.
+    pub fn of_identities(content: &[u8]) -> Result<Self, &'static str> {
+        let mut encryption = Self::default();
+        encryption.add_identities(&text_file::cleaned(content))?;
+        encryption.recipients = encryption.identities.iter().map(Identity::to_public).collect();
+        Ok(encryption)
     }
 
     pub fn is_enabled(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Signing and encryption of the files in the store.
 
 pub mod encryption;
+pub mod generate;
 pub mod signing;
 mod text_file;
 

@@ -56,12 +56,22 @@ impl Keys {
     pub fn sign_with(&mut self, file: &Path) -> Result<(), StoreError> {
         let bad = |why: String| bad_key("--signing-key-file", file, why);
         let pem = text_file::read(file).map_err(|error| bad(error.to_string()))?;
+        self.sign_with_pem(&pem).map_err(|why| bad(why.to_owned()))
+    }
+
+    /// Signs with, and trusts only, the key in the content of a PEM file.
+    pub fn of_signing_key(content: &[u8]) -> Result<Self, &'static str> {
+        let mut keys = Self::default();
+        keys.sign_with_pem(&text_file::cleaned(content))?;
+        Ok(keys)
+    }
+
+    fn sign_with_pem(&mut self, pem: &str) -> Result<(), &'static str> {
         let hint =
             "expected an Ed25519 private key; create one with: openssl genpkey -algorithm ed25519";
-        let der =
-            PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| bad(hint.to_owned()))?;
-        let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der())
-            .map_err(|_| bad(hint.to_owned()))?;
+        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| hint)?;
+        let pair =
+            Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der()).map_err(|_| hint)?;
         self.signing = Some(pair);
         self.trusted.extend(self.public());
         Ok(())

@@ -8,10 +8,15 @@ use crate::kinds::format::text_of;
 /// Reads a text file and trims each line. Keys are ASCII, so other encodings in the surrounding
 /// text are harmless.
 pub fn read(file: &Path) -> std::io::Result<String> {
-    let text = text_of(&std::fs::read(file)?);
+    Ok(cleaned(&std::fs::read(file)?))
+}
+
+/// Like [`read`], for the content of a file.
+pub fn cleaned(bytes: &[u8]) -> String {
+    let text = text_of(bytes);
     let is_space = |c: char| c.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&c);
     let lines = text.split(['\n', '\r']).map(|line| line.trim_matches(is_space));
-    Ok(lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n"))
+    lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::Documents;
-use crate::kinds::{DeletionPolicySpec, Time};
+use crate::kinds::format::shell_word;
+use crate::kinds::{DeletionPolicySpec, Time, names};
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
 use crate::store::layout;
@@ -20,6 +21,17 @@ pub struct StoredPolicy {
     /// When this spec was first recorded, on the operator's clock.
     pub time: Time,
     pub spec: DeletionPolicySpec,
+}
+
+impl StoredPolicy {
+    /// Returns the shell command by which a user creates this policy again.
+    pub fn create_command(&self) -> String {
+        let object = serde_json::json!({
+            "apiVersion": names::API_VERSION, "kind": "DeletionPolicy",
+            "metadata": { "name": self.name }, "spec": self.spec,
+        });
+        format!("echo {} | kubectl create -f -", shell_word(&object.to_string()))
+    }
 }
 
 impl Store {

@@ -2,6 +2,7 @@
 //! kustomize and `reprieve manifests`.
 
 mod adopt;
+mod init;
 mod upgrade;
 mod versions;
 
@@ -435,6 +436,7 @@ fn chart_uses_only_existing_flags_and_metrics() {
         "REPRIEVE_STORE_READ_ONLY",
         "REPRIEVE_KEYS_SECRET",
         "REPRIEVE_INITIAL_DRILL",
+        "REPRIEVE_INITIAL_POLICY",
         "REPRIEVE_MOVER_SETTINGS",
         "REPRIEVE_DATA_MOVERS",
         "REPRIEVE_RESTIC",

@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use crate::kinds::names::ANNOTATION_SHARED_STORAGE;
 
+/// The annotation that makes a StorageClass the default.
+pub const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 /// The provisioner of a StorageClass whose volumes are created by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 

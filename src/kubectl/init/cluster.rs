@@ -1,0 +1,115 @@
+//! The reads and writes of `init` in the cluster.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
+use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
+use k8s_openapi::api::storage::v1::StorageClass;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::PostParams;
+use kube::{Api, ResourceExt as _};
+
+use crate::cli::permissions::require;
+use crate::cluster::create_if_absent;
+use crate::cluster::objects::disks::class::IS_DEFAULT;
+use crate::kinds::format::{listed, quoted};
+use crate::kinds::names::OPERATOR_NAMESPACE;
+use crate::kubectl::session::{Session, with_advice, with_operation};
+
+pub const KEYS_SECRET: &str = "reprieve-keys";
+/// The name of the Secret with the store's credentials, and of the PVC for a trial.
+pub const STORE: &str = "reprieve-store";
+const MIN_MINOR_VERSION: u32 = 33;
+
+/// The entries of a Secret.
+pub type Entries = BTreeMap<String, Vec<u8>>;
+
+/// Fails if the cluster is too old, or if the user could not install the chart.
+pub async fn check(session: &Session) -> Result<()> {
+    let client = &session.client;
+    let version = with_operation(client.apiserver_version().await, "read the cluster's version")?;
+    // Managed clusters append a plus sign.
+    let minor = version.minor.trim_end_matches('+').parse::<u32>();
+    if minor.is_ok_and(|minor| minor < MIN_MINOR_VERSION) {
+        bail!(
+            "the cluster runs Kubernetes {}, but Reprieve needs 1.{MIN_MINOR_VERSION} or later",
+            version.git_version
+        );
+    }
+
+    require::<CustomResourceDefinition>(client, "create", "", "cluster-admin").await?;
+    require::<ValidatingAdmissionPolicy>(client, "create", "", "cluster-admin").await?;
+    require::<ClusterRoleBinding>(client, "create", "", "cluster-admin").await?;
+    eprintln!(
+        "The cluster runs Kubernetes {}, and you may install the chart.",
+        version.git_version
+    );
+    Ok(())
+}
+
+/// Fails unless the cluster has this StorageClass, or a default one.
+pub async fn check_class(session: &Session, name: Option<&str>) -> Result<()> {
+    let classes: Vec<StorageClass> = session.list(|_| true).await?;
+    let is_wanted = |class: &StorageClass| match name {
+        Some(name) => class.name_any() == name,
+        None => class.annotations().get(IS_DEFAULT).is_some_and(|value| value == "true"),
+    };
+    if classes.iter().any(is_wanted) {
+        return Ok(());
+    }
+
+    let missing = match name {
+        Some(name) => format!("StorageClass {}", quoted(name, 253)),
+        None => "default StorageClass".to_owned(),
+    };
+    let names: Vec<String> = classes.iter().map(StorageClass::name_any).collect();
+    let choice = match names.is_empty() {
+        true => "install a storage provisioner".to_owned(),
+        false => format!("choose a class with --storage-class: {}", listed(&names, 10)),
+    };
+    bail!(
+        "the cluster has no {missing} for the store's PVC. Name a bucket with --store, or {choice}"
+    )
+}
+
+pub async fn secret(session: &Session, name: &str) -> Result<Option<Entries>> {
+    let api = Api::<Secret>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
+    let secret = with_operation(api.get_opt(name).await, &format!("read the Secret {name}"))?;
+    Ok(secret.map(|it| it.data.into_iter().flatten().map(|(key, value)| (key, value.0)).collect()))
+}
+
+pub async fn has_trial_store(session: &Session) -> Result<bool> {
+    let api = Api::<PersistentVolumeClaim>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
+    Ok(with_operation(api.get_opt(STORE).await, "read the store's PVC")?.is_some())
+}
+
+pub async fn is_installed(session: &Session) -> Result<bool> {
+    let api = Api::<Deployment>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
+    Ok(with_operation(api.get_opt("reprieve").await, "read the operator's Deployment")?.is_some())
+}
+
+pub async fn create_namespace(session: &Session) -> Result<()> {
+    let mut namespace = Namespace::default();
+    namespace.metadata.name = Some(OPERATOR_NAMESPACE.to_owned());
+    if with_advice(create_if_absent(&session.all(), &namespace).await)? {
+        eprintln!("namespace/{OPERATOR_NAMESPACE} created");
+    }
+    Ok(())
+}
+
+/// Fails if the Secret exists, so that a concurrent run cannot replace a key.
+pub async fn create_secret(session: &Session, name: &str, entries: &Entries) -> Result<()> {
+    let data = entries.iter().map(|(key, value)| (key.clone(), ByteString(value.clone())));
+    let mut secret = Secret { data: Some(data.collect()), ..Secret::default() };
+    secret.metadata.name = Some(name.to_owned());
+
+    let api = Api::<Secret>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
+    let created = api.create(&PostParams::default(), &secret).await;
+    with_operation(created, &format!("create the Secret {name}"))?;
+    eprintln!("secret/{name} created with {}", Vec::from_iter(entries.keys().cloned()).join(", "));
+    Ok(())
+}

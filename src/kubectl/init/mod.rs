@@ -1,0 +1,206 @@
+//! The `init` command: prepares a cluster for `helm install`.
+//!
+//! Standard output has only the chart's values. Every check comes before the first key is written.
+
+mod cluster;
+mod credentials;
+mod keys;
+
+use std::path::PathBuf;
+
+use anyhow::{Result, anyhow, bail};
+use serde_json::{Value, json};
+
+use self::cluster::{Entries, KEYS_SECRET, STORE};
+use self::keys::{IDENTITY, KeyFiles, SIGNING_KEY};
+use super::Exit;
+use super::session::Session;
+use crate::cli::files::yaml;
+use crate::cli::text::printable;
+use crate::kinds::format::counted;
+use crate::kinds::names::OPERATOR_NAMESPACE;
+use crate::store::survey::{Sample, Survey};
+use crate::store::{Options, Store};
+
+const KEYS_MOUNT: &str = "/etc/reprieve/keys";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The backup store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Its
+    /// credentials are copied from your environment variables (AWS_…, GOOGLE_…, AZURE_…) into the
+    /// Secret reprieve-store, unless that exists. Default: a PVC, which is fit only for a trial.
+    #[arg(long, value_name = "URL")]
+    store: Option<String>,
+    /// The StorageClass of the PVC for a trial. Default: the cluster's default class.
+    #[arg(long, value_name = "NAME", conflicts_with = "store")]
+    storage_class: Option<String>,
+    /// The directory for your copy of the keys. Keys that it already has are used.
+    #[arg(long, value_name = "DIRECTORY", default_value = "reprieve-keys")]
+    keys_dir: PathBuf,
+    /// Copy no credentials, because the operator gets its own through its ServiceAccount.
+    #[arg(long, requires = "store")]
+    workload_identity: bool,
+    /// Do not contact the store, because only the cluster can reach it. Existing backups are then
+    /// not recognized.
+    #[arg(long, requires = "store")]
+    skip_store_check: bool,
+}
+
+pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
+    let provider = args.store.as_deref().map(credentials::provider).transpose()?;
+    cluster::check(session).await?;
+
+    let in_cluster = cluster::secret(session, KEYS_SECRET).await?;
+    let keys = KeyFiles::find_or_generate(&args.keys_dir, in_cluster.as_ref())?;
+
+    let mut survey = Survey::default();
+    let mut new_settings = None;
+    if let Some((url, provider)) = args.store.as_deref().zip(provider) {
+        let existing = cluster::secret(session, STORE).await?;
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        match existing {
+            Some(_) => eprintln!("The Secret {STORE} exists, and is used as it is."),
+            None => new_settings = Some(provider.for_secret(variable, args.workload_identity)?),
+        }
+
+        if args.skip_store_check {
+            eprintln!(
+                "warning: the store was not checked. If it has backups, they need their old keys."
+            );
+        } else {
+            let settings = provider.for_check(variable, &existing.unwrap_or_default())?;
+            survey = check_store(url, settings, &keys).await?;
+        }
+    } else {
+        check_trial_store(session, args, &keys).await?;
+    }
+
+    // The copy comes first, so that no backup can have a key that exists only in the cluster.
+    keys.save()?;
+    cluster::create_namespace(session).await?;
+    if in_cluster.is_none() {
+        cluster::create_secret(session, KEYS_SECRET, &keys.entries).await?;
+    }
+    if let Some(settings) = new_settings.filter(|it: &Entries| !it.is_empty()) {
+        cluster::create_secret(session, STORE, &settings).await?;
+    }
+
+    println!(
+        "# Values for the Reprieve chart, from `kubectl reprieve init`. They contain no secret."
+    );
+    print!("{}", yaml(&[values(args, &keys, &survey)?]));
+    print_next_steps(args, &survey, cluster::is_installed(session).await?);
+    Ok(Exit::Success)
+}
+
+async fn check_store(
+    url: &str,
+    settings: Vec<(String, String)>,
+    keys: &KeyFiles,
+) -> Result<Survey> {
+    eprintln!("Checking the store {url}");
+    let encryption = keys.encryption()?;
+    let options = Options { settings, keys: keys.signing()?, encryption, ..Options::new(url) };
+    let store = Store::open_with(options).await.map_err(|error| {
+        anyhow!(
+            "{error}. Check the bucket and its credentials. If only the cluster can reach it, add \
+             --skip-store-check"
+        )
+    })?;
+
+    let survey = store.survey().await?;
+    let is_used = format!("the store already has files of {}", counted(survey.sites, "Site"));
+    let fix = format!("{}, or choose an unused prefix in --store", keys.how_to_provide());
+    match &survey.sample {
+        None if survey.sites == 0 => eprintln!("The store is writable, and has no backups yet."),
+        Some(Sample::Readable) => eprintln!("Note: {is_used}, and your keys read a recent backup."),
+        Some(Sample::Unsigned) => eprintln!(
+            "warning: {is_used}. They are unsigned, and cannot be restored until you sign them. \
+             See docs/security.md#sign-existing-archives"
+        ),
+        _ if keys.is_generated => bail!("{is_used}, which new keys could not read. {fix}"),
+        Some(Sample::OtherKeys(error)) => {
+            bail!("{is_used}, with other keys. {fix}. The cause: {}", printable(&error.to_string()))
+        }
+        Some(Sample::Damaged(error)) => {
+            eprintln!("warning: {is_used}, and {}", printable(&error.to_string()));
+        }
+        None => eprintln!("warning: {is_used}, but no backup with which to test your keys."),
+    }
+    Ok(survey)
+}
+
+async fn check_trial_store(session: &Session, args: &Args, keys: &KeyFiles) -> Result<()> {
+    if !cluster::has_trial_store(session).await? {
+        cluster::check_class(session, args.storage_class.as_deref()).await?;
+    } else if keys.is_generated {
+        bail!(
+            "the PVC {OPERATOR_NAMESPACE}/{STORE} exists, and may have backups that new keys could \
+             not read. {}, or delete that PVC",
+            keys.how_to_provide()
+        );
+    }
+
+    eprintln!(
+        "warning: without --store, the backups are on a PVC and are lost with this cluster. Use \
+         that only for a trial."
+    );
+    Ok(())
+}
+
+fn values(args: &Args, keys: &KeyFiles, survey: &Survey) -> Result<Value> {
+    let store = match (&args.store, &args.storage_class) {
+        (Some(url), _) => json!({ "url": url }),
+        (None, Some(class)) => json!({ "pvc": { "enabled": true, "storageClass": class } }),
+        (None, None) => json!({ "pvc": { "enabled": true } }),
+    };
+
+    Ok(json!({
+        "store": store,
+        "settings": {
+            "REPRIEVE_AGE_RECIPIENTS": keys.encryption()?.names().join(","),
+            "REPRIEVE_AGE_IDENTITY_FILES": format!("{KEYS_MOUNT}/{IDENTITY}"),
+            "REPRIEVE_SIGNING_KEY_FILE": format!("{KEYS_MOUNT}/{SIGNING_KEY}"),
+        },
+        // A restore never changes an existing policy, so a new one would displace the stored one.
+        "policy": { "create": survey.policy.is_none() },
+        "drill": { "enabled": true },
+    }))
+}
+
+fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
+    eprintln!(
+        "\nKeep {} in a safe place outside the cluster. Without these keys, no backup can be restored.",
+        args.keys_dir.display()
+    );
+    if args.workload_identity {
+        eprintln!(
+            "Add serviceAccount.annotations to the values. See docs/environments.md#workload-identity"
+        );
+    }
+    if is_installed {
+        eprintln!(
+            "Reprieve is already installed. Before an upgrade, compare these values with: helm get \
+             values reprieve -n {OPERATOR_NAMESPACE}"
+        );
+        return;
+    }
+
+    eprintln!(
+        "Next: helm install reprieve charts/reprieve -n {OPERATOR_NAMESPACE} -f values.yaml --set \
+         image.repository=REGISTRY/reprieve --wait"
+    );
+    if let Some(policy) = &survey.policy {
+        eprintln!(
+            "The store has your earlier DeletionPolicy, so the values create none. The recycle bin \
+             is off until `kubectl reprieve restore all` restores it, or until you run: {}",
+            printable(&policy.create_command())
+        );
+    }
+    if survey.sites > 0 {
+        eprintln!(
+            "Only one cluster can write to a store. To recover a lost cluster, see \
+             docs/disaster-recovery.md"
+        );
+    }
+}

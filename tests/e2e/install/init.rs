@@ -1,0 +1,122 @@
+//! Tests `kubectl reprieve init` with a real API server and a real S3 server.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use reprieve::sandbox::Sandbox;
+use serde_json::{Value, json};
+
+use crate::plugin::PluginUser;
+use crate::support::checks::text;
+use crate::support::s3::{S3, settings};
+use crate::support::user::{REPRIEVE, SITE, User};
+
+const STORE: &str = "--store s3://backups/reprieve";
+
+struct Laptop<'a> {
+    sandbox: &'a Sandbox,
+    s3: &'a S3,
+    home: &'a Path,
+}
+
+impl Laptop<'_> {
+    /// Runs `init` without any program on the PATH, and returns the values that it prints.
+    #[track_caller]
+    fn init(&self, args: &str, code: i32, fragments: &[&str]) -> Value {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-reprieve"));
+        command.arg("init").args(args.split_whitespace()).current_dir(self.home);
+        command.env_clear().env("PATH", "").envs(settings(self.s3.address()));
+        let output = command.env("KUBECONFIG", self.sandbox.admin_kubeconfig()).output().unwrap();
+
+        let messages = String::from_utf8_lossy(&output.stderr);
+        let values = String::from_utf8_lossy(&output.stdout);
+        eprintln!("$ init {args}\n{messages}{values}");
+        assert_eq!(output.status.code(), Some(code));
+        assert_eq!(values.is_empty(), code != 0);
+        for fragment in fragments {
+            assert!(messages.contains(fragment), "{fragment}");
+        }
+        for secret in ["AGE-SECRET-KEY", "PRIVATE KEY", &self.s3.credential().secret_key] {
+            assert!(!messages.contains(secret) && !values.contains(secret), "{secret}");
+        }
+        serde_saphyr::from_str(&values).unwrap_or_default()
+    }
+
+    fn keys(&self, directory: &str) -> [String; 2] {
+        ["identity.txt", "signing.pem"]
+            .map(|name| fs::read_to_string(self.home.join(directory).join(name)).unwrap())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn init_never_replaces_a_key_and_recognizes_backups() {
+    let Some(s3) = S3::start() else { return };
+    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let laptop = Laptop { sandbox: &sandbox, s3: &s3, home };
+    let admin = User::admin(&sandbox);
+    let secrets = || admin.get("secrets -n reprieve-system")["items"].clone();
+
+    // A failed check leaves nothing behind.
+    laptop.init("--store s3://mistyped/reprieve", 1, &["mistyped", "--skip-store-check"]);
+    laptop.init("--storage-class gold", 1, &["no StorageClass gold", "--store"]);
+    laptop.init(&format!("{STORE} --as nobody"), 1, &["cluster-admin"]);
+    admin.kubectl("get namespace reprieve-system").expect_error(&["NotFound"]);
+    assert_eq!(fs::read_dir(home).unwrap().count(), 0);
+
+    let values =
+        laptop.init(STORE, 0, &["no backups yet", "AWS_SECRET_ACCESS_KEY", "helm install"]);
+    let keys = laptop.keys("reprieve-keys");
+    let created = secrets();
+    let mode = fs::metadata(home.join("reprieve-keys/identity.txt")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o077, 0);
+    assert_eq!(values["policy"]["create"], true);
+
+    // Later runs take the keys of the cluster.
+    assert_eq!(laptop.init(STORE, 0, &[]), values);
+    assert_eq!(laptop.init(&format!("{STORE} --keys-dir copy"), 0, &[]), values);
+    assert_eq!(laptop.keys("copy"), keys);
+    fs::write(home.join("copy/identity.txt"), reprieve::store::generate::identity()).unwrap();
+    laptop.init(&format!("{STORE} --keys-dir copy"), 1, &["different keys"]);
+    assert_eq!(secrets(), created);
+    assert_eq!(laptop.keys("reprieve-keys"), keys);
+
+    // A new cluster needs the keys of the backups that are in the store.
+    back_up(&s3, &home.join("reprieve-keys"), &values).await;
+    admin.kubectl("delete secret --all -n reprieve-system").expect_ok();
+    laptop.init(&format!("{STORE} --keys-dir new"), 1, &["1 Site", "new keys could not read"]);
+    laptop.init(&format!("{STORE} --keys-dir copy"), 1, &["with other keys"]);
+    assert!(!home.join("new").exists());
+    assert_eq!(secrets(), json!([]));
+
+    let from_notepad = format!("\u{feff}{}", keys[0].replace('\n', "\r\n"));
+    fs::write(home.join("copy/identity.txt"), from_notepad).unwrap();
+    let again = laptop.init(&format!("{STORE} --keys-dir copy"), 0, &["read a recent backup"]);
+    assert_eq!(again["settings"], values["settings"]);
+    assert_eq!(again["policy"]["create"], false);
+}
+
+/// Takes a backup with these keys in another cluster, and copies its store into the bucket.
+async fn back_up(s3: &S3, keys: &Path, values: &Value) {
+    let sandbox = Sandbox::for_test(REPRIEVE).await.unwrap();
+    sandbox.install().await.unwrap();
+    let flags = [
+        format!("--age-recipient={}", text(&values["settings"]["REPRIEVE_AGE_RECIPIENTS"])),
+        format!("--age-identity-file={}/identity.txt", keys.display()),
+        format!("--signing-key-file={}/signing.pem", keys.display()),
+    ];
+    let _operator = sandbox.start_operator(&flags.each_ref().map(String::as_str)).await.unwrap();
+
+    let admin = User::admin(&sandbox);
+    admin.apply(SITE).expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    PluginUser(sandbox.admin_kubeconfig()).expect_line("backup site/acme", 0, &[]);
+
+    let mut copy = Command::new("cp");
+    copy.current_dir(sandbox.store_dir()).args(["-r", "sites", "policies"]);
+    assert!(copy.arg(s3.bucket().join("reprieve")).status().unwrap().success());
+}
