@@ -103,6 +103,7 @@ const PURE: &[&str] = &[
     "restore/verdict",
     "restore/volume/claim",
     "restore/volume/wording",
+    "site/adoption/plan",
     "site/app/status",
     "site/awaiting_restore",
     "site/breaker/hit",

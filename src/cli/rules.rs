@@ -157,6 +157,16 @@ pub fn rules() -> Vec<Rule> {
             runbook: "protection-failing",
         },
         Rule {
+            alert: "ReprieveAdoptionFailing",
+            expr: r#"sum(reprieve_backing_off_objects{room="adoption"}) > 0"#.to_owned(),
+            pending: "5m",
+            severity: "warning",
+            summary: "Namespaces match an adoption rule, but cannot be adopted",
+            description: "They have no backups and no recycle bin. Run `kubectl reprieve doctor` for \
+                 the cause.",
+            runbook: "adoption-failing",
+        },
+        Rule {
             alert: "ReprieveDataMissing",
             expr: r#"max(reprieve_sites_missing_data) > 0"#.to_owned(),
             pending: "",
@@ -333,7 +343,7 @@ pub fn rules() -> Vec<Rule> {
         },
         Rule {
             alert: "ReprieveObjectsFailing",
-            expr: "sum by (room) (reprieve_backing_off_objects{room!~\"expiry|bin-expiry\"}) > 0".to_owned(),
+            expr: "sum by (room) (reprieve_backing_off_objects{room!~\"adoption|expiry|bin-expiry\"}) > 0".to_owned(),
             pending: "15m",
             severity: "warning",
             summary: "{{ $value }} objects keep failing to reconcile in the {{ $labels.room }} \

@@ -47,7 +47,8 @@ where
         }
         UnmanageStep::Unlabel(namespace) => {
             let labels = json!({ (names::LABEL_SITE): null });
-            let annotations = json!({ (names::ANNOTATION_ADOPT): null });
+            let annotations =
+                json!({ (names::ANNOTATION_ADOPT): null, (names::ANNOTATION_RELEASED): "true" });
             (namespace, json!({ "metadata": { "labels": labels, "annotations": annotations } }))
         }
     };

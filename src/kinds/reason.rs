@@ -960,6 +960,8 @@ reasons! {
     BreakerPaused: None,
     /// Too many Sites have lost workloads, PVCs or Secrets within the window of the circuit breaker.
     TooManySitesHit: Some("Stop whatever is deleting, and run the command in the message. See docs/runbooks/breaker.md."),
+    /// An adoption rule of a DeletionPolicy has added the namespace to a Site.
+    Adopted: None,
     /// Some deletions were not recorded, so an undo relies on backups for them.
     JournalGap: Some("Check the objects that came from a backup. They may be out of date, or may have been deleted on purpose. If the recycle bin is off, turn it on for the next time."),
     /// The operator keeps failing with the error in the message, and retries at least once a minute.

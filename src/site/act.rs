@@ -90,7 +90,10 @@ async fn adopt_namespace(ctx: &Context, facts: &mut Facts, name: &str) -> Result
             "the namespace was modified concurrently",
         ));
     }
-    let patch = json!({ "metadata": { "labels": { (names::LABEL_SITE): site } } });
+    let patch = json!({ "metadata": {
+        "labels": { (names::LABEL_SITE): site },
+        "annotations": { (names::ANNOTATION_RELEASED): null, (names::ANNOTATION_ADOPTED_BY): null },
+    } });
     patch_if_unchanged(&api, &ObjectVersion::of(&live), patch).await?;
     if let Some(namespace) = facts_of(facts, name) {
         namespace.live = Some(NamespaceRow { site: Some(site), ..row });

@@ -5,6 +5,7 @@
 //! purged or being restored. `recreate` handles deletes that bypassed the guard.
 
 mod act;
+pub(crate) mod adoption;
 pub mod app;
 mod awaiting_restore;
 mod backup_lookup;
@@ -61,6 +62,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
     let holds = legal_hold::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
     let scheduled = scheduled::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
+    let adoption = adoption::auto::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
     let suspects = Arc::<breaker::Suspects>::default();
     let breaker = breaker::run(ctx.clone(), fleet.clone(), suspects.clone(), down.clone());
     let journal = journal::run(
@@ -93,6 +95,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         apps.boxed(),
         counted.boxed(),
         holds.boxed(),
+        adoption.boxed(),
         scheduled.boxed(),
         bin.boxed(),
         breaker.boxed(),

@@ -55,6 +55,7 @@ mod error;
 mod error_hints;
 #[cfg(test)]
 pub(crate) mod fixtures;
+pub mod former_sites;
 pub mod layout;
 mod ownership;
 mod pages;

@@ -7,7 +7,7 @@ use super::backend::Store;
 use super::documents::policies::StoredPolicy;
 use super::error::{Damage, StoreError};
 use super::layout;
-use crate::kinds::names;
+use crate::kinds::{Time, names};
 
 /// The search for a recent backup ends after this many Sites with backups.
 const SAMPLED_SITES: usize = 20;
@@ -38,16 +38,14 @@ impl Store {
 
         let mut entries = vec![];
         for site in &sites {
-            let files = self.list_directory(site.as_ref()).await?.objects.into_iter();
-            let files = files.filter(|file| file.location.extension() == Some("json"));
-            entries.extend(files.max_by_key(|file| file.last_modified));
+            entries.extend(self.newest_archive(site.as_ref()).await?);
             if entries.len() == SAMPLED_SITES {
                 break;
             }
         }
 
-        let sample = match entries.iter().max_by_key(|file| file.last_modified) {
-            Some(entry) => Some(self.sample(entry.location.as_ref()).await?),
+        let sample = match entries.iter().max() {
+            Some((_, archive)) => Some(self.sample(archive).await?),
             None => None,
         };
 
@@ -57,13 +55,24 @@ impl Store {
         Ok(Survey { sites: sites.len(), sample, policy })
     }
 
-    async fn sample(&self, entry: &str) -> Result<Sample, StoreError> {
-        let archive = entry.trim_end_matches(".json").to_owned() + layout::ARCHIVE_SUFFIX;
+    /// Returns the time and the archive of the catalogue entry that was written last.
+    pub(super) async fn newest_archive(
+        &self,
+        directory: &str,
+    ) -> Result<Option<(Time, String)>, StoreError> {
+        let files = self.list_directory(directory).await?.objects;
+        let entries = files.iter().filter_map(|file| {
+            let stem = file.location.as_ref().strip_suffix(".json")?;
+            Some((file.last_modified.into(), format!("{stem}{}", layout::ARCHIVE_SUFFIX)))
+        });
+        Ok(entries.max())
+    }
 
+    async fn sample(&self, archive: &str) -> Result<Sample, StoreError> {
         // A missing signature must not hide that the archive needs another identity.
         let lenient = Self { keys: Arc::new(self.keys.verifier(true)), ..self.clone() };
-        let result = match lenient.read_whole(&archive).await {
-            Ok(()) => self.read_whole(&archive).await,
+        let result = match lenient.read_whole(archive).await {
+            Ok(()) => self.read_whole(archive).await,
             failed => failed,
         };
 

@@ -551,3 +551,15 @@ tests:
       - expr: count(ALERTS{alertname="ReprieveExpiryFailing", alertstate="firing", severity="warning"})
         eval_time: 17m
         exp_samples: [{labels: '{}', value: 1}]
+
+  - name: ReprieveAdoptionFailing fires after 5m
+    interval: 1m
+    input_series:
+      - series: 'reprieve_backing_off_objects{room="adoption"}'
+        values: '0 0 1x20'
+    alert_rule_test:
+      - {alertname: ReprieveAdoptionFailing, eval_time: 6m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ReprieveAdoptionFailing", alertstate="firing", severity="warning"})
+        eval_time: 7m
+        exp_samples: [{labels: '{}', value: 1}]

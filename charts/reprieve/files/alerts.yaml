@@ -145,6 +145,18 @@ spec:
       for: 15m
       labels:
         severity: warning
+    - alert: ReprieveAdoptionFailing
+      annotations:
+        description: >-
+          They have no backups and no recycle bin. Run `kubectl reprieve doctor` for the
+          cause.
+        runbook: docs/runbooks/adoption-failing.md
+        runbook_url: docs/runbooks/adoption-failing.md
+        summary: Namespaces match an adoption rule, but cannot be adopted
+      expr: sum(reprieve_backing_off_objects{room="adoption"}) > 0
+      for: 5m
+      labels:
+        severity: warning
     - alert: ReprieveDataMissing
       annotations:
         description: >-
@@ -341,7 +353,9 @@ spec:
         runbook: docs/runbooks/objects-failing.md
         runbook_url: docs/runbooks/objects-failing.md
         summary: "{{ $value }} objects keep failing to reconcile in the {{ $labels.room }} controller"
-      expr: sum by (room) (reprieve_backing_off_objects{room!~"expiry|bin-expiry"}) > 0
+      expr: >-
+        sum by (room)
+        (reprieve_backing_off_objects{room!~"adoption|expiry|bin-expiry"}) > 0
       for: 15m
       labels:
         severity: warning

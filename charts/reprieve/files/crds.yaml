@@ -2605,6 +2605,61 @@ spec:
                           The spec of the DeletionPolicy when the plan was computed. Stricter values that are set
                           later apply immediately. Weaker values never apply to this plan.
                         properties:
+                          adoption:
+                            description: |-
+                              The operator creates Sites under this policy for the namespaces that match one of these rules,
+                              at most 16. Removing or changing a rule weakens the policy.
+                            items:
+                              description: Selects namespaces, and names the Sites that they become.
+                              properties:
+                                idFrom:
+                                  description: >-
+                                    The label or annotation that contains the Site's ID. If unset, the ID is the
+                                    Site's name.
+                                  maxLength: 317
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                                includeSystem:
+                                  description: >-
+                                    If true, the namespaces of well-known add-ons, such as `cert-manager`, are
+                                    adopted too.
+                                  nullable: true
+                                  type: boolean
+                                schedule:
+                                  description: >-
+                                    The backup schedule of the Sites in cron syntax and UTC, or `none`. If unset,
+                                    it is `@daily`.
+                                  maxLength: 253
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                                selector:
+                                  description: "A label selector for namespaces, in kubectl's syntax. Example: `tenant,env=production`."
+                                  maxLength: 1024
+                                  pattern: \S
+                                  type: string
+                                siteLabel:
+                                  description: >-
+                                    The label whose value is the Site's name. If unset, each namespace becomes a
+                                    Site.
+                                  maxLength: 317
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                                tenantFrom:
+                                  description: >-
+                                    The label or annotation that contains the tenant's name. If unset, the Site's
+                                    name is used.
+                                  maxLength: 317
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                              required:
+                              - selector
+                              type: object
+                            maxItems: 16
+                            type: array
                           alerts:
                             description: |-
                               The Alertmanager to query. An unexpected alert cancels the request. In Production, nothing
@@ -3380,6 +3435,62 @@ spec:
           spec:
             description: The rules for deleting Sites and Apps.
             properties:
+              adoption:
+                description: |-
+                  The operator creates Sites under this policy for the namespaces that match one of these rules,
+                  at most 16. Removing or changing a rule weakens the policy.
+                items:
+                  description: Selects namespaces, and names the Sites that they become.
+                  properties:
+                    idFrom:
+                      description: >-
+                        The label or annotation that contains the Site's ID. If unset, the ID is the
+                        Site's name.
+                      maxLength: 317
+                      minLength: 1
+                      nullable: true
+                      type: string
+                    includeSystem:
+                      description: >-
+                        If true, the namespaces of well-known add-ons, such as `cert-manager`, are
+                        adopted too.
+                      nullable: true
+                      type: boolean
+                    schedule:
+                      description: >-
+                        The backup schedule of the Sites in cron syntax and UTC, or `none`. If unset,
+                        it is `@daily`.
+                      maxLength: 253
+                      minLength: 1
+                      nullable: true
+                      type: string
+                    selector:
+                      description: "A label selector for namespaces, in kubectl's syntax. Example: `tenant,env=production`."
+                      maxLength: 1024
+                      pattern: \S
+                      type: string
+                    siteLabel:
+                      description: >-
+                        The label whose value is the Site's name. If unset, each namespace becomes a
+                        Site.
+                      maxLength: 317
+                      minLength: 1
+                      nullable: true
+                      type: string
+                    tenantFrom:
+                      description: >-
+                        The label or annotation that contains the tenant's name. If unset, the Site's
+                        name is used.
+                      maxLength: 317
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - selector
+                  type: object
+                maxItems: 16
+                nullable: true
+                type: array
               alerts:
                 description: |-
                   The Alertmanager to query. An unexpected alert cancels the request. In Production, nothing

@@ -6,7 +6,7 @@ use crate::cluster::objects::activity::not_active;
 use crate::cluster::runtime::schedule::{Schedule, hash};
 use crate::kinds::{
     Backup, BackupPurpose, BackupSchedule, BackupSpec, ConditionStatus, ConditionType, Conditions,
-    LastBackup, Reason, Site, SiteRef, Time,
+    LastBackup, Reason, Site, SiteRef, Time, names,
 };
 
 /// Maximum length of the Site's name within a Backup's name.
@@ -57,7 +57,8 @@ pub fn decide(site: &Site, now: Time) -> Decision {
         .or_else(|| site.metadata.creation_timestamp.as_ref().map(Time::from))
         // A future time, written while a clock was wrong, must not block the schedule.
         .map_or(now, |since| since.min(now));
-    let Some(slot) = table.latest(now).filter(|slot| *slot > since) else {
+    let Some(slot) = table.latest(now).filter(|slot| *slot > since).or_else(|| first_slot(site))
+    else {
         let message = format!("backups run on schedule {}", spec.words());
         return not_due(ConditionStatus::True, Reason::Scheduled, message, table.next(now));
     };
@@ -78,6 +79,19 @@ pub fn decide(site: &Site, now: Time) -> Decision {
         )),
         next: table.next(now),
     }
+}
+
+/// Returns an extra slot for an adopted Site, which already has data to lose.
+fn first_slot(site: &Site) -> Option<Time> {
+    let adopted = site.annotations().get(names::ANNOTATION_FIRST_BACKUP)?;
+    let status = site.status.as_ref()?;
+    let is_due = status.last_schedule_time.is_none()
+        && status.last_backup.is_none()
+        && status.namespaces.iter().any(|it| it.uid == *adopted);
+
+    // A backup counts for its slot only if it is verified in a later second.
+    let created = Time::from(site.metadata.creation_timestamp.as_ref()?);
+    is_due.then(|| created.plus_seconds(-1))
 }
 
 /// Postpones a due backup while the clocks of the operator and the API server differ by `skew`

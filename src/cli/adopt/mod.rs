@@ -1,30 +1,25 @@
 //! `reprieve adopt`: creates Sites for existing namespaces.
 
-mod observe;
-mod plan;
+mod auto;
+mod manual;
 
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{Api, Patch, PatchParams, PostParams};
-use kube::{Client, ResourceExt};
-use serde_json::{Value, json};
+use kube::Client;
+use serde_json::json;
 
-use self::observe::without_sources;
-use self::plan::{Candidate, Plan, Rules, is_add_on, plan};
+use self::manual::{create, manifests, refusals, table, without_sources};
 use crate::cli::files::yaml;
 use crate::cli::kubeconfig::Connection;
 use crate::cli::permissions::require;
 use crate::cli::terminal::{confirm, listen_for_interrupts};
-use crate::cluster::During;
 use crate::cluster::runtime::schedule::Schedule;
 use crate::kinds::format::{counted, quoted};
-use crate::kinds::{Site, names};
-
-/// The field manager. It must not start with `kubectl`, because GitOps tools remove the fields of
-/// such managers.
-const MANAGER: &str = "reprieve-adopt";
+use crate::kinds::{AdoptionRule, Site, names};
+use crate::site::adoption::observe;
+use crate::site::adoption::plan::{Rules, is_add_on, plan};
 
 /// Arguments of `reprieve adopt`.
 #[derive(Debug, clap::Args)]
@@ -45,7 +40,7 @@ pub struct Args {
     #[arg(long, value_name = "KEY")]
     tenant_from: Option<String>,
     /// The backup schedule of the Sites, in cron syntax and UTC. Use `none` for no scheduled backups.
-    #[arg(long, value_name = "CRON", default_value = "@daily")]
+    #[arg(long, value_name = "CRON", default_value = AdoptionRule::DEFAULT_SCHEDULE)]
     schedule: String,
     /// The DeletionPolicy for the new Sites.
     #[arg(long, value_name = "NAME", default_value = names::DEFAULT_POLICY)]
@@ -53,6 +48,10 @@ pub struct Args {
     /// Also adopt the namespaces of well-known cluster add-ons, such as cert-manager or monitoring.
     #[arg(long)]
     include_system: bool,
+    /// Also adopt future namespaces. This adds a rule to the DeletionPolicy, which needs the role
+    /// reprieve-policy-admin too. A rule never takes a released namespace or an ID that was used before.
+    #[arg(long, conflicts_with = "output")]
+    auto: bool,
     /// Create the Sites without asking for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -65,8 +64,15 @@ pub struct Args {
 }
 
 impl Args {
-    fn schedule(&self) -> Option<&str> {
-        Some(self.schedule.trim()).filter(|schedule| !schedule.eq_ignore_ascii_case("none"))
+    fn rule(&self) -> AdoptionRule {
+        AdoptionRule {
+            selector: self.selector.clone(),
+            site_label: self.site_label.clone(),
+            id_from: self.id_from.clone(),
+            tenant_from: self.tenant_from.clone(),
+            schedule: Some(self.schedule.clone()),
+            include_system: self.include_system.then_some(true),
+        }
     }
 }
 
@@ -82,7 +88,7 @@ enum Format {
 /// # Errors
 /// The API server is unavailable or rejects a request.
 pub fn main(args: &Args) -> Result<ExitCode> {
-    match args.schedule() {
+    match args.rule().backup_schedule() {
         Some(schedule) => {
             Schedule::new("--schedule: spec.backup", schedule, None, None)
                 .map_err(|e| anyhow!(e))?;
@@ -98,19 +104,24 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
     let config = args.cluster.config("adopt").await?;
     let server = config.cluster_url.to_string();
     let client = Client::try_from(config)?;
-    let rules = Rules {
-        site_label: args.site_label.clone(),
-        id_from: args.id_from.clone(),
-        tenant_from: args.tenant_from.clone(),
-        schedule: args.schedule().map(str::to_owned),
-        policy: args.policy.clone(),
-    };
+    let rules = Rules { rule: args.rule(), policy: args.policy.clone() };
     if args.output.is_none() {
         require::<Site>(&client, "create", "", "reprieve-site-admin").await?;
         require::<Namespace>(&client, "list", "", "reprieve-site-admin").await?;
     }
-    let (mut candidates, known) =
-        observe::observe(&client, &args.selector, args.site_label.as_deref()).await?;
+
+    let mut candidates =
+        observe::candidates(&client, &args.selector).await.map_err(without_sources)?;
+    let known = observe::known(&client).await.map_err(without_sources);
+    let mut known =
+        known.context("cannot read the existing Sites; check that Reprieve is installed")?;
+    let others = observe::foreign_label_values(&client, args.site_label.as_deref(), &candidates);
+    known.others = others.await.map_err(without_sources)?;
+    if args.auto {
+        let confirmation = (!args.yes).then_some(server);
+        return auto::adopt(&client, &rules, candidates, known, confirmation).await;
+    }
+
     if candidates.is_empty() {
         let selector = quoted(&args.selector, 200);
         return Err(anyhow!(
@@ -143,7 +154,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         return Ok(code);
     }
     let sites = counted(plan.create.len(), "Site");
-    if let Some(schedule) = args.schedule() {
+    if let Some(schedule) = args.rule().backup_schedule() {
         println!("Backup schedule: {schedule}");
     }
     let question = format!("Create {sites} in {server}?");
@@ -151,83 +162,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         println!("Nothing was changed. Add --yes to create {sites}.");
         return Ok(code);
     }
-    create(&client, &plan).await?;
+    create(&client, &plan.create).await?;
     println!("Created {sites}. Check their status with: kubectl get sites");
     Ok(code)
-}
-
-/// Annotates the namespaces of each Site, then creates the Site. After an error, a second run
-/// resumes with the remaining Sites.
-async fn create(client: &Client, plan: &Plan) -> Result<()> {
-    let (namespaces, sites) =
-        (Api::<Namespace>::all(client.clone()), Api::<Site>::all(client.clone()));
-    let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
-    let post = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
-    for (done, (site, members)) in plan.create.iter().enumerate() {
-        let name = site.name_any();
-        let progress = || {
-            let rest = plan.create.len() - done;
-            format!("{done} created, {rest} remaining; run the command again to resume")
-        };
-        for namespace in members {
-            let mut opt_in = opt_in_patch(namespace, &name);
-            // The UID ensures that this is the namespace that the user confirmed.
-            opt_in["metadata"]["uid"] = json!(namespace.uid);
-            let patched = namespaces.patch(&namespace.name, &params, &Patch::Merge(opt_in)).await;
-            let operation = format!("annotate namespace {}", namespace.name);
-            patched.during(operation).map_err(without_sources).with_context(progress)?;
-        }
-        let created = sites.create(&post, site).await.during(format!("create Site {name}"));
-        created.map_err(without_sources).with_context(progress)?;
-        println!("site/{name} created");
-    }
-    Ok(())
-}
-
-fn opt_in_patch(namespace: &Candidate, site: &str) -> Value {
-    json!({
-        "apiVersion": "v1", "kind": "Namespace",
-        "metadata": { "name": namespace.name, "annotations": { (names::ANNOTATION_ADOPT): site } },
-    })
-}
-
-fn manifests(plan: &Plan) -> Vec<Value> {
-    let one = |(site, members): &(Site, Vec<Candidate>)| {
-        let mut all: Vec<Value> =
-            members.iter().map(|n| opt_in_patch(n, &site.name_any())).collect();
-        all.push(json!({
-            "apiVersion": names::API_VERSION, "kind": "Site",
-            "metadata": { "name": site.name_any() }, "spec": site.spec,
-        }));
-        all
-    };
-    plan.create.iter().flat_map(one).collect()
-}
-
-fn table(plan: &Plan) -> String {
-    let mut rows = vec![["SITE", "ID", "TENANT", "NAMESPACES"].map(str::to_owned)];
-    for (site, members) in &plan.create {
-        let namespaces: Vec<&str> = members.iter().map(|n| n.name.as_str()).collect();
-        let tenant = quoted(&site.spec.tenant.name, 40);
-        rows.push([site.name_any(), site.spec.id.clone(), tenant, namespaces.join(",")]);
-    }
-    let mut text = String::new();
-    if !plan.existing.is_empty() {
-        text += &format!("Already adopted: {}.\n", counted(plan.existing.len(), "Site"));
-    }
-    if plan.create.is_empty() {
-        return text;
-    }
-    let width = |column: usize| rows.iter().map(|r| r[column].chars().count()).max().unwrap_or(0);
-    let widths = [width(0), width(1), width(2)];
-    for [site, id, tenant, namespaces] in &rows {
-        let [a, b, c] = widths;
-        text += &format!("{site:a$}   {id:b$}   {tenant:c$}   {namespaces}\n");
-    }
-    text
-}
-
-fn refusals(plan: &Plan) -> String {
-    let line = |(subject, reason): &(String, String)| format!("Not adopted: {subject}: {reason}\n");
-    plan.refused.iter().map(line).collect()
 }

@@ -38,8 +38,9 @@ pub(super) const WHEN_HIGHER: &[&str] = &[
 /// An optional limit. Raising or removing it weakens the policy.
 const MAX_AGE: &str = "backup.maxAgeSeconds";
 
-/// A list of protections. Removing or changing an entry weakens the policy.
+/// Lists of protections. Removing or changing an entry weakens the policy.
 const EXTERNAL_KINDS: &str = "externalKinds";
+const ADOPTION: &str = "adoption";
 
 /// An optional section. Removing it, shortening its window or excluding a class weakens the policy.
 const BIN: &str = "recycleBin";
@@ -71,14 +72,19 @@ pub(super) fn weaker() -> String {
     terms.extend([
         raised_or_removed(MAX_AGE),
         lost_entry(EXTERNAL_KINDS),
+        lost_entry(ADOPTION),
         smaller_bin(),
         changed_breaker(),
     ]);
     // Collect the known fields and subsections of each section of the spec.
     let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for field in
-        WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[MAX_AGE, EXTERNAL_KINDS, BIN, BREAKER])
-    {
+    for field in WHEN_LOWER.iter().chain(WHEN_HIGHER).chain(&[
+        MAX_AGE,
+        EXTERNAL_KINDS,
+        ADOPTION,
+        BIN,
+        BREAKER,
+    ]) {
         let mut path = *field;
         while !path.is_empty() {
             let (part, key) = path.rsplit_once('.').unwrap_or(("", path));

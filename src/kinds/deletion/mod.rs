@@ -1,5 +1,6 @@
 //! The DeletionRequest and DeletionPolicy kinds, and the plan of a request.
 
+pub mod adoption;
 pub mod bin;
 pub mod breaker;
 pub mod plan;

@@ -5,6 +5,7 @@ use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::adoption::AdoptionRule;
 use super::bin::RecycleBin;
 use super::breaker::{Breaker, BreakerMode};
 use crate::kinds::condition::Condition;
@@ -133,6 +134,15 @@ pub struct DeletionPolicySpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub breaker: Option<Breaker>,
+    /// The operator creates Sites under this policy for the namespaces that match one of these rules,
+    /// at most 16. Removing or changing a rule weakens the policy.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    #[schemars(length(max = 16))]
+    pub adoption: Vec<AdoptionRule>,
 }
 
 /// A kind of custom resource that owns data outside the cluster, and the setting that makes its
@@ -486,6 +496,7 @@ impl DeletionPolicySpec {
             recycle_bin: None,
             protect_crds: false,
             breaker: None,
+            adoption: vec![],
         }
     }
 

@@ -192,7 +192,8 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
     );
     if let Some(policy) = &survey.policy {
         eprintln!(
-            "The store has your earlier DeletionPolicy, so the values create none. The recycle bin \
+            "The store has your earlier DeletionPolicy, so the values create none. For a new \
+             one, add --set policy.create=true. Otherwise the recycle bin \
              is off until `kubectl reprieve restore all` restores it, or until you run: {}",
             printable(&policy.create_command())
         );

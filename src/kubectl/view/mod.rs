@@ -4,6 +4,7 @@ pub mod advice;
 pub mod attention;
 pub mod bin;
 pub mod breaker;
+pub mod coverage;
 pub mod failures;
 pub mod finding;
 pub mod health;

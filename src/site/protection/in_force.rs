@@ -47,6 +47,7 @@ pub fn protections(name: &str, policy: &DeletionPolicySpec) -> Vec<&'static str>
     let all = [
         ("spec.recycleBin", policy.bin().is_some()),
         ("spec.protectCrds", is_default && policy.protect_crds),
+        ("spec.adoption", !policy.adoption.is_empty()),
         ("spec.breaker", breaker.is_some()),
         ("the breaker's mode Freeze", breaker.is_some_and(|it| it.mode == BreakerMode::Freeze)),
     ];

@@ -17,6 +17,8 @@ pub struct Rows {
     /// Keyed by `namespace/name`.
     pub apps: Table<AppRow>,
     pub namespaces: Table<NamespaceRow>,
+    /// Counts all changes of namespaces, including those of labels that no row has.
+    pub namespace_events: u64,
     /// The UID of the default ServiceAccount for Apps, by namespace.
     pub accounts: Table<String>,
     /// The RoleBinding of that ServiceAccount, by namespace.
@@ -62,6 +64,11 @@ impl Rows {
 
     pub fn holders(&self, id: &str) -> Vec<EntityRef> {
         self.ids.get(id).into_iter().flatten().cloned().collect()
+    }
+
+    /// Returns each ID with one Site or App that has it.
+    pub fn ids(&self) -> impl Iterator<Item = (&String, &EntityRef)> {
+        self.ids.iter().filter_map(|(id, holders)| Some((id, holders.first()?)))
     }
 
     pub fn apps_in(&self, namespace: &str) -> impl Iterator<Item = &AppRow> {

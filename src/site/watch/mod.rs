@@ -136,7 +136,10 @@ impl Fleet {
             events::<PartialObjectMeta<Namespace>>(Api::all(all()), None),
             down,
             |n| Some((n.name_any(), NamespaceRow::of(&n.metadata))),
-            |rows| &mut rows.namespaces,
+            |rows| {
+                rows.namespace_events += 1;
+                &mut rows.namespaces
+            },
             |rows, change| rows.namespace_changed(change),
         );
         self.spawn(

@@ -18,7 +18,7 @@ use crate::kinds::{
 pub struct SiteRow {
     pub(super) uid: String,
     pub(super) id: String,
-    pub(super) namespaces: Vec<String>,
+    pub namespaces: Vec<String>,
     pub(super) policy: String,
     pub(super) deletion: Option<Deletion>,
     pub(super) restore: Option<String>,

@@ -70,7 +70,16 @@ impl Store {
 
     /// An unreadable record is left out, so that it cannot stop a backup or a restore.
     pub async fn released(&self, id: &str) -> Result<Released, StoreError> {
-        let files = self.list(&format!("{RELEASED_NAMESPACES}/{}", segment(id))).await?;
+        self.released_in(&format!("{RELEASED_NAMESPACES}/{}", segment(id))).await
+    }
+
+    /// Returns the namespaces that were released from any ID, each with its time.
+    pub(in crate::store) async fn all_released(&self) -> Result<Vec<(String, Time)>, StoreError> {
+        Ok(self.released_in(RELEASED_NAMESPACES).await?.0)
+    }
+
+    async fn released_in(&self, directory: &str) -> Result<Released, StoreError> {
+        let files = self.list(directory).await?;
         let locations =
             files.iter().map(|it| it.location.to_string()).filter(|it| it.ends_with(".json"));
         let records = self.documents_at::<Record>(locations.collect()).await?.good;

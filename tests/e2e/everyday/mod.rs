@@ -1,6 +1,7 @@
 //! The everyday tasks of on-call, auditors, lawyers and the platform team. Each runs as a user who has
 //! only the documented role, and the documented commands run exactly as they are written.
 
+mod auto_adoption;
 mod cascades;
 mod erasure;
 mod health;

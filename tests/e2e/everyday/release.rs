@@ -38,7 +38,9 @@ async fn a_release_deletes_nothing_of_the_tenant() {
     let adopt = "adopt -l tenant --site-label tenant --id-from example.com/site-id --yes";
     office.run("platform", adopt, 0, &["Skipped: namespace monitoring", "site/acme created"]);
     admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
-    office.follow("oncall", PAGE, "kubectl reprieve backup");
+    admin.wait_until("site acme", "its first backup", |live| {
+        live["status"]["lastBackup"].is_object()
+    });
     let kept = uids(&office, "acme-jobs");
 
     for (flags, why) in [

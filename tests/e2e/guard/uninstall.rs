@@ -33,7 +33,8 @@ pub async fn as_documented(sandbox: &Sandbox, mut operator: Operator) {
     admin.kubectl("get namespace reprieve-system").expect_error(&["(NotFound)"]);
     let namespace = admin.get("namespace acme");
     assert_eq!(namespace["metadata"]["uid"], uid, "the tenant's namespace must remain");
-    assert_eq!(namespace["metadata"]["labels"]["reprieve.dev/site"], "acme");
+    assert!(namespace["metadata"]["labels"]["reprieve.dev/site"].is_null());
+    admin.kubectl("get rolebinding reprieve-app -n acme").expect_error(&["(NotFound)"]);
 }
 
 /// Runs a block and retries it every second, because a deleted policy is briefly still enforced.

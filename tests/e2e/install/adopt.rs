@@ -71,8 +71,7 @@ pub fn existing_namespaces(sandbox: &Sandbox, admin: &User) {
     let site = admin.wait_until("site globex", "Ready", ready);
     assert_eq!(site["spec"]["tenant"]["name"], "Globex\u{202e} Corp");
     assert_eq!(site["spec"]["backup"]["schedule"], "@daily");
-    let unprotected = "backup";
-    assert!(condition(&site, "Ready").contains(unprotected), "{site}");
+
     admin.kubectl("delete namespace globex-jobs").expect_denied(&["DeletionRequest"]);
 
     // Applying the printed manifests has the same effect.
@@ -86,9 +85,18 @@ pub fn existing_namespaces(sandbox: &Sandbox, admin: &User) {
     assert!(!rerun.1.contains("NAMESPACES"), "{}", rerun.1);
     expect(rerun, 0, &["2 Sites"]);
 
-    let backup = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "first"}, "spec": {"siteRef": {"name": "globex"}}});
-    admin.create(&backup).expect_ok();
-    admin.wait_until("site globex", "protected", |site| {
-        ready(site) && !condition(site, "Ready").contains(unprotected)
-    });
+    for name in ["site globex", "site initech"] {
+        admin.wait_until(name, "its first backup", |site| site["status"]["lastBackup"].is_object());
+    }
+}
+
+/// The namespaces still have their labels, and the store has their backups.
+pub fn after_a_reinstallation(sandbox: &Sandbox, admin: &User) {
+    let before = admin.get("namespace globex-web")["metadata"]["uid"].take();
+    let created = ["site/globex created", "site/initech created"];
+    expect(adopt(sandbox, &format!("{BY_TENANT} --auto --yes")), 0, &created);
+
+    admin.kubectl("wait --for=condition=Ready site/globex site/initech --timeout=60s").expect_ok();
+    admin.wait_until("site globex", "a backup", |site| site["status"]["lastBackup"].is_object());
+    assert_eq!(admin.get("namespace globex-web")["metadata"]["uid"], before);
 }

@@ -395,7 +395,27 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     admin.kubectl("delete site acme").expect_denied(&["DeletionRequest"]);
     drop(operator);
     helm(&sandbox, &format!("uninstall {RELEASE} --wait")).expect("the release is uninstalled");
+
+    finish_uninstalling(&sandbox);
+    helm(&sandbox, &format!("{install} --set policy.create=true")).expect("the chart installs");
+    let operator = Pod::start(&sandbox);
+    adopt::after_a_reinstallation(&sandbox, &admin);
+    assert_eq!(admin.get("dpol default")["spec"]["recycleBin"]["keepSeconds"], 604_800);
+    drop(operator);
+    helm(&sandbox, &format!("uninstall {RELEASE} --wait")).expect("the release is uninstalled");
     as_documented(&sandbox);
+}
+
+/// Runs the steps of docs/uninstall.md that follow `helm uninstall`, once and without an error.
+fn finish_uninstalling(sandbox: &Sandbox) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let environment = [("KUBECONFIG", sandbox.admin_kubeconfig().display().to_string())];
+    let programs = [("kubectl", format!("exec {} \"$@\"", sandbox.kubectl().display()))];
+    let shell = doc_commands::Shell::new(dir.path(), &programs, &environment);
+
+    let blocks = doc_commands::commands("docs/uninstall.md");
+    let first = blocks.iter().position(|it| it.text.contains("finalizers")).expect("step 5");
+    shell.run(&blocks[first..first + 2]);
 }
 
 /// Runs the Helm commands in docs/install.md.

@@ -61,6 +61,7 @@ pub fn base(kind: &str) -> Value {
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"]},
             "protectCrds": true,
+            "adoption": [{"selector": "none-has-this", "siteLabel": "tenant", "idFrom": "id", "tenantFrom": "name", "schedule": "@hourly", "includeSystem": true}],
             "breaker": {"mode": "Alert", "sites": 5, "windowSeconds": 600, "exemptUsers": ["robot"]},
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},

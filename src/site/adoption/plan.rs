@@ -5,24 +5,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::json;
 
 use crate::kinds::format::{counted, listed, quoted};
-use crate::kinds::{Site, names};
+use crate::kinds::{AdoptionRule, Site, Time, names};
 
 /// The maximum number of namespaces in a Site.
-const MAX_NAMESPACES: usize = 16;
+pub const MAX_NAMESPACES: usize = 16;
 /// The maximum length of user text in a message.
 const MAX_QUOTED_CHARS: usize = 64;
 
 /// Naming rules and shared settings for the new Sites.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rules {
-    /// The label whose value names the Site. If unset, each namespace becomes a Site.
-    pub site_label: Option<String>,
-    /// The label or annotation with the platform's ID. If unset, the ID is the Site's name.
-    pub id_from: Option<String>,
-    /// The label or annotation with the tenant's name. If unset, the Site's name is used.
-    pub tenant_from: Option<String>,
-    /// The backup schedule. If unset, there are no scheduled backups.
-    pub schedule: Option<String>,
+    pub rule: AdoptionRule,
     pub policy: String,
 }
 
@@ -33,6 +26,7 @@ pub struct Candidate {
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
     pub terminating: bool,
+    pub created: Option<Time>,
 }
 
 /// Existing cluster state that can conflict with a new Site.
@@ -73,18 +67,10 @@ pub fn plan(rules: &Rules, candidates: Vec<Candidate>, known: &Known) -> Plan {
     let mut plan = Plan::default();
     let mut groups: BTreeMap<String, Vec<Candidate>> = BTreeMap::new();
     for candidate in candidates {
-        let name = match &rules.site_label {
-            None => candidate.name.clone(),
-            Some(label) => match candidate.labels.get(label) {
-                Some(value) if !value.is_empty() => value.clone(),
-                _ => {
-                    let reason = format!("the label {label} from --site-label is missing or empty");
-                    plan.refused.push((format!("namespace {}", candidate.name), reason));
-                    continue;
-                }
-            },
-        };
-        groups.entry(name).or_default().push(candidate);
+        match site_name(&rules.rule, &candidate, known) {
+            Ok(name) => groups.entry(name).or_default().push(candidate),
+            Err(reason) => plan.refused.push((format!("namespace {}", candidate.name), reason)),
+        }
     }
     let mut ids = known.ids.clone();
     for (name, mut namespaces) in groups {
@@ -109,7 +95,26 @@ pub fn plan(rules: &Rules, candidates: Vec<Candidate>, known: &Known) -> Plan {
     plan
 }
 
-fn site(
+/// Returns the Site in the label of a namespace if that Site is missing, as after a reinstallation.
+pub fn missing_owner<'a>(namespace: &'a Candidate, known: &Known) -> Option<&'a String> {
+    namespace.labels.get(names::LABEL_SITE).filter(|owner| !known.sites.contains_key(*owner))
+}
+
+pub fn site_name(
+    rule: &AdoptionRule,
+    namespace: &Candidate,
+    known: &Known,
+) -> Result<String, String> {
+    // Only the operator can change that label, so the Site needs its former name.
+    if let Some(owner) = missing_owner(namespace, known) {
+        return Ok(owner.clone());
+    }
+    let Some(label) = &rule.site_label else { return Ok(namespace.name.clone()) };
+    let value = namespace.labels.get(label).filter(|value| !value.is_empty());
+    value.cloned().ok_or_else(|| format!("the label {label} from --site-label is missing or empty"))
+}
+
+pub fn site(
     rules: &Rules,
     name: &str,
     namespaces: &[Candidate],
@@ -137,7 +142,7 @@ fn site(
     for namespace in namespaces {
         check_namespace(name, namespace, known)?;
     }
-    let id = common_value(rules.id_from.as_deref(), namespaces, "id")?
+    let id = common_value(rules.rule.id_from.as_deref(), namespaces, "id")?
         .unwrap_or_else(|| name.to_owned());
     if id.is_empty() || id.len() > 253 || !id.chars().all(|c| c.is_ascii_graphic()) {
         let id = quoted(&id, MAX_QUOTED_CHARS);
@@ -148,7 +153,7 @@ fn site(
     if let Some(holder) = ids.get(&id) {
         return Err(format!("ID {id} is already used by {holder}"));
     }
-    let tenant = common_value(rules.tenant_from.as_deref(), namespaces, "tenant")?;
+    let tenant = common_value(rules.rule.tenant_from.as_deref(), namespaces, "tenant")?;
     let tenant = tenant.unwrap_or_else(|| name.to_owned());
     if tenant.is_empty() || tenant.chars().count() > 253 {
         return Err("the tenant name must have 1 to 253 characters".to_owned());
@@ -156,18 +161,23 @@ fn site(
     let mut spec = json!({
         "id": id, "tenant": { "name": tenant }, "policyRef": { "name": rules.policy },
     });
-    if let Some(schedule) = &rules.schedule {
+    if let Some(schedule) = rules.rule.backup_schedule() {
         spec["backup"] = json!({ "schedule": schedule });
     }
     if namespace_names != [name] {
         spec["namespaces"] = json!(namespace_names);
     }
     let spec = serde_json::from_value(spec).map_err(|error| error.to_string())?;
-    Ok(Site::new(name, spec))
+    let mut site = Site::new(name, spec);
+    if let Some(first) = namespaces.first().filter(|_| site.spec.backup.is_some()) {
+        site.metadata.annotations =
+            Some([(names::ANNOTATION_FIRST_BACKUP.to_owned(), first.uid.clone())].into());
+    }
+    Ok(site)
 }
 
 /// Fails if the namespace cannot belong to this Site.
-fn check_namespace(site: &str, namespace: &Candidate, known: &Known) -> Result<(), String> {
+pub fn check_namespace(site: &str, namespace: &Candidate, known: &Known) -> Result<(), String> {
     let name = &namespace.name;
     if names::is_system_namespace(name) {
         return Err(format!("namespace {name} is a system namespace"));
@@ -177,7 +187,13 @@ fn check_namespace(site: &str, namespace: &Candidate, known: &Known) -> Result<(
     }
     let listed_by =
         known.sites.iter().find(|(_, included)| included.contains(name)).map(|(of, _)| of);
-    if let Some(owner) = namespace.labels.get(names::LABEL_SITE).or(listed_by) {
+    // These annotations show that the operator is still recreating or purging a missing Site.
+    let is_in_progress = [names::ANNOTATION_RECORD, names::ANNOTATION_PURGE]
+        .iter()
+        .any(|key| namespace.annotations.contains_key(*key));
+    let is_left_over = missing_owner(namespace, known).is_some() && !is_in_progress;
+    let labelled = namespace.labels.get(names::LABEL_SITE).filter(|_| !is_left_over);
+    if let Some(owner) = labelled.or(listed_by) {
         return Err(format!("namespace {name} belongs to Site {owner}"));
     }
     if let Some(other) = namespace.annotations.get(names::ANNOTATION_ADOPT).filter(|of| *of != site)
@@ -197,7 +213,7 @@ fn check_namespace(site: &str, namespace: &Candidate, known: &Known) -> Result<(
 }
 
 /// Reads a label or annotation that must have the same value on all namespaces of a Site.
-fn common_value(
+pub fn common_value(
     key: Option<&str>,
     namespaces: &[Candidate],
     noun: &str,
@@ -226,12 +242,24 @@ mod tests {
     }
 
     fn rules() -> Rules {
-        let (schedule, policy) = (Some("@daily".to_owned()), "default".to_owned());
-        Rules { schedule, policy, ..Rules::default() }
+        Rules { policy: "default".to_owned(), ..Rules::default() }
     }
 
     fn by_tenant() -> Rules {
-        Rules { site_label: Some("tenant".into()), id_from: Some("id".into()), ..rules() }
+        let mut rules = rules();
+        rules.rule.site_label = Some("tenant".into());
+        rules.rule.id_from = Some("id".into());
+        rules
+    }
+
+    #[test]
+    fn a_label_without_its_site_is_adoptable_unless_the_operator_is_recreating_it() {
+        let mut left = candidate("web", &[(names::LABEL_SITE, "acme")]);
+        let adopted = plan(&rules(), vec![left.clone()], &Known::default());
+        assert_eq!(adopted.create[0].0.metadata.name.as_deref(), Some("acme"));
+
+        left.annotations.insert(names::ANNOTATION_RECORD.to_owned(), String::new());
+        assert!(plan(&rules(), vec![left], &Known::default()).create.is_empty());
     }
 
     #[test]
@@ -299,7 +327,8 @@ mod tests {
 
     #[test]
     fn the_schedule_can_be_omitted() {
-        let rules = Rules { schedule: None, ..rules() };
+        let mut rules = rules();
+        rules.rule.schedule = Some("None".into());
         let plan = plan(&rules, vec![candidate("a", &[])], &Known::default());
         assert!(plan.create[0].0.spec.backup.is_none(), "{plan:?}");
     }

@@ -1,0 +1,43 @@
+//! The rules by which the operator adopts namespaces.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Selects namespaces, and names the Sites that they become.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AdoptionRule {
+    /// A label selector for namespaces, in kubectl's syntax. Example: `tenant,env=production`.
+    #[schemars(length(max = 1024), regex(pattern = r"\S"))]
+    pub selector: String,
+    /// The label whose value is the Site's name. If unset, each namespace becomes a Site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub site_label: Option<String>,
+    /// The label or annotation that contains the Site's ID. If unset, the ID is the Site's name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub id_from: Option<String>,
+    /// The label or annotation that contains the tenant's name. If unset, the Site's name is used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub tenant_from: Option<String>,
+    /// The backup schedule of the Sites in cron syntax and UTC, or `none`. If unset, it is `@daily`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub schedule: Option<String>,
+    /// If true, the namespaces of well-known add-ons, such as `cert-manager`, are adopted too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub include_system: Option<bool>,
+}
+
+impl AdoptionRule {
+    /// The schedule of a rule that sets none.
+    pub const DEFAULT_SCHEDULE: &str = "@daily";
+
+    /// Returns the schedule of the Sites, unless they get no scheduled backups.
+    pub fn backup_schedule(&self) -> Option<&str> {
+        let schedule = self.schedule.as_deref().unwrap_or(Self::DEFAULT_SCHEDULE).trim();
+        (!schedule.eq_ignore_ascii_case("none")).then_some(schedule)
+    }
+}
