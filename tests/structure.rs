@@ -108,6 +108,7 @@ const PURE: &[&str] = &[
     "site/awaiting_restore",
     "site/breaker/hit",
     "site/lost_namespace",
+    "site/retiring",
     "site/watch/rows",
     "site/watch/table",
     "snapshots/objects",

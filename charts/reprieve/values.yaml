@@ -76,6 +76,9 @@ guard:
   # Install the admission policies. Without them, `kubectl delete site` is accepted, and no
   # DeletionRequest can purge.
   enabled: true
+  # `Enforce` or `Warn`. With `Warn`, you can delete a Site's namespace and undo that, one
+  # administrator can release a Site, and no DeletionRequest can purge. See `docs/warn-mode.md`.
+  mode: Enforce
 
 rbac:
   # Create the operator's permissions and the ClusterRoles for users.

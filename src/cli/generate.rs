@@ -36,6 +36,7 @@ pub fn generated_files() -> Vec<Generated> {
     let admission = guard::policies().into_iter().map(policy_file(ADMISSION));
     let optional =
         guard::optional_policies().into_iter().map(policy_file("deploy/admission/optional"));
+    let warn = guard::warn_policies().into_iter().map(policy_file("deploy/admission/warn"));
     let on_disk = guard::static_objects().into_iter().map(|(directory, name, objects)| {
         generated(format!("deploy/admission/static/{directory}/{name}.yaml"), &objects)
     });
@@ -56,6 +57,7 @@ pub fn generated_files() -> Vec<Generated> {
     let runbooks = Generated { path: "docs/runbooks/README.md".into(), content: rules::index() };
     crds.chain(admission)
         .chain(optional)
+        .chain(warn)
         .chain(on_disk)
         .chain([configuration, guide, operator, people, flow, drill])
         .chain([plain, prometheus_rule, runbooks])

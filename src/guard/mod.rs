@@ -12,6 +12,7 @@
 
 mod compare;
 mod docs;
+mod mode;
 mod object;
 pub mod policy;
 mod probe;
@@ -21,6 +22,7 @@ mod static_form;
 
 pub use compare::{Difference, difference};
 pub use docs::docs_page;
+pub use mode::Mode;
 pub use object::{GuardKind, GuardObject, GuardPolicy, GuardRule, cascade_protection};
 pub use probe::{Probe, ProbeRequest, is_denied_by, probes};
 pub use rbac::flow::operator_flow;
@@ -28,7 +30,7 @@ pub use rbac::operator::{
     RequiredPermission, explained_permissions, operator_permissions, operator_rbac,
 };
 pub use rbac::user_roles::user_roles;
-pub use rules::{objects, optional_policies, policies};
+pub use rules::{objects, objects_in, optional_policies, policies, warn_policies};
 pub use static_form::{STATIC_SUFFIX, admission_configuration, static_objects};
 
 #[cfg(test)]

@@ -32,3 +32,5 @@ pub const APP_ACCOUNTS: &str = "reprieve-app-accounts";
 pub const OPERATOR_CREDENTIAL: &str = "reprieve-operator-credential";
 pub const SET_REQUESTED_BY: &str = "reprieve-set-requested-by";
 pub const SET_DEFAULTS: &str = "reprieve-set-defaults";
+/// Installed only in the mode `Warn`.
+pub const WARN_NAMESPACES: &str = "reprieve-warn-namespaces";

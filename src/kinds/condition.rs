@@ -120,6 +120,9 @@ condition_types! {
     /// The recycle bin retains the Site's volumes and records its deletions, as the policy asks. This condition is present
     /// only while it is `False`.
     Protected,
+    /// In the guard's mode `Warn`, all namespaces of the Site were deleted, and the Site is removed unless you undo that. This
+    /// condition is present only while it is `True`.
+    Retiring,
     /// The operator can process the object. This condition is present only while it is `False`, and has the error.
     Reconciled,
 }

@@ -55,7 +55,7 @@ conditions! {
             NamespaceLost [ClaimTerminating];
         [VolumesInBin: VolumeInBin; LegalHoldInForce: LegalHold Progressing BackupFailed EntityNotActive LegalHoldOmitted;
             DeletionScheduled: Scheduled ScheduledRequestLost; Protected: VolumeNotRetained JournalStalled;
-            Reconciled: ReconcileFailed;]
+            Retiring: NamespacesDeleted RetirementDue; Reconciled: ReconcileFailed;]
     }
     "App" {
         Ready: Ready Progressing ObjectsNotReady InvalidManifest ApplyFailed Forbidden NotOwned
@@ -72,7 +72,7 @@ conditions! {
             InvalidNamespace;
         WithinBlastRadius: WithinLimits BlastRadiusExceeded OverrideRequired OverrideNotNeeded
             RetentionOutOfBounds RollingLimitReached LedgerUnavailable PolicyNotFound;
-        GuardInPlace: GuardInPlace GuardMissing GuardChanged [Frozen];
+        GuardInPlace: GuardInPlace GuardMissing GuardChanged [Frozen GuardInWarnMode];
         Approved: QuorumReached NotConfirmed AwaitingApprovals;
         BackedUp: BackupsVerified WaitingForEarlierGate BackingUp VolumeNotRetained BackupFailed
             BackupOutdated ComparisonFailed StoreUnavailable DrillPending DrillFailed DrillOverdue

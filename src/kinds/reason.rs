@@ -962,6 +962,12 @@ reasons! {
     TooManySitesHit: Some("Stop whatever is deleting, and run the command in the message. See docs/runbooks/breaker.md."),
     /// An adoption rule of a DeletionPolicy has added the namespace to a Site.
     Adopted: None,
+    /// The guard is in the mode `Warn`, in which nothing is purged or erased.
+    GuardInWarnMode: Some("Cancel the request, or set the chart value guard.mode to Enforce. See docs/warn-mode.md."),
+    /// All namespaces of the Site were deleted, and the window of its recycle bin has not ended.
+    NamespacesDeleted: Some("If that was a mistake, run `kubectl reprieve undo`. Otherwise, do nothing."),
+    /// The window of the recycle bin has ended, so the operator releases the Site through a DeletionRequest.
+    RetirementDue: Some("If the Site stays, check that request with `kubectl get deletionrequests`."),
     /// Some deletions were not recorded, so an undo relies on backups for them.
     JournalGap: Some("Check the objects that came from a backup. They may be out of date, or may have been deleted on purpose. If the recycle bin is off, turn it on for the next time."),
     /// The operator keeps failing with the error in the message, and retries at least once a minute.

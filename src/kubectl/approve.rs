@@ -13,12 +13,14 @@ use super::status::message;
 use super::view::plan;
 use super::view::terms::terms;
 use super::{Exit, kinds};
-use crate::cli::permissions::require;
+use crate::cli::permissions::{is_allowed, require};
 use crate::cli::terminal::{is_interactive, prompt};
 use crate::cluster::objects::digest::digest_of;
+use crate::guard::Mode;
 use crate::kinds::format::quoted;
 use crate::kinds::{
-    ConditionType, Conditions as _, DeletionRequest, Reason, RequestAction, Restore, names,
+    ConditionType, Conditions as _, DeletionPolicy, DeletionRequest, Reason, RequestAction,
+    Restore, names,
 };
 
 /// How long to wait for the operator to process a change.
@@ -56,6 +58,18 @@ pub struct CancelArgs {
 }
 
 pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
+    let (exit, approved) = add_approval(session, args).await?;
+    if let Some(approved) = approved {
+        print(&[approved])?;
+    }
+    Ok(exit)
+}
+
+/// Also returns the request, if it has got the annotation.
+async fn add_approval(
+    session: &Session,
+    args: &ApproveArgs,
+) -> Result<(Exit, Option<DeletionRequest>)> {
     let request = get_open_request(session, &args.name).await?;
     if request.spec.draft {
         bail!(
@@ -67,7 +81,9 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
         require::<DeletionRequest>(&session.client, verb, &args.name, "reprieve-approver").await?;
     }
     let user = session.user().await?;
-    if request.annotations().get(names::ANNOTATION_REQUESTED_BY) == Some(&user) {
+    if request.annotations().get(names::ANNOTATION_REQUESTED_BY) == Some(&user)
+        && !may_approve_own(session, &request).await
+    {
         bail!(
             "{user} is the requester of {} and cannot approve it. Ask another approver",
             args.name
@@ -86,7 +102,7 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
         }
     } else if !prompt_for_approval(session, &request, &digest).await? {
         say!("Nothing was approved.");
-        return Ok(Exit::Unsuccessful);
+        return Ok((Exit::Unsuccessful, None));
     }
     let key = format!("{}{}", names::APPROVAL_PREFIX, key(&user));
     let change = json!({ "metadata": { "annotations": { key: format!("{digest} {user}") } } });
@@ -101,10 +117,9 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
             is_recorded(r) || self::digest(r) != Some(digest.clone())
         })
         .await?;
-    print(std::slice::from_ref(&live))?;
     if is_recorded(&live) {
         say!("Approved deletionrequest/{}. {}", args.name, message(&live));
-        return Ok(Exit::Success);
+        return Ok((Exit::Success, Some(live)));
     }
     let why = match self::digest(&live) {
         Some(other) if other != digest => {
@@ -115,7 +130,29 @@ pub async fn approve(session: &Session, args: &ApproveArgs) -> Result<Exit> {
         }
     };
     say!("Your approval of {} is not in effect, because {why}.", args.name);
-    Ok(Exit::Unsuccessful)
+    Ok((Exit::Unsuccessful, Some(live)))
+}
+
+/// Whether the guard accepts an approval from the requester.
+async fn may_approve_own(session: &Session, request: &DeletionRequest) -> bool {
+    let head = request.status.as_ref().and_then(|status| status.plan.as_ref()?.head.as_ref());
+    let Some(head) = head.filter(|it| it.action == Some(RequestAction::Release)) else {
+        return false;
+    };
+
+    let client = &session.client;
+    session.guard_mode().await == Some(Mode::Warn)
+        && is_allowed::<DeletionPolicy>(client, names::VERB_WEAKEN, &head.policy_name).await
+        && is_allowed::<DeletionRequest>(client, names::VERB_APPROVE, &request.name_any()).await
+}
+
+/// Approves the plan that the requester has just confirmed. Returns `None` if that is not allowed.
+pub async fn approve_own(session: &Session, confirmed: &DeletionRequest) -> Result<Option<Exit>> {
+    if !may_approve_own(session, confirmed).await {
+        return Ok(None);
+    }
+    let args = ApproveArgs { name: confirmed.name_any(), digest: digest(confirmed) };
+    add_approval(session, &args).await.map(|(exit, _)| Some(exit))
 }
 
 /// Shows the plan and its terms, and prompts for the number of entities. The prompt does not reveal

@@ -11,7 +11,8 @@ use super::output::{print_value, say};
 use super::session::Session;
 use super::view::finding::{Finding, Health};
 use super::view::health::{Facts, Operator, findings};
-use crate::kinds::names;
+use crate::cluster::objects::activity::retiring;
+use crate::kinds::{Site, names};
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
     let facts = observe(session).await?;
@@ -53,10 +54,16 @@ async fn observe(session: &Session) -> Result<Facts> {
     let guard = bindings.list(&params).await.ok();
     let leases: Api<Lease> = Api::namespaced(session.client.clone(), names::OPERATOR_NAMESPACE);
     let lease = leases.get_opt(names::LEASE).await.ok();
+    let mut sites: Vec<Site> = session.list(|_| true).await?;
+    let retiring =
+        sites.extract_if(.., |site| retiring(site).is_some()).map(|site| site.name_any()).collect();
+
     Ok(Facts {
+        guard_mode: session.guard_mode().await,
         guard: guard.map(|list| list.items.iter().map(|binding| binding.name_any()).collect()),
         operator: lease.map(|lease| Operator::of(&lease?)),
-        sites: session.list(|_| true).await?,
+        sites,
+        retiring,
         policies: session.list(|_| true).await?,
         backups: session.list(|_| true).await?,
         storage: super::storage::read(session).await,

@@ -76,7 +76,8 @@ enum Command {
     Request(request::RequestArgs),
     /// Request that Sites, or some namespaces of one, are released from Reprieve.
     ///
-    /// The namespaces and their objects stay. The request needs the same approvals as a deletion.
+    /// The namespaces and their objects stay. The request needs the same approvals as a deletion. In the
+    /// guard's mode Warn, an administrator needs no other approver.
     #[command(override_usage = target_usage("release --reason <TEXT>"))]
     Release(request::ReleaseArgs),
     /// Request that the backups of purged Sites are erased before they expire.

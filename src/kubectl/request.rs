@@ -12,7 +12,7 @@ use super::output::{is_wide, print, say, show};
 use super::session::Session;
 use super::view::plan;
 use super::view::terms::terms;
-use super::{Exit, Interrupted, ids, status};
+use super::{Exit, Interrupted, approve, ids, status};
 use crate::cli::terminal::{confirm, is_interactive};
 use crate::cli::times;
 use crate::kinds::format::counted;
@@ -226,6 +226,13 @@ async fn report_submission(
         live.has_ended() || observed >= confirmed.metadata.generation
     };
     let live = session.wait_until(&name, RECONCILE_TIMEOUT, is_reconciled).await?;
+    if state(&live) == RequestState::AwaitingApproval
+        && approve::approve_own(session, confirmed).await? == Some(Exit::Success)
+        && confirmed.spec.not_before_time.is_none()
+    {
+        return status::follow_request(session, &name).await;
+    }
+
     match state(&live) {
         RequestState::Planning | RequestState::AwaitingApproval => say!(
             "deletionrequest/{name} is awaiting approval. To approve it: kubectl reprieve approve \

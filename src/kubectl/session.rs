@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, Patch, PatchParams, PostParams};
@@ -18,6 +19,7 @@ use super::view::reader::Reader;
 use crate::cli::kubeconfig::Connection;
 use crate::cli::times;
 use crate::cluster::{During as _, Error, list_where};
+use crate::guard::{Mode, policy};
 use crate::kinds::names;
 
 /// The delay between two reads while waiting for an object.
@@ -118,6 +120,15 @@ impl Session {
                 reader.time(operator.renewed)
             )
         })
+    }
+
+    /// Returns the mode of the installed guard, unless there is none or the user may not read it.
+    pub async fn guard_mode(&self) -> Option<Mode> {
+        let bindings = self.all::<ValidatingAdmissionPolicyBinding>();
+        if bindings.get_opt(policy::WARN_NAMESPACES).await.ok()?.is_some() {
+            return Some(Mode::Warn);
+        }
+        bindings.get(policy::DELETE_NAMESPACES).await.ok().map(|_| Mode::Enforce)
     }
 
     /// Returns the caller's authenticated user name.

@@ -65,6 +65,7 @@ fn as_value(facts: &Facts, is_down: bool) -> Value {
         "operatorDown": is_down, "sites": facts.sites.iter().map(site).collect::<Vec<_>>(),
         "deletionRequests": facts.requests, "restores": facts.restores, "restoreDrills": facts.drills,
         "recycleBin": facts.bin, "attention": facts.attention(), "failures": facts.failures,
+        "guardMode": facts.guard_mode,
     })
 }
 
@@ -97,6 +98,7 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
                 .iter()
                 .flat_map(|cache| cache.filter(|it| !it.is_verified()))
                 .collect(),
+            guard_mode: session.guard_mode().await,
             failures: super::doctor::operator_failures(session).await,
             bin: volumes
                 .iter()
@@ -191,6 +193,7 @@ async fn observe(session: &Session) -> Result<Facts> {
         policies: session.list(|_| true).await.unwrap_or_default(),
         notifiers: session.list(|_| true).await.unwrap_or_default(),
         backups: session.list(|it: &Backup| !it.is_verified()).await.unwrap_or_default(),
+        guard_mode: session.guard_mode().await,
         failures: super::doctor::operator_failures(session).await,
         requests,
         restores,

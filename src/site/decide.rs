@@ -57,9 +57,10 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     if let Some(note) = &facts.scheduled {
         protection::scheduled(&facts.site, note.as_ref(), &mut status, now);
     }
-    // The condition is set again below if the Site can be backed up.
+    // These conditions are set again below unless the Site is paused.
     let current = status.conditions.clone();
     status.conditions.unset(ConditionType::BackupCurrent);
+    status.conditions.unset(ConditionType::Retiring);
     if let Some(paused) = why_paused(&facts.site) {
         // Write only the status. Another controller owns a Site that is held, being purged or being
         // restored.
@@ -142,8 +143,16 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         facts.repaired.iter().map(|object| repaired(object)).collect();
     let (hook_event, hook_requeue) = hook_validation::set_condition(facts, &mut status, now);
     events.extend(hook_event);
-    let (overdue, deadline) =
-        protection::backup_current(&facts.site, facts.max_backup_age, &mut status, now);
+    let (overdue, deadline) = match super::retiring::set_condition(facts, &mut status, now) {
+        Some(left) => {
+            status.conditions.unset(ConditionType::BackupCurrent);
+            (None, Some(left))
+        }
+        None => {
+            status.conditions.unset(ConditionType::Retiring);
+            protection::backup_current(&facts.site, facts.max_backup_age, &mut status, now)
+        }
+    };
     events.extend(overdue);
     events.extend(protection::volumes_in_bin(&facts.site, &facts.binned, &mut status, now));
     events.extend(check_contacts(&facts.site, &mut status.conditions, now));

@@ -57,6 +57,7 @@ pub(in crate::site) fn facts(site: Site, namespace: NamespaceFacts) -> Facts {
         scheduled: None,
         policy_exists: true,
         max_backup_age: None,
+        retirement_seconds: None,
         role_exists: true,
         loss: None,
         store_lookup: StoreLookup::Skipped,

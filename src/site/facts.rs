@@ -17,6 +17,8 @@ pub struct Facts {
     pub policy_exists: bool,
     /// The policy's `backup.maxAgeSeconds`.
     pub max_backup_age: Option<i64>,
+    /// The window of the recycle bin, if the guard is in the mode `Warn`.
+    pub retirement_seconds: Option<i64>,
     pub role_exists: bool,
     /// Set if the Site has lost a namespace.
     pub loss: Option<Loss>,

@@ -24,9 +24,11 @@ mod observe;
 mod owners;
 pub(crate) mod protection;
 pub mod recreate;
+mod retiring;
 mod scheduled;
 mod terminating;
 mod used_crds;
+mod warn_mode;
 mod watch;
 
 use std::sync::Arc;
@@ -89,6 +91,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let bin = bin::run(ctx.clone(), fleet.clone(), down.clone());
     let crds = used_crds::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
     let monitor = protection::monitor::run(ctx.clone(), fleet.clone(), down.clone());
+    let warn_mode = warn_mode::run(ctx.clone(), fleet.clone(), down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
     spawn_all([
         sites.boxed(),
@@ -102,6 +105,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         crds.boxed(),
         journal.boxed(),
         monitor.boxed(),
+        warn_mode.boxed(),
     ])
     .await;
 }

@@ -11,6 +11,7 @@ use super::owners;
 use super::watch::Fleet;
 use super::watch::rows::NamespaceRow;
 use crate::cluster::{Context, During, Result, escape_selector_value};
+use crate::guard::Mode;
 use crate::kinds::{Backup, NamespaceRef, Site, names};
 
 /// Gathers the facts from the caches. A namespace that appears lost is read live, so that a stale
@@ -69,6 +70,7 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
             .policies
             .get(policy)
             .and_then(|it| it.as_ref()?.backup.max_age_seconds),
+        retirement_seconds: rows.bin_seconds(policy).filter(|_| ctx.guard_mode == Mode::Warn),
         role_exists: rows.roles.get(names::APP_ACCOUNT).is_some(),
         loss: None,
         store_lookup: StoreLookup::Skipped,

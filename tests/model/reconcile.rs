@@ -129,6 +129,7 @@ impl Model {
         facts.policies = policies(env.policy, &self.scope.policy);
         facts.guard = GuardState {
             frozen: false,
+            mode: Default::default(),
             problems: if env.guard {
                 vec![]
             } else {

@@ -35,6 +35,9 @@ REPRIEVE_STORE_URL: {{ .Values.store.url | default "file:///var/lib/reprieve/tri
 {{- if .Values.store.readOnly }}
 REPRIEVE_STORE_READ_ONLY: "true"
 {{- end }}
+{{- if eq (toString .Values.guard.mode) "Warn" }}
+REPRIEVE_GUARD_MODE: Warn
+{{- end }}
 {{- if ne .Values.keys.secretName "reprieve-keys" }}
 REPRIEVE_KEYS_SECRET: {{ .Values.keys.secretName | quote }}
 {{- end }}

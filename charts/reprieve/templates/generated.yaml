@@ -11,6 +11,7 @@
 {{- include "reprieve.generated" (dict "root" . "file" "flow") }}
 {{- if .Values.guard.enabled }}
 {{- include "reprieve.generated" (dict "root" . "file" "admission") }}
+{{- include "reprieve.generated" (dict "root" . "file" (printf "admission-%s" (.Values.guard.mode | default "Enforce" | lower))) }}
 {{- /* Requires Kubernetes 1.36 or later. */}}
 {{- if .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy" }}
 {{- include "reprieve.generated" (dict "root" . "file" "mutation") }}

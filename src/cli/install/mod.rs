@@ -65,8 +65,11 @@ pub fn rbac() -> Vec<Value> {
 
 /// The guard's policies and their bindings.
 pub fn admission() -> Vec<Value> {
-    let both = |one: guard::GuardPolicy| [one.policy.object, one.binding.object];
-    guard::policies().into_iter().flat_map(both).collect()
+    with_bindings(guard::policies())
+}
+
+fn with_bindings(policies: Vec<guard::GuardPolicy>) -> Vec<Value> {
+    policies.into_iter().flat_map(|it| [it.policy.object, it.binding.object]).collect()
 }
 
 /// Whether the object's kind requires Kubernetes 1.36 or later.
@@ -99,13 +102,19 @@ pub fn files() -> Vec<Generated> {
     let mut permissions = rbac();
     permissions.retain(|object| object["kind"] != "Namespace");
     let account = permissions.extract_if(.., |object| object["kind"] == "ServiceAccount").collect();
-    let (mutation, validation) = admission().into_iter().partition(mutates);
+    let (mutation, mut validation): (Vec<_>, _) = admission().into_iter().partition(mutates);
+    let warn = with_bindings(guard::warn_policies());
+    let depends_on_mode =
+        |object: &mut Value| warn.iter().any(|it| it["metadata"] == object["metadata"]);
+    let enforce = validation.extract_if(.., depends_on_mode).collect();
     let chart_files = [
         ("crds", values(kinds::crds())),
         ("account", account),
         ("rbac", permissions),
         ("flow", guard::operator_flow()),
         ("admission", validation),
+        ("admission-enforce", enforce),
+        ("admission-warn", warn),
         ("mutation", mutation),
         ("drill", values(vec![monthly_drill()])),
         ("alerts", vec![rules::prometheus_rule(rules::RUNBOOKS)]),

@@ -11,6 +11,7 @@ use super::initial::{self, Initial};
 use crate::cluster::runtime::leader_election::LeaseConfig;
 use crate::cluster::{DEFAULT_CONCURRENCY, chain};
 use crate::data::MoverSettings;
+use crate::guard::Mode;
 use crate::notify::PageSettings;
 use crate::store::{PageFiles, StoreArgs, StoreError};
 
@@ -41,6 +42,11 @@ pub struct Args {
     /// operator labels it, so that the guard refuses to delete it.
     #[arg(long, env = "REPRIEVE_KEYS_SECRET", value_name = "NAME")]
     pub(super) keys_secret: Option<String>,
+
+    /// The mode of the installed admission policies. The operator reports policies of the other mode
+    /// as modified. The Helm chart sets this from `guard.mode`.
+    #[arg(long, env = "REPRIEVE_GUARD_MODE", value_name = "MODE", value_enum, default_value_t)]
+    pub(super) guard_mode: Mode,
 
     /// The address for /livez, /readyz and /metrics. They are served without TLS or authentication.
     /// `[::]` covers IPv6 and IPv4.

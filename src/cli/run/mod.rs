@@ -31,6 +31,7 @@ use crate::cluster::client::fence::{Term, client_without_retries, fenced_client,
 use crate::cluster::runtime::leader_election::{self, Attempt, Elector};
 use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown, spawn_all};
 use crate::data::{self, MoverSettings, Movers};
+use crate::guard::Mode;
 use crate::notify::PageSettings;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
@@ -97,6 +98,7 @@ async fn run(args: &Args) -> Result<ExitCode> {
     let (stop, down) = shutdown();
     let metrics = Arc::new(metrics::all());
     metrics.of::<StoreMetrics>().read_only.set(i64::from(store.is_read_only()));
+    metrics.guard_warns.set(i64::from(args.guard_mode == Mode::Warn));
     health::serve(args.listen, metrics.clone(), ready.clone(), down.clone()).await?;
     tracing::info!(version = env!("CARGO_PKG_VERSION"), %server, store = store.url(), encryption = store.encryption(), signing = store.signing(), listen = %args.listen, identity, "started");
     if let Some(warning) = store.warning() {
@@ -124,6 +126,7 @@ async fn run(args: &Args) -> Result<ExitCode> {
         ready: ready.clone(),
         metrics,
         concurrency: args.concurrency,
+        guard_mode: args.guard_mode,
         elector,
     };
     let mut operator = tokio::spawn(operator.work(down));
@@ -170,6 +173,7 @@ struct Operator {
     ready: Readiness,
     metrics: Arc<Metrics>,
     concurrency: u16,
+    guard_mode: Mode,
     elector: Elector,
 }
 
@@ -254,7 +258,8 @@ impl Operator {
         let bulk = limited_client(self.config.clone(), term, limiter)?;
         let once = client_without_retries(self.config.clone(), term)?;
         let ctx = Context::with(client, self.metrics.clone(), self.concurrency);
-        let ctx = ctx.with_clients(bulk, once);
+        let mut ctx = ctx.with_clients(bulk, once);
+        ctx.guard_mode = self.guard_mode;
         self.metrics.lease_held.set(1);
         self.ready.set(Stage::Running);
         let mut controllers = ControllerTasks(tokio::spawn(run_controllers(

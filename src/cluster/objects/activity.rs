@@ -1,8 +1,8 @@
-//! Decides whether the operator may start a backup of a Site by itself. Pure.
+//! Decides what the operator may do with a Site by itself: back it up, or retire it. Pure.
 
 use kube::ResourceExt;
 
-use crate::kinds::{ConditionType, Conditions, Reason, Site, SiteState, names};
+use crate::kinds::{Condition, ConditionType, Conditions, Reason, Site, SiteState, names};
 
 /// Returns why such backups are paused, as a phrase that follows "the Site".
 pub fn not_active(site: &Site) -> Option<String> {
@@ -34,4 +34,14 @@ fn has_its_namespaces(site: &Site) -> bool {
     let ready = status.conditions.get(ConditionType::Ready);
     !status.namespaces.is_empty()
         && ready.is_some_and(|ready| unsettled.iter().all(|reason| ready.reason != reason.as_str()))
+}
+
+/// Returns the condition `Retiring` of a Site.
+pub fn retiring(site: &Site) -> Option<&Condition> {
+    site.status.as_ref()?.conditions.get(ConditionType::Retiring)
+}
+
+/// Whether a Site has been without namespaces for the whole window of its recycle bin.
+pub fn is_due_to_retire(site: &Site) -> bool {
+    retiring(site).is_some_and(|it| it.reason == Reason::RetirementDue.as_str())
 }

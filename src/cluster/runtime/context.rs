@@ -23,6 +23,7 @@ use crate::cluster::runtime::guard_state::Guard;
 use crate::cluster::runtime::history::History;
 use crate::cluster::runtime::metrics::{Metrics, WarningLabels};
 use crate::cluster::runtime::schedule::hash;
+use crate::guard::Mode;
 use crate::kinds::Time;
 
 /// The default number of concurrent reconciles per controller.
@@ -52,6 +53,7 @@ pub struct Context {
     pub bindings: Arc<Bindings>,
     pub metrics: Arc<Metrics>,
     pub guard: Arc<Guard>,
+    pub guard_mode: Mode,
     /// Wakes the housekeeping when the backups of a purged Site are to be erased.
     pub erase_ordered: Arc<Notify>,
     /// When the store was last found emptied, until that is resolved.
@@ -96,6 +98,7 @@ impl Context {
             concurrency,
             bindings: Arc::default(),
             guard: Arc::default(),
+            guard_mode: Mode::default(),
             erase_ordered: Arc::default(),
             history: Arc::default(),
             store_emptied: watch::Sender::default(),

@@ -20,12 +20,15 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::runtime::context::Context;
 use crate::cluster::runtime::guard_state::GuardState;
 use crate::cluster::runtime::metrics::Policy;
-use crate::guard::{self, GuardKind, GuardObject, Probe, ProbeRequest, difference, is_denied_by};
+use crate::guard::{
+    self, GuardKind, GuardObject, Mode, Probe, ProbeRequest, difference, is_denied_by,
+};
 use crate::kinds::names::APP_ACCOUNT;
 use crate::kinds::{DeletionRequest, Site};
 
 /// The generated guard objects.
 static GUARD: LazyLock<Vec<GuardObject>> = LazyLock::new(guard::objects);
+static WARNING_GUARD: LazyLock<Vec<GuardObject>> = LazyLock::new(|| guard::objects_in(Mode::Warn));
 
 /// The objects that the dry-run probes are sent to.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +54,7 @@ enum ProbeResult {
 /// and the guard is unchanged. A guard that is not enforced is reported in the result, not as an
 /// error.
 pub async fn observe_guard(ctx: &Context, targets: &ProbeTargets) -> Result<GuardState> {
-    let mut state = compare(&ctx.client).await?;
+    let mut state = compare(&ctx.client, ctx.guard_mode).await?;
     state.frozen = is_frozen(&ctx.client).await?;
     // Probing a broken guard would only repeat the same problems.
     if state.problems.is_empty() {
@@ -92,11 +95,15 @@ pub async fn probe_freeze(ctx: &Context, namespace: &str) -> Result<bool> {
 }
 
 /// Compares the live guard objects with the generated ones.
-async fn compare(client: &Client) -> Result<GuardState> {
-    let mut state = GuardState::default();
+async fn compare(client: &Client, mode: Mode) -> Result<GuardState> {
+    let expected = match mode {
+        Mode::Enforce => &GUARD,
+        Mode::Warn => &WARNING_GUARD,
+    };
+    let mut state = GuardState { mode, ..GuardState::default() };
     let mut lists: BTreeMap<GuardKind, Option<Vec<Value>>> = BTreeMap::new();
     let mut seen = String::new();
-    for object in GUARD.iter() {
+    for object in expected.iter() {
         let live = match lists.entry(object.kind) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(list_kind(client, object.kind).await?),

@@ -7,6 +7,8 @@ use futures::{Stream, stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::guard::Mode;
+
 /// How long a successful probe stays valid while the guard is unchanged. Every purge step checks
 /// the guard, so uncached probes would be most of the operator's requests.
 pub(super) const PROBE_AGE: Duration = Duration::from_secs(5);
@@ -20,6 +22,8 @@ pub struct GuardState {
     pub fingerprint: String,
     /// Whether the circuit breaker has frozen deletions.
     pub frozen: bool,
+    /// The mode with which the live objects were compared.
+    pub mode: Mode,
 }
 
 /// The guard state that the operator caches between checks.
@@ -93,7 +97,8 @@ mod tests {
     #[test]
     fn publishes_only_changes() {
         let guard = Guard::default();
-        let state = GuardState { problems: vec![], fingerprint: "f".to_owned(), frozen: false };
+        let state =
+            GuardState { problems: vec![], fingerprint: "f".to_owned(), ..Default::default() };
         assert!(guard.publish(state.clone()));
         assert!(!guard.publish(state.clone()));
         assert!(guard.publish(GuardState { problems: vec!["gone".to_owned()], ..state }));

@@ -28,6 +28,8 @@ metrics! {
             (Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.005, 2.5, 10)))),
         /// 1 if every admission policy was enforced at the last check, otherwise 0
         pub guard_in_place: Gauge = "guard_in_place",
+        /// 1 if the guard is in the mode Warn, otherwise 0
+        pub guard_warns: Gauge = "guard_warn_mode",
         /// Warning events emitted, by object kind and reason
         pub warnings: Family<WarningLabels, Counter> = "warnings",
         /// Dry-run requests from the operator that the guard denied as expected, by policy. The API

@@ -60,7 +60,10 @@ pub(super) fn decide(
                     summary::names(entities)
                 ),
                 None => format!("{} released from Reprieve", summary::names(entities)),
-            } + "; the namespaces and their objects were not deleted";
+            } + match entities.iter().all(|it| it.namespaces.is_empty()) {
+                true => "",
+                false => "; the namespaces and their objects were not deleted",
+            };
             let (state, reason) = (RequestState::Completed, Reason::ReleasedFromReprieve);
             return end(facts, status, Ending { state, reason, message }, input.now);
         }

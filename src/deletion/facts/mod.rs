@@ -16,6 +16,7 @@ pub mod purge_ledger;
 pub mod request;
 mod running;
 pub mod stored_data;
+pub(crate) mod warn_mode;
 
 use std::collections::{BTreeMap, HashMap};
 

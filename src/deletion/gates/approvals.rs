@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use kube::ResourceExt;
 
-use super::input::{GateInput, Verdict, effective_policies};
+use super::input::{GateInput, Verdict, effective_policies, pending_entities};
 use crate::cluster::EventRecord;
 use crate::deletion::facts::matchers::anchored_regex;
 use crate::deletion::facts::request::{cancellation, rejections, requester, requesters};
+use crate::deletion::facts::warn_mode::{is_release_without_quorum, retires};
 use crate::deletion::facts::{Facts, count};
 use crate::deletion::plan::summary;
 use crate::kinds::{Approval, DeletionRequestStatus, PlanEntity, Reason, RequestAction, names};
@@ -29,7 +30,11 @@ pub(super) fn approved(input: &GateInput<'_>) -> Verdict {
     }
     let people = approvers(input);
     let Some(missing) = missing_approvals(input) else {
-        return Verdict::open(Reason::QuorumReached, format!("approved by {}", people.join(", ")));
+        let message = match people.is_empty() {
+            true => "the retirement of a Site without namespaces needs no approval".to_owned(),
+            false => format!("approved by {}", people.join(", ")),
+        };
+        return Verdict::open(Reason::QuorumReached, message);
     };
     // Name the tenants first, because readers copy the command without reading to the end.
     let mut about = vec![summary::names(&input.plan.entities)];
@@ -112,7 +117,9 @@ fn check_approver(user: &str, facts: &Facts, patterns: &BTreeSet<String>) -> Res
         Err("a ServiceAccount cannot approve".to_owned())
     } else if user.starts_with(names::SYSTEM_PREFIX) {
         Err("a system user cannot approve".to_owned())
-    } else if requesters(facts).any(|requester| requester == user) {
+    } else if requesters(facts).any(|requester| requester == user)
+        && !is_release_without_quorum(facts)
+    {
         Err("the requester cannot approve".to_owned())
     } else {
         patterns.iter().find_map(mismatch).map_or(Ok(()), Err)
@@ -122,6 +129,12 @@ fn check_approver(user: &str, facts: &Facts, patterns: &BTreeSet<String>) -> Res
 /// Returns the quorum under the stricter of the planned and the current policy. Adds one if the
 /// requester is a ServiceAccount or unknown, because the real author may be an approver.
 pub(crate) fn approvals_required(input: &GateInput<'_>) -> i64 {
+    if is_release_without_quorum(input.facts) {
+        let is_retirement = pending_entities(input)
+            .all(|(_, live)| live.is_some_and(|it| retires(input.facts, it)));
+        return i64::from(!is_retirement);
+    }
+
     let spec = &input.facts.request.spec;
     let overridden = spec.r#override.is_some() || spec.action() == RequestAction::Erase;
     let base = effective_policies(input)

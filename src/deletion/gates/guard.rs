@@ -1,8 +1,9 @@
 //! Gate 3: the guard is enforced and unchanged since planning. Pure.
 
 use super::input::{GateInput, Verdict};
-use crate::kinds::Reason;
+use crate::guard::Mode;
 use crate::kinds::format::counted;
+use crate::kinds::{Reason, RequestAction};
 
 pub(super) fn guard_in_place(input: &GateInput<'_>) -> Verdict {
     let guard = &input.facts.guard;
@@ -11,9 +12,16 @@ pub(super) fn guard_in_place(input: &GateInput<'_>) -> Verdict {
             Reason::GuardMissing,
             format!(
                 "{first} ({}); reinstall the guard: kubectl apply --server-side -f \
-                 deploy/admission/",
-                counted(guard.problems.len(), "problem")
+                 deploy/admission/{}",
+                counted(guard.problems.len(), "problem"),
+                if guard.mode == Mode::Warn { " -f deploy/admission/warn/" } else { "" }
             ),
+        );
+    }
+    if guard.mode == Mode::Warn && input.facts.request.spec.action() != RequestAction::Release {
+        return Verdict::closed(
+            Reason::GuardInWarnMode,
+            "the guard is in the mode Warn, in which nothing is purged or erased; see docs/warn-mode.md",
         );
     }
     if guard.fingerprint != input.head.guard {

@@ -1,10 +1,12 @@
 //! Gate 1 after planning: the live entities still match the plan. Pure.
 
 use super::input::{GateInput, Verdict, pending_entities};
+use crate::deletion::facts::request::requester;
+use crate::deletion::facts::warn_mode::retires;
 use crate::deletion::facts::{Facts, PriorPurge, count};
 use crate::deletion::plan::digest::leaf_digest;
 use crate::kinds::format::counted;
-use crate::kinds::{PlanEntity, Reason, RequestAction};
+use crate::kinds::{PlanEntity, Reason, RequestAction, names};
 
 pub(super) fn scope_valid(input: &GateInput<'_>) -> Verdict {
     match &input.facts.prior_purge {
@@ -29,6 +31,11 @@ pub(super) fn scope_valid(input: &GateInput<'_>) -> Verdict {
             let what = difference(entity, &planned);
             let message = format!("{entity} differs from the plan: {what}");
             return Verdict::closed(Reason::PlanChanged, message);
+        }
+        let is_retirement =
+            !request.spec.deletes() && requester(input.facts) == Some(names::OPERATOR_USER);
+        if is_retirement && !retires(input.facts, live) {
+            return Verdict::closed(Reason::PlanChanged, format!("{entity} no longer retires"));
         }
         if let Some((reason, why)) = live.blocker(request) {
             return Verdict::closed(reason, format!("{entity} {why}"));

@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::cluster::EntityRef;
 use crate::deletion::facts::entity::LiveEntity;
 use crate::deletion::facts::request::{just_confirmed, requester};
+use crate::deletion::facts::warn_mode::retires;
 use crate::deletion::facts::{Facts, OpenRequest, PolicyFacts, count, erasable};
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
@@ -214,9 +215,14 @@ fn entity<'a>(
         );
         return Err((Reason::InOtherRequest, message));
     }
-    if requester(facts) == Some(names::OPERATOR_USER) && !live.bypassed_guard() {
-        let message =
-            format!("{} is not the entity whose deletion bypassed the guard", holder.describe());
+    if requester(facts) == Some(names::OPERATOR_USER)
+        && !live.bypassed_guard()
+        && !retires(facts, live)
+    {
+        let message = format!(
+            "{} is not the entity whose deletion bypassed the guard, and does not retire",
+            holder.describe()
+        );
         return Err((Reason::EntityNotActive, message));
     }
     if let Some((reason, why)) = live.blocker(&facts.request) {

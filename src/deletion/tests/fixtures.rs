@@ -162,7 +162,7 @@ pub fn request_for<S: AsRef<str>>(kind: TargetKind, ids: &[S], extra: Value) -> 
         PolicyFacts { name: "default".to_owned(), uid: Some("pu".to_owned()), spec: development() };
     Facts {
         policies: [("default".to_owned(), policy)].into(),
-        guard: GuardState { problems: vec![], fingerprint: "g1".to_owned(), frozen: false },
+        guard: GuardState { problems: vec![], fingerprint: "g1".to_owned(), ..Default::default() },
         rolling: RollingFacts { ledger: Ledger::Missing(None), fleet: 1000 },
         ..Facts::of(serde_json::from_value(request).unwrap(), at(0))
     }

@@ -169,6 +169,7 @@ impl Simulator {
     pub fn set_guard(&mut self, in_force: bool, generation: u64) {
         self.facts.guard = GuardState {
             frozen: false,
+            mode: Default::default(),
             problems: if in_force { vec![] } else { vec!["not installed".into()] },
             fingerprint: format!("g{generation}"),
         };

@@ -16,7 +16,7 @@ static CONSTANTS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     all
 });
 
-fn constants() -> [(&'static str, String); 47] {
+fn constants() -> [(&'static str, String); 48] {
     let text = |name, value: &str| (name, value.to_owned());
     [
         text("$API_VERSION", names::API_VERSION),
@@ -67,6 +67,15 @@ fn constants() -> [(&'static str, String); 47] {
         ("$BUILT_IN_POLICY", literal(&json!(DeletionPolicySpec::built_in()))),
         ("$WEAKER", weaker().split_whitespace().collect::<Vec<_>>().join(" ")),
         text("$BREAKER", names::BREAKER),
+        (
+            "$FREEZES",
+            format!(
+                "authorizer.serviceAccount('{}', '{}').group('{}').resource('freezes')",
+                names::OPERATOR_NAMESPACE,
+                names::BREAKER,
+                names::GROUP
+            ),
+        ),
         text("$LEDGER", names::LEDGER),
     ]
 }

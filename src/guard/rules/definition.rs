@@ -51,15 +51,15 @@ pub(super) const HOW_TO_KEEP: (&str, &str) = (
 
 /// The declaration of a validating policy. The API server reports the first check that fails, so
 /// the order of the checks determines the message.
-pub(super) struct Policy {
+pub(super) struct Policy<'a> {
     pub name: &'static str,
     pub matches: &'static [Match],
     /// Evaluated lazily, when a check or message first uses them.
     pub variables: &'static [(&'static str, &'static str)],
-    pub checks: &'static [Check],
+    pub checks: &'a [Check],
 }
 
-impl Policy {
+impl Policy<'_> {
     pub fn build(&self) -> GuardPolicy {
         // With `Audit`, the audit log names the policy and the check of every denial.
         self.with_actions(&["Deny", "Audit"])

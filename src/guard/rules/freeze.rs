@@ -26,12 +26,12 @@ pub(super) fn freeze() -> GuardPolicy {
             (
                 "isFrozen",
                 "(variables.isProbe ? ['all', 'probe'] : ['all']).exists(name,
-                 authorizer.serviceAccount('$OPERATOR_NAMESPACE', '$BREAKER').group('$GROUP').resource('freezes').name(name).check('create').allowed())",
+                 $FREEZES.name(name).check('create').allowed())",
             ),
             // A wildcard grant to all ServiceAccounts also exempts everyone, so it cannot freeze the cluster.
             (
                 "isExempt",
-                "authorizer.serviceAccount('$OPERATOR_NAMESPACE', '$BREAKER').group('$GROUP').resource('freezes')
+                "$FREEZES
                  .name('except:' + (variables.isProbe ? '' : request.userInfo.username)).check('create').allowed()",
             ),
             // Refusing the cluster's own controllers would only postpone their deletions.

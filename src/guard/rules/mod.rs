@@ -21,6 +21,7 @@ mod snapshots;
 mod weaken;
 mod weaker;
 
+use super::mode::Mode;
 use super::object::{GuardObject, GuardPolicy};
 
 /// Returns all policies with their bindings, in the order in which they are generated and
@@ -34,7 +35,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         entities::owner_references(),
         entities::status(),
         entities::restore_mark(),
-        namespaces::delete_namespaces(),
+        namespaces::delete_namespaces(Mode::Enforce),
         namespaces::marks(),
         retained::delete_backups(),
         retained::kept_volumes(),
@@ -44,7 +45,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         retained::delete_keys(),
         own_objects::own_objects(),
         drills::restores(),
-        requests::approvals(),
+        requests::approvals(Mode::Enforce),
         requests::requested_by(),
         requests::tombstones(),
         legal_hold::legal_hold(),
@@ -67,7 +68,28 @@ pub fn optional_policies() -> Vec<GuardPolicy> {
     vec![accounts::operator_credential()]
 }
 
-/// Returns all guard objects that the operator compares with the cluster.
+/// Returns the policies that the mode `Warn` replaces or adds.
+pub fn warn_policies() -> Vec<GuardPolicy> {
+    vec![
+        namespaces::delete_namespaces(Mode::Warn),
+        requests::approvals(Mode::Warn),
+        namespaces::warn_namespaces(),
+    ]
+}
+
+/// Returns the objects of the default mode.
 pub fn objects() -> Vec<GuardObject> {
-    policies().into_iter().flat_map(|policy| [policy.policy, policy.binding]).collect()
+    objects_in(Mode::Enforce)
+}
+
+/// Returns all guard objects that the operator compares with the cluster.
+pub fn objects_in(mode: Mode) -> Vec<GuardObject> {
+    let mut all = policies();
+    if mode == Mode::Warn {
+        for changed in warn_policies() {
+            all.retain(|it| it.policy.name != changed.policy.name);
+            all.push(changed);
+        }
+    }
+    all.into_iter().flat_map(|policy| [policy.policy, policy.binding]).collect()
 }

@@ -2,12 +2,59 @@
 //! `namespaces/status`, deletes the contents and then calls `namespaces/finalize`.
 
 use super::definition::{Check, HOW_TO_KEEP, IS_CONFIRMED, IS_OPERATOR, Match, Policy};
+use crate::guard::mode::Mode;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
 
-/// Only the operator can delete a site namespace, and only if it has the purge annotation. Only the
+const ONLY_A_PURGE: Check = Check {
+    what: "DELETE of a site namespace",
+    who: "the operator, if the namespace has the annotation `reprieve.dev/purge`",
+    allow: "!('$LABEL_SITE' in variables.labels)
+    || (variables.isOperator && variables.purge != '')",
+    message: "only the operator can delete a site namespace, when it purges the Site",
+    explain: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + \
+         variables.labels['$LABEL_SITE'] + ' and can be deleted only by the operator, \
+         when a DeletionRequest purges that Site. ' + variables.keep + \
+         'To delete it with its data, write a request: kubectl \
+         explain deletionrequest.spec. To find the Site ID: kubectl get site ' + \
+         variables.labels['$LABEL_SITE']",
+};
+
+/// The operator still needs the purge annotation, so that its probe works in both modes.
+const UNLESS_FROZEN: Check = Check {
+    what: "DELETE of a site namespace",
+    who: "everyone but the operator, unless deletions are frozen",
+    allow: "!('$LABEL_SITE' in variables.labels) || (variables.isOperator ? variables.purge != ''
+        : !$FREEZES.name('all').check('create').allowed()
+            || $FREEZES.name('except:' + request.userInfo.username).check('create').allowed())",
+    message: "the circuit breaker has frozen deletions in all Sites",
+    explain: "'namespace ' + oldObject.metadata.name + ' cannot be deleted' + (variables.isOperator
+        ? ' by the operator outside a purge'
+        : ', because deletions in all Sites are frozen. For the undo command: kubectl reprieve \
+           status. To lift the freeze: kubectl reprieve unfreeze --reason TEXT')",
+};
+
+pub(super) fn warn_namespaces() -> GuardPolicy {
+    Policy {
+        name: policy::WARN_NAMESPACES,
+        matches: &[Match { group: "", resources: &["namespaces"], operations: &["DELETE"] }],
+        variables: &[IS_OPERATOR, ("site", "oldObject.metadata.?labels[?'$LABEL_SITE'].orValue('')")],
+        checks: &[Check {
+            what: "DELETE of a site namespace",
+            who: "everyone, with a warning",
+            allow: "variables.isOperator || variables.site == ''",
+            message: "the namespace belongs to a Site",
+            explain: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.site + \
+                 '. If the recycle bin is on, you can get it back until its window ends. For the \
+                 command: kubectl reprieve undo --site ' + variables.site",
+        }],
+    }
+    .build_warning()
+}
+
+/// In the default mode, only the operator can delete a site namespace, and only if it has the purge annotation. Only the
 /// operator can delete a drill's scratch namespace. The operator's namespace cannot be deleted.
-pub(super) fn delete_namespaces() -> GuardPolicy {
+pub(super) fn delete_namespaces(mode: Mode) -> GuardPolicy {
     Policy {
         name: policy::DELETE_NAMESPACES,
         matches: &[Match { group: "", resources: &["namespaces"], operations: &["DELETE"] }],
@@ -64,18 +111,9 @@ pub(super) fn delete_namespaces() -> GuardPolicy {
                      the run. To stop the run, find the drill with kubectl get drill, then run: \
                      kubectl delete drill <name>'",
             },
-            Check {
-                what: "DELETE of a site namespace",
-                who: "the operator, if the namespace has the annotation `reprieve.dev/purge`",
-                allow: "!('$LABEL_SITE' in variables.labels)
-                || (variables.isOperator && variables.purge != '')",
-                message: "only the operator can delete a site namespace, when it purges the Site",
-                explain: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + \
-                     variables.labels['$LABEL_SITE'] + ' and can be deleted only by the operator, \
-                     when a DeletionRequest purges that Site. ' + variables.keep + \
-                     'To delete it with its data, write a request: kubectl \
-                     explain deletionrequest.spec. To find the Site ID: kubectl get site ' + \
-                     variables.labels['$LABEL_SITE']",
+            match mode {
+                Mode::Enforce => ONLY_A_PURGE,
+                Mode::Warn => UNLESS_FROZEN,
             },
         ],
     }

@@ -1,6 +1,7 @@
 //! Rules for the approvals, rejections, requester, cancellation and record of a DeletionRequest.
 
 use super::definition::{ANNOTATIONS_AFTER, ANNOTATIONS_BEFORE, Check, Match, Mutator, Policy};
+use crate::guard::mode::Mode;
 use crate::guard::object::GuardPolicy;
 use crate::guard::policy;
 use crate::kinds::names;
@@ -26,7 +27,7 @@ const CANCELS: (&str, &str) = (
 /// Validates new and changed approvals and rejections. Removing one is allowed, because GitOps
 /// tools remove annotations that they do not own. Approvals that the status has recorded stay
 /// valid, and a mutating policy restores removed rejections.
-pub(super) fn approvals() -> GuardPolicy {
+pub(super) fn approvals(mode: Mode) -> GuardPolicy {
     Policy {
         name: policy::APPROVALS,
         matches: &ANNOTATION_WRITES,
@@ -113,8 +114,14 @@ pub(super) fn approvals() -> GuardPolicy {
             },
             Check {
                 what: "An approval by the requester",
-                who: "nobody",
-                allow: "variables.approvals.size() == 0 || variables.requestedBy != variables.user",
+                who: "nobody, except for a release in the [mode `Warn`](warn-mode.md)",
+                allow: match mode {
+                    Mode::Enforce => "variables.approvals.size() == 0 || variables.requestedBy != variables.user",
+                    Mode::Warn => "variables.approvals.size() == 0 || variables.requestedBy != variables.user
+                        || oldObject.?status.?plan.?head.?action.orValue('') == 'Release'
+                        && authorizer.group('$GROUP').resource('deletionpolicies')
+                            .name(oldObject.status.plan.head.policyName).check('$VERB_WEAKEN').allowed()",
+                },
                 message: "the requester of a deletion cannot approve it",
                 explain: "'you (' + variables.user + ') requested this deletion and cannot approve it. \
                      Ask another user with the role $APPROVER_ROLE. To cancel the request: \
@@ -354,7 +361,7 @@ mod tests {
 
     #[test]
     fn policy_lists_every_final_request_state() {
-        let policy = format!("{:?}", approvals());
+        let policy = format!("{:?}", approvals(Mode::Enforce));
         use RequestState as S;
         let all = [S::Planning, S::AwaitingApproval, S::Held, S::Purging];
         let all = [all, [S::Completed, S::Refused, S::Expired, S::Cancelled]].concat();

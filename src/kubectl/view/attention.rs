@@ -52,6 +52,10 @@ where
         let conditions = serde_json::json!(object)["status"]["conditions"].take();
         let mut conditions: Vec<Condition> = serde_json::from_value(conditions).unwrap_or_default();
         conditions.retain(asks_for_action);
+        // That condition explains all the others.
+        if let Some(retiring) = conditions.iter().find(|it| it.type_ == "Retiring") {
+            conditions = vec![retiring.clone()];
+        }
         conditions.sort_by(|a, b| a.reason.cmp(&b.reason));
         conditions.dedup_by(|a, b| a.reason == b.reason);
 

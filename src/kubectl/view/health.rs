@@ -11,7 +11,7 @@ use super::reader::Reader;
 use super::volumes::{self, Storage};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::runtime::failures::Summary;
-use crate::guard::{GuardKind, objects};
+use crate::guard::{GuardKind, Mode, objects};
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
     Backup, BackupStatus, ClaimContent, ClaimRule, Condition, ConditionStatus, ConditionType,
@@ -29,7 +29,11 @@ pub struct Facts {
     pub guard: Option<Vec<String>>,
     /// The leader. `None` if the user cannot read the Lease, and `Some(None)` if it was never held.
     pub operator: Option<Option<Operator>>,
+    pub guard_mode: Option<Mode>,
+    /// The Sites, apart from those that are retiring.
     pub sites: Vec<Site>,
+    /// The names of the Sites that are retiring.
+    pub retiring: Vec<String>,
     pub policies: Vec<DeletionPolicy>,
     pub backups: Vec<Backup>,
     pub drills: Vec<RestoreDrill>,
@@ -68,8 +72,20 @@ pub fn findings(facts: &Facts, reader: &Reader) -> Vec<Finding> {
     all.extend(volume_protection(facts));
     all.push(drills(facts, reader));
     all.extend(protection(facts));
+    all.extend(retiring(facts));
     all.extend(policy_readiness(facts));
     all
+}
+
+fn retiring(facts: &Facts) -> Option<Finding> {
+    let first = facts.retiring.first()?;
+    let names = listed(&facts.retiring, MAX_LISTED);
+    Some(warning(
+        format!("these Sites will retire, because their namespaces were deleted: {names}"),
+        &format!(
+            "If that was a mistake, run `kubectl reprieve explain site/{first}` for the undo command"
+        ),
+    ))
 }
 
 fn unknown(what: &str) -> Finding {
@@ -202,8 +218,17 @@ fn guard(facts: &Facts) -> Finding {
     let Some(live) = &facts.guard else { return unknown("whether the guard is installed") };
     let wanted = bindings();
     let missing: Vec<String> = wanted.iter().filter(|name| !live.contains(name)).cloned().collect();
+    if missing.is_empty() && facts.guard_mode == Some(Mode::Warn) {
+        return warning(
+            "the guard is in the mode Warn, so the namespaces of Sites can be deleted, and nothing is purged",
+            "To require approvals, set the chart value guard.mode to Enforce. See docs/warn-mode.md",
+        );
+    }
     if missing.is_empty() {
-        return good(format!("the guard is installed with {}", counted(wanted.len(), "policy")));
+        return good(format!(
+            "the guard is installed with {}, in the mode Enforce",
+            counted(wanted.len(), "policy")
+        ));
     }
     bad(
         format!("the guard is missing the bindings {}", listed(&missing, MAX_LISTED)),

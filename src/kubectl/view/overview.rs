@@ -10,6 +10,7 @@ use super::attention::{self, Item};
 use super::bin::{self, Kept};
 use super::finding::Finding;
 use super::reader::Reader;
+use crate::guard::Mode;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
     App, Backup, Condition, ConditionType, Conditions as _, DeletionPolicy, DeletionRequest,
@@ -35,6 +36,7 @@ pub struct Facts {
     pub backups: Vec<Backup>,
     /// What the operator reports about itself.
     pub failures: Vec<Finding>,
+    pub guard_mode: Option<Mode>,
 }
 
 impl Facts {
@@ -72,6 +74,11 @@ impl Facts {
 
 pub fn overview(facts: &Facts, reader: &Reader) -> String {
     let mut text = sites(&facts.sites) + &bin::summary(&facts.bin, reader);
+    text += match facts.guard_mode {
+        Some(Mode::Enforce) => "Guard mode: Enforce.\n",
+        Some(Mode::Warn) => "Guard mode: Warn. The namespaces of Sites can be deleted.\n",
+        None => "",
+    };
     for Finding { summary, remedy, .. } in &facts.failures {
         text += &format!("! {summary}\n  {}\n", remedy.as_deref().unwrap_or_default());
     }

@@ -9,6 +9,7 @@ use super::finding::{Finding, MAX_LISTED, bad, good, warning};
 use super::health::Facts;
 use crate::cli::text::printable;
 use crate::cluster::runtime::failures::Summary;
+use crate::guard::Mode;
 use crate::kinds::format::listed;
 use crate::kinds::{ConditionType, Conditions as _, Site, Time, names};
 
@@ -59,7 +60,12 @@ fn recycle_bin(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
         "the recycle bin is off in DeletionPolicy {}, so deleting a PVC may destroy its disk",
         listed(&Vec::from_iter(off), MAX_LISTED)
     );
-    warning(summary, "Set spec.recycleBin in each policy. See docs/recycle-bin.md")
+    let remedy = "Set spec.recycleBin in each policy. See docs/recycle-bin.md";
+    match facts.guard_mode {
+        // Only the bin can reverse the deletions that this mode allows.
+        Some(Mode::Warn) => bad(summary, remedy),
+        _ => warning(summary, remedy),
+    }
 }
 
 fn crd_guard(facts: &Facts, failures: Option<&[Summary]>) -> Finding {

@@ -7,7 +7,8 @@ use super::reader::Reader;
 use crate::kinds::{Condition, ConditionStatus, Reason, RestoreFailure};
 
 /// The conditions that report a problem or pending work when they are `True`.
-const ABNORMAL: [&str; 5] = ["Reconciling", "Stalled", "LossDetected", "VolumesInBin", "Tripped"];
+const ABNORMAL: [&str; 6] =
+    ["Reconciling", "Retiring", "Stalled", "LossDetected", "VolumesInBin", "Tripped"];
 
 pub fn is_healthy(condition: &Condition) -> bool {
     (condition.status == ConditionStatus::True) != ABNORMAL.contains(&condition.type_.as_str())

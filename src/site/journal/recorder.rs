@@ -111,8 +111,7 @@ impl Recorder {
 
     /// Returns the window of a Site's recycle bin, unless the Site is being purged or released.
     fn window_of(&self, site: &Site) -> Option<i64> {
-        let rows = self.fleet.rows();
-        let seconds = rows.policies.get(&site.spec.policy_ref.name)?.as_ref()?.bin()?.keep_seconds;
+        let seconds = self.fleet.rows().bin_seconds(&site.spec.policy_ref.name)?;
         let deletion = site.status.as_ref().and_then(|it| it.deletion.as_ref());
         deletion.is_none_or(|it| it.phase == DeletionPhase::Held).then_some(seconds)
     }

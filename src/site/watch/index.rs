@@ -62,6 +62,11 @@ impl Rows {
             && self.volumes.is_complete()
     }
 
+    /// Returns the window of a policy's recycle bin, if that is on.
+    pub fn bin_seconds(&self, policy: &str) -> Option<i64> {
+        Some(self.policies.get(policy)?.as_ref()?.bin()?.keep_seconds)
+    }
+
     pub fn holders(&self, id: &str) -> Vec<EntityRef> {
         self.ids.get(id).into_iter().flatten().cloned().collect()
     }

@@ -455,6 +455,7 @@ fn chart_uses_only_existing_flags_and_metrics() {
         "REPRIEVE_STORE_URL",
         "REPRIEVE_STORE_READ_ONLY",
         "REPRIEVE_KEYS_SECRET",
+        "REPRIEVE_GUARD_MODE",
         "REPRIEVE_INITIAL_DRILL",
         "REPRIEVE_INITIAL_POLICY",
         "REPRIEVE_MOVER_SETTINGS",

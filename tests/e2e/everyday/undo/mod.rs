@@ -13,6 +13,7 @@ mod recreated;
 mod restarts;
 mod routine;
 mod versions;
+mod warn_mode;
 
 use std::time::Duration;
 

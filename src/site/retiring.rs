@@ -1,0 +1,54 @@
+//! Sets the condition `Retiring` of a Site whose namespaces were deleted in the guard's mode `Warn`. Pure.
+
+use std::time::Duration;
+
+use kube::ResourceExt as _;
+
+use super::decision::WAIT_INTERVAL;
+use super::facts::{Facts, NamespaceFacts};
+use crate::cluster::objects::activity::retiring;
+use crate::cluster::objects::legal_holds::shows_hold;
+use crate::kinds::{ConditionType, Conditions, Reason, SiteStatus, Time};
+
+/// The operator notices a deletion within this time, unless it is down.
+const MARGIN_SECONDS: i64 = 5;
+
+/// Returns when to decide again, if the Site is retiring.
+pub fn set_condition(facts: &Facts, status: &mut SiteStatus, now: Time) -> Option<Duration> {
+    let window = facts.retirement_seconds?;
+    // A namespace that has replaced a deleted one is unprotected, and needs a person.
+    let is_deleted = |namespace: &NamespaceFacts| {
+        status.namespaces.iter().any(|it| it.name == namespace.name)
+            && namespace.live.as_ref().is_none_or(|live| live.terminating)
+    };
+    if !facts.namespaces.iter().all(is_deleted) || shows_hold(&facts.site) {
+        return None;
+    }
+
+    let message = |since: Time| {
+        format!(
+            "its namespaces were deleted, so the Site retires at {}; to get them back, run `kubectl \
+             reprieve undo --site {} --since {}`",
+            since.plus_seconds(window),
+            facts.site.name_any(),
+            since.plus_seconds(-MARGIN_SECONDS)
+        )
+    };
+    // A changed window starts again, so that no Site retires at once because of a policy's edit.
+    let old = retiring(&facts.site).filter(|it| it.message == message(it.last_transition_time));
+    let since = old.map_or(now, |it| it.last_transition_time);
+
+    let left = since.plus_seconds(window).seconds_since(now);
+    let reason = if left > 0 { Reason::NamespacesDeleted } else { Reason::RetirementDue };
+    let generation = facts.site.metadata.generation;
+    if old.is_none() {
+        status.conditions.unset(ConditionType::Retiring);
+    }
+    status.conditions.set_abnormal(
+        ConditionType::Retiring,
+        Some((reason, &message(since))),
+        generation,
+        now,
+    );
+    Some(if left > 0 { Duration::from_secs(left.unsigned_abs()) } else { WAIT_INTERVAL })
+}
