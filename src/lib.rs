@@ -17,7 +17,7 @@
 //! 5. `store`: the archive format and the backup store.
 //! 6. `snapshots`: the CSI snapshots that the operator creates and deletes.
 //! 7. `data`: the gateway and the Jobs that move volume data to and from the store.
-//! 8. `site`, `deletion`, `backup`, `restore` and `drill`: the controllers, which do not import
+//! 8. `site`, `deletion`, `backup`, `restore`, `drill` and `check`: the controllers, which do not import
 //!    each other. Most have the phases `observe` (reads), `decide` (pure) and `act` (writes).
 //! 9. `notify`: notifications and tenant status pages.
 //! 10. `cli`: the operator's commands.
@@ -27,6 +27,8 @@
 pub mod api;
 #[doc(hidden)]
 pub mod backup;
+#[doc(hidden)]
+pub mod check;
 #[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]

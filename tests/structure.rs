@@ -16,7 +16,7 @@ const ORDER: [&[&str]; 12] = [
     &["store"],
     &["snapshots"],
     &["data"],
-    &["site", "deletion", "backup", "restore", "drill"],
+    &["site", "deletion", "backup", "restore", "drill", "check"],
     &["notify"],
     &["cli"],
     &["kubectl"],
@@ -432,8 +432,9 @@ fn the_guard_and_the_api_do_no_io() {
     assert_eq!(violations, [""; 0]);
 }
 
-const DELETES: [&str; 7] = [
+const DELETES: [&str; 8] = [
     ".delete(",
+    "delete_as_site(",
     "delete_collection(",
     "delete_if_unchanged(",
     "orphan_if_unchanged(",
@@ -459,10 +460,14 @@ fn only_known_files_delete_objects() {
     // `expiry` deletes Backups. `write` defines the function. The guard's probes are dry runs.
     // `drill` deletes its scratch namespaces and Restores. The plugin deletes its own draft,
     // dry run or unconfirmed rollback. `snapshots` and `data` delete what the operator has created for them,
-    // and `hooks` the Secret of a dump. The gateway only answers a DELETE.
+    // and `hooks` the Secret of a dump. The gateway only answers a DELETE. `check` deletes its scratch Sites
+    // and their content.
     let expected = [
         "backup/expiry/act.rs",
         "backup/snapshots/mod.rs",
+        "check/cleanup.rs",
+        "check/run.rs",
+        "cluster/client/impersonate.rs",
         "cluster/client/write.rs",
         "cluster/objects/untyped.rs",
         "cluster/runtime/guard.rs",

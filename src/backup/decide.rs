@@ -13,8 +13,7 @@ use crate::kinds::SnapshotState;
 use crate::kinds::format::counted;
 use crate::kinds::{
     BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, Deletion,
-    DeletionPhase, HookStatus, LastBackup, NamespaceRef, Reason, Site, SiteRef, SiteState, Time,
-    names,
+    HookStatus, LastBackup, NamespaceRef, Reason, Site, SiteRef, SiteState, Time, names,
 };
 use crate::store::{
     CatalogueEntry, CataloguedTenant, Header, Identity, Safety, archive, catalogue, layout,
@@ -65,8 +64,7 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
         );
         return refuse(Reason::SiteNotFound, message);
     }
-    let deletion = site.status.as_ref().and_then(|s| s.deletion.as_ref());
-    if deletion.is_some_and(|d| d.phase != DeletionPhase::Held) {
+    if facts.is_site_purging() {
         let message =
             format!("Site {} is being purged, so a backup would be incomplete", identity.name);
         return refuse(Reason::EntityNotActive, message);

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::kinds::BackupPurpose;
 use crate::kinds::{
-    Backup, ChangedObjects, Deletion, HeldBackup, ReadVersions, Reason, Site, StoredVolume, Time,
-    VolumeProtection,
+    Backup, ChangedObjects, Deletion, DeletionPhase, HeldBackup, ReadVersions, Reason, Site,
+    StoredVolume, Time, VolumeProtection,
 };
 
 #[derive(Clone, Debug)]
@@ -69,6 +69,11 @@ pub struct BackupResult {
 }
 
 impl Facts {
+    pub fn is_site_purging(&self) -> bool {
+        let deletion = self.site.as_ref().and_then(|site| site.status.as_ref()?.deletion.as_ref());
+        deletion.is_some_and(|it| it.phase != DeletionPhase::Held)
+    }
+
     /// Whether the Backup is meant to save the data of a PVC, given as `namespace/name`.
     pub fn wants(&self, claim: &str) -> bool {
         let by_site = |site: &Site| !site.spec.is_scratch(claim) && !site.spec.excludes(claim);

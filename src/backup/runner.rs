@@ -55,7 +55,9 @@ impl Runner {
         // A backup that has its objects and data is completed even if the namespace was lost since.
         let drafted = self.drafts.lock().get(&uid).map(|draft| draft.job.clone());
         let site_uid = facts.site.as_ref().and_then(ResourceExt::uid);
-        let drafted = drafted.filter(|job| site_uid.as_ref() == Some(&job.header.site.uid));
+        let drafted = drafted.filter(|job| {
+            site_uid.as_ref() == Some(&job.header.site.uid) && !facts.is_site_purging()
+        });
         let mut decision =
             match drafted.map_or_else(|| decide::decide(facts, ctx.now()), Step::BackUp) {
                 Step::Report(decision) => decision,

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use reprieve::check::files;
 use reprieve::cli::{
     adopt, alerts, contacts, gateway, generate, history, image, install, krew, pages, probe, run,
     sign, verify_erasure,
@@ -64,6 +65,8 @@ enum Command {
     Gateway(gateway::Args),
     /// Copy one volume to or from the backup store. The operator runs this in Jobs.
     Move(mover::Args),
+    /// Write or compare the files of `kubectl reprieve check`. The operator runs this in Pods.
+    CheckFiles(files::Args),
     /// Check whether a running operator is ready, and print its response. Exits with 0 if it is
     /// ready.
     Probe(probe::Args),
@@ -113,6 +116,7 @@ fn main() -> ExitCode {
         Command::Pages(args) => pages::main(&args),
         Command::Gateway(args) => gateway::main(&args),
         Command::Move(args) => Ok(mover::main(&args)),
+        Command::CheckFiles(args) => files::main(&args),
         Command::Probe(args) => probe::main(&args),
         Command::Generate(args) => generate::main(&args),
         #[cfg(feature = "sandbox")]

@@ -21,7 +21,7 @@ use crate::cluster::objects::untyped;
 use crate::cluster::{Context, During, Error, EventRecord, Result, delete_if_unchanged};
 use crate::hold::gate::{Action, Safeguard, VolumeToken, permit};
 use crate::hold::provenance::Provenance;
-use crate::hold::volumes::bound_to;
+use crate::hold::volumes::{bound_to, edit_for};
 use crate::kinds::Reason;
 use crate::kinds::names::{ANNOTATION_KEEP_DISK, DATA_NAMESPACE, LABEL_MOVER};
 use crate::snapshots::api::storage_class;
@@ -159,4 +159,22 @@ pub(super) async fn discard_if_late(ctx: &Context, volume: &Value) -> Result<()>
         discard_or_keep(ctx, volume, &found, &[]).await?;
     }
     Ok(())
+}
+
+/// Gives up an unbound volume that was provisioned for the scratch Site of a check. If its storage
+/// may be shared, it only leaves the recycle bin, and stays retained.
+pub async fn discard_scratch(ctx: &Context, volume: &Value, namespace: &str) -> Result<()> {
+    let Volume { name, holders, .. } = Volume::of(volume);
+    let known = Provenance { unique_name: namespace.to_owned(), ..Provenance::default() };
+    // An undo has given it another PVC, so only its name has the UID of the first.
+    let found = provenance(ctx, volume, &json!(name.trim_start_matches("pvc-")), known).await?;
+
+    let edit = match permit(Action::Discard { volume, provenance: &found, own: &holders }) {
+        Ok(token) => token.into_edit().map(|(edit, _)| edit),
+        Err(_) => edit_for(Action::Empty { volume, is_shared: true }),
+    };
+    match edit {
+        Some(edit) => untyped::patch(&ctx.client, volume, edit.patch).await.map(drop),
+        None => Ok(()),
+    }
 }

@@ -11,6 +11,7 @@ use super::facts::{Candidate, Facts, SampleError, Scratch};
 use super::{choose, timing};
 use crate::cluster::objects::readiness::termination_blockers;
 use crate::cluster::{Context, During, Result};
+use crate::kinds::check;
 use crate::kinds::{
     Backup, ConditionType, Conditions, DrillStage, DrillStrategy, DrilledArchive, NamespaceRef,
     Reason, Restore, RestoreDrill, Time, names,
@@ -145,7 +146,8 @@ async fn in_catalogue(
     strategy: DrillStrategy,
     refused: &mut Vec<String>,
 ) -> std::result::Result<Vec<Candidate>, StoreError> {
-    let listing = store.newest_backups().await?;
+    let mut listing = store.newest_backups().await?;
+    listing.entries.retain(|entry| !entry.site.id.starts_with(check::ID_PREFIX));
     refused.extend(listing.refused.iter().map(ToString::to_string));
     let mut drilled: BTreeMap<String, Time> = BTreeMap::new();
     if strategy == DrillStrategy::Oldest {

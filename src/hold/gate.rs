@@ -1,6 +1,6 @@
 //! The token that permits giving up a volume. Only [`permit`] can create one. Pure.
 //!
-//! Outside a purge, every write needs it that sets the reclaim policy `Delete`, removes a holder of a volume or deletes
+//! Outside a purge or a scratch Site, every write needs it that sets the reclaim policy `Delete`, removes a holder of a volume or deletes
 //! a PVC. The write carries the UID and resourceVersion that the decision saw.
 
 use serde_json::{Value, json};

@@ -11,6 +11,7 @@
 
 mod app;
 mod backup;
+pub(crate) mod check;
 mod condition;
 mod condition_reasons;
 pub(crate) mod crds;

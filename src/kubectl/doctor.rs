@@ -12,6 +12,7 @@ use super::session::Session;
 use super::view::finding::{Finding, Health};
 use super::view::health::{Facts, Operator, findings};
 use crate::cluster::objects::activity::retiring;
+use crate::kinds::check::is_scratch;
 use crate::kinds::{Site, names};
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
@@ -54,7 +55,7 @@ async fn observe(session: &Session) -> Result<Facts> {
     let guard = bindings.list(&params).await.ok();
     let leases: Api<Lease> = Api::namespaced(session.client.clone(), names::OPERATOR_NAMESPACE);
     let lease = leases.get_opt(names::LEASE).await.ok();
-    let mut sites: Vec<Site> = session.list(|_| true).await?;
+    let mut sites: Vec<Site> = session.list(|site| !is_scratch(site)).await?;
     let retiring =
         sites.extract_if(.., |site| retiring(site).is_some()).map(|site| site.name_any()).collect();
 

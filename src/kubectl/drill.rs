@@ -27,7 +27,7 @@ pub struct Args {
 }
 
 /// Returns the drill to run, or `None` if there is none.
-async fn find(session: &Session) -> Result<Option<String>> {
+pub async fn find(session: &Session) -> Result<Option<String>> {
     let api = session.all::<RestoreDrill>();
     let all = with_advice(list_where(&api, "list the RestoreDrills", |_| true).await)?;
     let scheduled: Vec<_> = all.iter().filter(|drill| drill.spec.schedule.is_some()).collect();
@@ -46,27 +46,13 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
         Some(name) => Some(name.clone()),
         None => find(session).await?,
     };
-    let now = Time::from(Utc::now()).to_string();
-    let mut change = json!({ "metadata": { "annotations": { names::ANNOTATION_RUN_NOW: now } } });
-    let name = existing.as_deref().unwrap_or(ON_DEMAND);
-    if existing.is_some() {
-        session.patch::<RestoreDrill>(name, &change, "run the RestoreDrill").await?;
-        say!("restoredrill/{name} run requested");
-    } else {
-        (change["metadata"]["name"], change["spec"]) = (json!(name), json!({}));
-        session
-            .create(&serde_json::from_value::<RestoreDrill>(change)?, "create a RestoreDrill")
-            .await?;
-        say!("restoredrill/{name} created. It has no schedule; to add one, see docs/drills.md");
-    }
+    let (name, now) = start(session, existing).await?;
+    let name = &name;
     if args.no_wait {
         print(&[session.wait_until(name, COMPLETION_TIMEOUT, |_: &RestoreDrill| true).await?])?;
         return Ok(Exit::Success);
     }
-    let is_finished = |drill: &RestoreDrill| {
-        let status = drill.status.as_ref();
-        status.is_some_and(|s| s.run.is_none() && s.last_run_now.as_deref() == Some(&*now))
-    };
+    let is_finished = |drill: &RestoreDrill| has_finished(drill, &now);
     let live = session.wait_until(name, COMPLETION_TIMEOUT, is_finished).await?;
     print(std::slice::from_ref(&live))?;
     let status = live.status.unwrap_or_default();
@@ -86,4 +72,27 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
     } else {
         Exit::Unsuccessful
     })
+}
+
+/// Starts a run, and creates a drill if there is none. Returns the drill's name and the run's token.
+pub async fn start(session: &Session, existing: Option<String>) -> Result<(String, String)> {
+    let now = Time::from(Utc::now()).to_string();
+    let mut change = json!({ "metadata": { "annotations": { names::ANNOTATION_RUN_NOW: now } } });
+    let name = existing.as_deref().unwrap_or(ON_DEMAND);
+    if existing.is_some() {
+        session.patch::<RestoreDrill>(name, &change, "run the RestoreDrill").await?;
+        say!("restoredrill/{name} run requested");
+    } else {
+        (change["metadata"]["name"], change["spec"]) = (json!(name), json!({}));
+        session
+            .create(&serde_json::from_value::<RestoreDrill>(change)?, "create a RestoreDrill")
+            .await?;
+        say!("restoredrill/{name} created. It has no schedule; to add one, see docs/drills.md");
+    }
+    Ok((name.to_owned(), now))
+}
+
+pub fn has_finished(drill: &RestoreDrill, token: &str) -> bool {
+    let status = drill.status.as_ref();
+    status.is_some_and(|it| it.run.is_none() && it.last_run_now.as_deref() == Some(token))
 }

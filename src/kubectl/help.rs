@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         &["plan", "request", "approve", "reject", "cancel", "release", "erase"],
     ),
     ("Protect", &["backup", "drill", "legal-hold"]),
-    ("Set up", &["init", "adopt", "doctor", "completion"]),
+    ("Set up", &["init", "adopt", "check", "doctor", "completion"]),
 ];
 
 /// clap has headings only for flags.

@@ -9,6 +9,7 @@ mod backup;
 mod backup_list;
 mod backup_release;
 mod bin;
+mod check;
 mod completion;
 mod doctor;
 mod draft;
@@ -144,6 +145,12 @@ enum Command {
     /// Checks the cluster and the store first, and never replaces a key or a Secret. Save the output
     /// as values.yaml, and pass that file to `helm install`.
     Init(init::Args),
+    /// Prove that undo and restores work on your storage.
+    ///
+    /// For each StorageClass that Sites use, the operator writes files in a scratch Site, deletes the
+    /// PVC and a Secret, undoes that and compares the bytes. Where Sites take snapshots or copies, it
+    /// restores from those too. No tenant is changed.
+    Check(check::Args),
     /// Check the installation and suggest fixes.
     Doctor,
     /// Create Sites for existing namespaces, after a preview and confirmation.
@@ -262,6 +269,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
         Command::Backup(args) => backup::backup(&session().await?, args).await,
         Command::Drill(args) => drill::drill(&session().await?, args).await,
         Command::Init(args) => init::init(&session().await?, args).await,
+        Command::Check(args) => check::check(&session().await?, args).await,
         Command::Doctor => doctor::doctor(&session().await?).await,
         Command::Completion => completion::print_script(),
         Command::Complete(args) => completion::complete(args).await,

@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 
 use super::facts::{Facts, Parsed, SiteRow, contacts};
 use crate::cluster::{Context, events};
+use crate::kinds::check::is_scratch;
 use crate::kinds::{
     Contact, DeletionRequest, EntityPhase, Notifier, PlanBackup, PlanEntity, Restore, RestoreDrill,
     Site,
@@ -64,7 +65,7 @@ impl Watches {
         let sites = rows(
             &mut tasks,
             Api::<DeserializeGuard<Site>>::all(client.clone()),
-            |site| site.0.as_ref().ok().map(SiteRow::new),
+            |site| site.0.as_ref().ok().filter(|it| !is_scratch(it)).map(SiteRow::new),
             move |row: SiteRow| {
                 // Keep the contacts, so that the tenant can be notified of the deletion.
                 removed.lock().insert(row.uid, row.contacts);

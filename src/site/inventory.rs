@@ -18,7 +18,7 @@ use crate::cluster::objects::site_objects;
 use crate::cluster::runtime::failures::WHOLE;
 use crate::cluster::runtime::metrics::ShrunkSites;
 use crate::cluster::{Context, Error, Result, Shutdown};
-use crate::kinds::{DeletionPhase, Inventory, RESTORE_STOPPED, Site, Time, names};
+use crate::kinds::{DeletionPhase, Inventory, RESTORE_STOPPED, Site, Time, check, names};
 
 /// How long to wait for more Sites to join a batch.
 const QUIET_SECONDS: i64 = 1;
@@ -214,7 +214,10 @@ impl Inventories {
     /// Sites that are being purged or restored.
     fn compare(&self, sizes: &BTreeMap<String, Size>, fleet: &Fleet, at: Time) {
         let live = sizes.iter().filter_map(|(name, size)| Some((fleet.site(name)?, *size)));
-        self.record_shrunk(live.filter(|(site, _)| !is_purging_or_restoring(site)), at);
+        self.record_shrunk(
+            live.filter(|(site, _)| !is_purging_or_restoring(site) && !check::is_scratch(site)),
+            at,
+        );
     }
 
     fn record_shrunk(&self, sites: impl Iterator<Item = (Site, Size)>, at: Time) {

@@ -91,6 +91,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
     ("docs/recycle-bin.md", "", "needs volumes; see tests/e2e/real_node/bin"),
     ("docs/bucket-emptied.md", "", "needs the AWS CLI"),
+    ("docs/check.md", "", "needs volumes; see tests/e2e/real_node/check.rs"),
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
     ("docs/undo.md", "", BY_ROLE),

@@ -88,7 +88,7 @@ fn delete_error(location: &str) -> impl Fn(StoreError) -> Error {
     move |error| Error::other(format!("delete {location}"), error)
 }
 
-/// Deletes a Backup. No other code deletes Backups.
+/// Deletes a Backup. No other code deletes the Backups of tenants.
 pub async fn delete(ctx: &Context, backup: &Backup) -> Result<()> {
     let backups: Api<Backup> = Api::all(ctx.client.clone());
     delete_if_unchanged(&backups, &ObjectVersion::of(backup)).await.map(drop)

@@ -35,7 +35,7 @@ use crate::guard::Mode;
 use crate::notify::PageSettings;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
-use crate::{backup, deletion, drill, notify, restore, site};
+use crate::{backup, check, deletion, drill, notify, restore, site};
 
 pub use self::args::Args;
 
@@ -318,6 +318,7 @@ async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: S
         backup::run(ctx.clone(), store.clone(), max_snapshots, movers.clone(), down.clone())
             .boxed(),
         restore::run(ctx.clone(), store.clone(), movers.clone(), down.clone()).boxed(),
+        check::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         data::cleanup::run(movers, down.clone()).boxed(),
         drill::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         initial::create(ctx.clone(), initial_drill, down.clone()).boxed(),

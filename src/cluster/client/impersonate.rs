@@ -2,9 +2,14 @@
 //! the operator's.
 
 use http::request::Builder;
-use http::{HeaderValue, Request};
+use http::{HeaderValue, Method, Request};
+use kube::Client;
 use kube::core::Status;
+use serde_json::{Value, json};
 
+use super::error::{During, Error, Result, is_not_found};
+use super::object_version::ObjectVersion;
+use super::request;
 use crate::kinds::names;
 
 /// Starts a request that impersonates this ServiceAccount. Returns `None` if the name is invalid.
@@ -23,3 +28,32 @@ pub fn lacks_permission(status: &Status) -> bool {
 /// Advice on granting a missing permission to the default ServiceAccount of sites.
 pub const GRANT_PERMISSION_HINT: &str =
     "grant the permission in a ClusterRole with the label reprieve.dev/aggregate-to-app: \"true\"";
+
+/// Deletes as the Site's ServiceAccount, because the operator itself may delete neither PVCs nor Pods.
+pub async fn delete_as_site(
+    client: &Client,
+    namespace: &str,
+    plural: &str,
+    object: &ObjectVersion,
+    dry_run: bool,
+) -> Result<()> {
+    let operation = format!("delete {plural} {namespace}/{}", object.name);
+    let builder = request_as(namespace, names::APP_ACCOUNT)
+        .ok_or_else(|| Error::other(&operation, "invalid namespace"))?;
+    let api = if plural == "jobs" { "/apis/batch/v1" } else { "/api/v1" };
+    let delete = builder
+        .method(Method::DELETE)
+        .uri(format!("{api}/namespaces/{namespace}/{plural}/{}", object.name));
+    let options = json!({
+        "apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background",
+        "preconditions": object.metadata(),
+        "dryRun": dry_run.then_some(["All"]),
+    });
+    match request::send::<Value>(client, delete, "application/json", options.to_string()).await {
+        Err(error) if is_not_found(&error) => Ok(()),
+        Err(kube::Error::Api(status)) if lacks_permission(&status) => {
+            Err(Error::other(operation, format!("{}; {GRANT_PERMISSION_HINT}", status.message)))
+        }
+        result => result.map(drop).during(operation),
+    }
+}

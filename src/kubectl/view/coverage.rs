@@ -6,7 +6,7 @@ use super::finding::{Finding, MAX_LISTED, good, warning};
 use super::health::Facts;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::names;
+use crate::kinds::{check, names};
 
 /// It is only a warning, because a cluster usually has volumes that belong to no tenant.
 pub fn finding(facts: &Facts) -> Finding {
@@ -22,7 +22,11 @@ pub fn finding(facts: &Facts) -> Finding {
     for owned in facts.sites.iter().flat_map(|site| &site.status).flat_map(|it| &it.namespaces) {
         outside.remove(owned.name.as_str());
     }
-    outside.retain(|name| !names::is_system_namespace(name) && !is_of_drill(name));
+    outside.retain(|name| {
+        !names::is_system_namespace(name)
+            && !is_of_drill(name)
+            && !name.starts_with(check::NAME_PREFIX)
+    });
     if outside.is_empty() {
         return good("every namespace with PVCs belongs to a Site, apart from system namespaces");
     }

@@ -1,18 +1,17 @@
 //! Performs the writes of a rollback.
 
-use http::Method;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts};
 use crate::cluster::EventRecord;
-use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permission, request_as};
+use crate::cluster::client::impersonate::delete_as_site;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::{
-    Context, During, Error, ObjectVersion, Result, create_if_absent, is_not_found,
-    patch_if_unchanged, patch_site_status, set_finalizer,
+    During, Error, ObjectVersion, Result, create_if_absent, patch_if_unchanged, patch_site_status,
+    set_finalizer,
 };
 use crate::hold::write::apply_edit;
 use crate::kinds::Reason;
@@ -125,16 +124,16 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
         }
         (Effect::Edit(edit), _) => apply_edit(ctx, edit).await,
         (Effect::CheckDeletion { namespace, claim }, _) => {
-            delete_as_site(ctx, namespace, "persistentvolumeclaims", claim, true).await
+            delete_as_site(client, namespace, "persistentvolumeclaims", claim, true).await
         }
         (Effect::DeleteClaim { namespace, token }, _) => {
-            delete_as_site(ctx, namespace, "persistentvolumeclaims", token.target(), false).await
+            delete_as_site(client, namespace, "persistentvolumeclaims", token.target(), false).await
         }
         (Effect::DeletePod { namespace, pod }, _) => {
-            delete_as_site(ctx, namespace, "pods", pod, false).await
+            delete_as_site(client, namespace, "pods", pod, false).await
         }
         (Effect::DeleteJob { namespace, job }, _) => {
-            delete_as_site(ctx, namespace, "jobs", job, false).await
+            delete_as_site(client, namespace, "jobs", job, false).await
         }
         (Effect::SetStatus { collection, database, status }, _) => {
             let path = object_path(collection, &database.name);
@@ -174,35 +173,5 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             }
             cleanup::after(ctx, &facts.owner()).await
         }
-    }
-}
-
-/// Deletes as the Site's ServiceAccount, because the operator itself may delete neither PVCs nor Pods.
-async fn delete_as_site(
-    ctx: &Context,
-    namespace: &str,
-    plural: &str,
-    object: &ObjectVersion,
-    dry_run: bool,
-) -> Result<()> {
-    let operation = format!("delete {plural} {namespace}/{}", object.name);
-    let builder = request_as(namespace, names::APP_ACCOUNT)
-        .ok_or_else(|| Error::other(&operation, "invalid namespace"))?;
-    let api = if plural == "jobs" { "/apis/batch/v1" } else { "/api/v1" };
-    let delete = builder
-        .method(Method::DELETE)
-        .uri(format!("{api}/namespaces/{namespace}/{plural}/{}", object.name));
-    let options = json!({
-        "apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background",
-        "preconditions": object.metadata(),
-        "dryRun": dry_run.then_some(["All"]),
-    });
-    match request::send::<Value>(&ctx.client, delete, "application/json", options.to_string()).await
-    {
-        Err(error) if is_not_found(&error) => Ok(()),
-        Err(kube::Error::Api(status)) if lacks_permission(&status) => {
-            Err(Error::other(operation, format!("{}; {GRANT_PERMISSION_HINT}", status.message)))
-        }
-        result => result.map(drop).during(operation),
     }
 }

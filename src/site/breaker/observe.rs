@@ -16,7 +16,7 @@ use crate::cluster::objects::breaker::KINDS;
 use crate::cluster::objects::routine::PULL_SECRET;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Pages, Result};
-use crate::kinds::{App, Site, names};
+use crate::kinds::{App, Site, check, names};
 
 const PAGE: u32 = 50;
 /// A check that takes longer is repeated, so that it cannot delay the others.
@@ -55,7 +55,8 @@ impl Suspects {
                 .map(|it| it.clone().unwrap_or_default());
         let is_scratch = kind.1 == "PersistentVolumeClaim"
             && site.spec.is_scratch(&format!("{namespace}/{name}"));
-        let is_own = site.status.iter().any(|it| it.deletion.is_some())
+        let is_own = check::is_scratch(site)
+            || site.status.iter().any(|it| it.deletion.is_some())
             || site
                 .metadata
                 .annotations

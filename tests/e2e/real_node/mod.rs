@@ -3,6 +3,7 @@
 
 mod bad_input;
 mod bin;
+mod check;
 mod clusters;
 mod controllers;
 mod crashes;

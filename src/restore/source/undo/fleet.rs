@@ -11,6 +11,7 @@ use super::{failures, notices};
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Error, list_where};
+use crate::kinds::check::is_scratch;
 use crate::kinds::{ObjectSelector, Reason, Site, Time, UndoSource};
 use crate::restore::archive::plan::matches;
 use crate::restore::source::selection::{Choice, SourceError, id_failure, store_error};
@@ -54,8 +55,9 @@ impl<'a> Undo<'a> {
         }
 
         // In this order, a new namespace does not look lost, and an emptied one is in the journal.
-        let is_wanted =
-            |site: &Site| source.ids.as_ref().is_none_or(|ids| ids.contains(&site.spec.id));
+        let is_wanted = |site: &Site| {
+            source.ids.as_ref().map_or(!is_scratch(site), |ids| ids.contains(&site.spec.id))
+        };
         let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
             .await
             .map_err(unavailable)?;

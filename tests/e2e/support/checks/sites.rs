@@ -22,7 +22,10 @@ fn violation(site: &Value, open: &[&Value]) -> Option<String> {
     let stopped = restore["stage"] == "Stopped";
     let annotated = is_open("Restore", annotation);
     let recorded = is_open("Restore", &restore["restoreRef"]["name"]);
-    let held = open.iter().any(|one| deletion["requestUid"] == uid(one));
+    // The scratch Site of a check is removed without a request.
+    let is_scratch =
+        name(site).starts_with("reprieve-check-") && deletion["requestUid"] == uid(site);
+    let held = is_scratch || open.iter().any(|one| deletion["requestUid"] == uid(one));
     let reported = is_open("DeletionRequest", &status["unexpectedDelete"]["requestRef"]["name"]);
     if !(annotation.is_null() || stopped || annotated) {
         return Some(format!("it is annotated for the Restore {annotation}, which is not open"));
