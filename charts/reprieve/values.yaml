@@ -26,8 +26,8 @@ policy:
   # Let the operator create the DeletionPolicy `default` if it is missing at startup. Neither the
   # operator nor Helm changes an existing policy, so edit it with kubectl.
   create: false
-  # The spec of that policy. The guard refuses one that is weaker than the built-in policy, or that
-  # has `alerts`.
+  # The spec of that policy, unless the backup store has an earlier one. The guard refuses a spec
+  # that is weaker than the built-in policy, or that has `alerts`.
   spec:
     environment: Production
     recycleBin:

@@ -47,8 +47,7 @@ where
         }
         UnmanageStep::Unlabel(namespace) => {
             let labels = json!({ (names::LABEL_SITE): null });
-            let annotations =
-                json!({ (names::ANNOTATION_ADOPT): null, (names::ANNOTATION_RELEASED): "true" });
+            let annotations = json!({ (names::ANNOTATION_ADOPT): null, (names::ANNOTATION_RELEASED): namespace.uid });
             (namespace, json!({ "metadata": { "labels": labels, "annotations": annotations } }))
         }
     };

@@ -233,7 +233,7 @@ pub const ANNOTATION_STORE_EMPTIED: &str = "reprieve.dev/store-emptied";
 pub const ANNOTATION_STORE_ON_PVC: &str = "reprieve.dev/store-on-pvc";
 /// The URL that the chart gives a store on its PVC.
 pub(crate) const PVC_STORE_URL: &str = "file:///var/lib/reprieve/trial-store";
-/// On a namespace that was released from its Site, with the value `true`. No adoption rule takes such a namespace.
+/// On a namespace that was released from its Site, with its UID as the value. No adoption rule takes such a namespace.
 pub const ANNOTATION_RELEASED: &str = "reprieve.dev/released";
 /// On a namespace: the DeletionPolicy whose adoption rule has made it opt in.
 pub const ANNOTATION_ADOPTED_BY: &str = "reprieve.dev/adopted-by-policy";

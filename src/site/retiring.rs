@@ -10,9 +10,6 @@ use crate::cluster::objects::activity::retiring;
 use crate::cluster::objects::legal_holds::shows_hold;
 use crate::kinds::{ConditionType, Conditions, Reason, SiteStatus, Time};
 
-/// The operator notices a deletion within this time, unless it is down.
-const MARGIN_SECONDS: i64 = 5;
-
 /// Returns when to decide again, if the Site is retiring.
 pub fn set_condition(facts: &Facts, status: &mut SiteStatus, now: Time) -> Option<Duration> {
     let window = facts.retirement_seconds?;
@@ -28,10 +25,9 @@ pub fn set_condition(facts: &Facts, status: &mut SiteStatus, now: Time) -> Optio
     let message = |since: Time| {
         format!(
             "its namespaces were deleted, so the Site retires at {}; to get them back, run `kubectl \
-             reprieve undo --site {} --since {}`",
+             reprieve undo --site {}`, with --until if that was over a day ago",
             since.plus_seconds(window),
             facts.site.name_any(),
-            since.plus_seconds(-MARGIN_SECONDS)
         )
     };
     // A changed window starts again, so that no Site retires at once because of a policy's edit.

@@ -14,7 +14,7 @@ use crate::cluster::objects::activity::is_due_to_retire;
 use crate::cluster::objects::legal_holds::shows_hold;
 use crate::cluster::objects::untyped;
 use crate::cluster::{
-    Context, EventRecord, Loop, Result, Shutdown, list_where, repeat, set_finalizer,
+    Context, Error, EventRecord, Loop, Result, Shutdown, list_where, repeat, set_finalizer,
 };
 use crate::guard::Mode;
 use crate::kinds::{App, Reason, Site, names};
@@ -65,14 +65,10 @@ impl Loop for WarnMode {
 }
 
 impl WarnMode {
-    /// Returns the terminating namespaces whose Apps may go, because the journal records them.
+    /// Returns the terminating namespaces that wait for their Apps.
     fn blocked_namespaces(&self, site: &Site) -> Vec<String> {
         let rows = self.fleet.rows();
-        let is_recorded = rows.bin_seconds(&site.spec.policy_ref.name).is_some();
-        let status = site
-            .status
-            .iter()
-            .filter(|it| is_recorded && it.deletion.is_none() && !shows_hold(site));
+        let status = site.status.iter().filter(|it| it.deletion.is_none() && !shows_hold(site));
         status
             .flat_map(|it| &it.namespaces)
             .filter(|it| rows.namespaces.get(&it.name).is_some_and(|row| row.terminating))
@@ -84,6 +80,15 @@ impl WarnMode {
     /// The guard lets the namespace controller delete an App once it has no finalizer.
     async fn release_apps(&self, site: &Site) -> Result<()> {
         for namespace in self.blocked_namespaces(site) {
+            if self.fleet.rows().bin_seconds(&site.spec.policy_ref.name).is_none() {
+                let why =
+                    "nothing would record its Apps; turn on the recycle bin, or release the Site";
+                return Err(Error::other(
+                    format!("finish the deletion of namespace {namespace}"),
+                    why,
+                ));
+            }
+
             let api = Api::<App>::namespaced(self.ctx.client.clone(), &namespace);
             let apps = list_where(&api, "list the Apps", |_| true).await?;
 

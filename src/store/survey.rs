@@ -49,9 +49,7 @@ impl Store {
             None => None,
         };
 
-        let policies = self.policies().await?.good.into_iter();
-        let policy =
-            policies.filter(|it| it.name == names::DEFAULT_POLICY).max_by_key(|it| it.time);
+        let policy = self.last_policy(names::DEFAULT_POLICY).await?;
         Ok(Survey { sites: sites.len(), sample, policy })
     }
 

@@ -8,8 +8,9 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cluster::{Context, During, Result, Shutdown};
+use crate::cluster::{Context, During, Error, Result, Shutdown};
 use crate::kinds::{DeletionPolicy, RestoreDrill, names};
+use crate::store::Store;
 
 const NAME: &str = "initial-objects";
 const RETRY: Duration = Duration::from_secs(10);
@@ -53,11 +54,11 @@ where
 }
 
 /// Ends when an object with that name exists.
-pub async fn create(ctx: Context, initial: Option<Box<Initial>>, down: Shutdown) {
+pub async fn create(ctx: Context, store: Store, initial: Option<Box<Initial>>, down: Shutdown) {
     let Some(initial) = initial else { return };
     let work = async {
         loop {
-            let error = attempt(&ctx, &initial).await.err();
+            let error = attempt(&ctx, &store, &initial).await.err();
             ctx.failures().record(NAME, &initial.resource.kind, error.as_ref());
             if error.is_none() {
                 break;
@@ -71,14 +72,27 @@ pub async fn create(ctx: Context, initial: Option<Box<Initial>>, down: Shutdown)
     }
 }
 
-async fn attempt(ctx: &Context, initial: &Initial) -> Result<()> {
+async fn attempt(ctx: &Context, store: &Store, initial: &Initial) -> Result<()> {
     let Initial { resource, name, object, manager } = initial;
     let api = Api::<DynamicObject>::all_with(ctx.client.clone(), resource);
-    let operation = format!("create {} {name}", resource.kind);
+    let mut operation = format!("create {} {name}", resource.kind);
 
-    if api.get_opt(name).await.during(&operation)?.is_none() {
-        let params = PatchParams::apply(manager);
-        api.patch(name, &params, &Patch::Apply(object)).await.during(operation)?;
+    if api.get_opt(name).await.during(&operation)?.is_some() {
+        return Ok(());
     }
-    Ok(())
+
+    // A restore never changes an existing policy, so a new one would displace the stored one.
+    let mut object = object.clone();
+    if resource.kind == DeletionPolicy::kind(&()) {
+        let stored =
+            store.last_policy(name).await.map_err(|error| Error::other(&operation, error))?;
+        if let Some(stored) = stored {
+            object["spec"] = json!(stored.spec);
+            operation +=
+                " from the backup store (`kubectl reprieve init` prints a command for that)";
+        }
+    }
+
+    let params = PatchParams::apply(manager);
+    api.patch(name, &params, &Patch::Apply(object)).await.during(operation).map(drop)
 }

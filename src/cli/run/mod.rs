@@ -321,8 +321,8 @@ async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: S
         check::run(ctx.clone(), store.clone(), down.clone()).boxed(),
         data::cleanup::run(movers, down.clone()).boxed(),
         drill::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        initial::create(ctx.clone(), initial_drill, down.clone()).boxed(),
-        initial::create(ctx.clone(), settings.initial_policy, down.clone()).boxed(),
+        initial::create(ctx.clone(), store.clone(), initial_drill, down.clone()).boxed(),
+        initial::create(ctx.clone(), store.clone(), settings.initial_policy, down.clone()).boxed(),
         notify::run(ctx, store, pages, down).boxed(),
     ])
     .await;

@@ -53,6 +53,10 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     let in_cluster = cluster::secret(session, KEYS_SECRET).await?;
     let keys = KeyFiles::find_or_generate(&args.keys_dir, in_cluster.as_ref())?;
 
+    // An operator with a bucket already has credentials, which a new Secret would override.
+    let is_installed = cluster::is_installed(session).await?;
+    let has_credentials = is_installed && !cluster::has_trial_store(session).await?;
+
     let mut survey = Survey::default();
     let mut new_settings = None;
     if let Some((url, provider)) = args.store.as_deref().zip(provider) {
@@ -60,6 +64,9 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         match existing {
             Some(_) => eprintln!("The Secret {STORE} exists, and is used as it is."),
+            None if has_credentials => {
+                eprintln!("The installed operator keeps its credentials. Yours are not copied.")
+            }
             None => new_settings = Some(provider.for_secret(variable, args.workload_identity)?),
         }
 
@@ -88,8 +95,8 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     println!(
         "# Values for the Reprieve chart, from `kubectl reprieve init`. They contain no secret."
     );
-    print!("{}", yaml(&[values(args, &keys, &survey)?]));
-    print_next_steps(args, &survey, cluster::is_installed(session).await?);
+    print!("{}", yaml(&[values(args, &keys)?]));
+    print_next_steps(args, &survey, is_installed);
     Ok(Exit::Success)
 }
 
@@ -148,7 +155,7 @@ async fn check_trial_store(session: &Session, args: &Args, keys: &KeyFiles) -> R
     Ok(())
 }
 
-fn values(args: &Args, keys: &KeyFiles, survey: &Survey) -> Result<Value> {
+fn values(args: &Args, keys: &KeyFiles) -> Result<Value> {
     let store = match (&args.store, &args.storage_class) {
         (Some(url), _) => json!({ "url": url }),
         (None, Some(class)) => json!({ "pvc": { "enabled": true, "storageClass": class } }),
@@ -162,8 +169,7 @@ fn values(args: &Args, keys: &KeyFiles, survey: &Survey) -> Result<Value> {
             "REPRIEVE_AGE_IDENTITY_FILES": format!("{KEYS_MOUNT}/{IDENTITY}"),
             "REPRIEVE_SIGNING_KEY_FILE": format!("{KEYS_MOUNT}/{SIGNING_KEY}"),
         },
-        // A restore never changes an existing policy, so a new one would displace the stored one.
-        "policy": { "create": survey.policy.is_none() },
+        "policy": { "create": true },
         "drill": { "enabled": true },
     }))
 }
@@ -178,6 +184,13 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
             "Add serviceAccount.annotations to the values. See docs/environments.md#workload-identity"
         );
     }
+    if let Some(policy) = &survey.policy {
+        eprintln!(
+            "The store has a DeletionPolicy, which the operator recreates if it is missing. If \
+             `doctor` reports that it may not, run: {}",
+            printable(&policy.create_command())
+        );
+    }
     if is_installed {
         eprintln!(
             "Reprieve is already installed. Before an upgrade, compare these values with: helm get \
@@ -190,14 +203,6 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
         "Next: helm install reprieve charts/reprieve -n {OPERATOR_NAMESPACE} -f values.yaml --set \
          image.repository=REGISTRY/reprieve --wait"
     );
-    if let Some(policy) = &survey.policy {
-        eprintln!(
-            "The store has your earlier DeletionPolicy, so the values create none. For a new \
-             one, add --set policy.create=true. Otherwise the recycle bin \
-             is off until `kubectl reprieve restore all` restores it, or until you run: {}",
-            printable(&policy.create_command())
-        );
-    }
     if survey.sites > 0 {
         eprintln!(
             "Only one cluster can write to a store. To recover a lost cluster, see \

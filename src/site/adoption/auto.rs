@@ -112,7 +112,9 @@ impl Adopter {
         let rows = self.fleet.rows();
         let sites = rows.sites.iter().map(|(name, row)| (name.clone(), row.namespaces.clone()));
         let ids = rows.ids().map(|(id, holder)| (id.clone(), holder.describe()));
-        Known { sites: sites.collect(), ids: ids.collect(), ..Known::default() }
+        let owned = rows.sites.iter().flat_map(|(_, row)| &row.recorded);
+        let owned = owned.map(|it| (it.name.clone(), it.uid.clone())).collect();
+        Known { owned, sites: sites.collect(), ids: ids.collect(), ..Known::default() }
     }
 
     /// `matched` has the UIDs of the namespaces that an earlier rule has handled.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::plan::{self, Candidate, Known, MAX_NAMESPACES, Rules};
-use crate::kinds::{Site, names};
+use crate::kinds::{ConditionType, Conditions as _, Reason, Site, names};
 use crate::store::former_sites::FormerSites;
 
 #[derive(Debug)]
@@ -25,7 +25,13 @@ pub fn is_settled(namespace: &Candidate, known: &Known) -> bool {
         namespace.annotations.get(names::ANNOTATION_ADOPT).and_then(|it| known.sites.get(it));
     has_site
         || namespace.terminating
-        || chosen.is_some_and(|listed| listed.contains(&namespace.name))
+        || (chosen.is_some_and(|listed| listed.contains(&namespace.name))
+            && !is_replacement(namespace, known))
+}
+
+/// Whether a Site has lost a namespace with this name.
+fn is_replacement(namespace: &Candidate, known: &Known) -> bool {
+    known.owned.get(&namespace.name).is_some_and(|uid| *uid != namespace.uid)
 }
 
 /// Returns the steps, each with its namespaces. Before it creates a Site, the operator also asks the
@@ -67,11 +73,11 @@ pub fn decide(
     steps
 }
 
-/// A later namespace with the same name was not released.
+/// Neither a copy nor a later namespace with the same name was released.
 fn was_released(namespace: &Candidate, former: &FormerSites) -> bool {
     let recorded = former.released.get(&namespace.name);
     !namespace.labels.contains_key(names::LABEL_SITE)
-        && (namespace.annotations.contains_key(names::ANNOTATION_RELEASED)
+        && (namespace.annotations.get(names::ANNOTATION_RELEASED) == Some(&namespace.uid)
             || recorded.is_some_and(|time| namespace.created <= Some(*time)))
 }
 
@@ -82,6 +88,11 @@ fn site_for(
     former: &FormerSites,
 ) -> Result<String, String> {
     let site = plan::site_name(&rules.rule, namespace, known)?;
+    if is_replacement(namespace, known) {
+        return Err(
+            "it replaces a deleted namespace of a Site; run `kubectl reprieve status`".to_owned()
+        );
+    }
     plan::check_namespace(&site, namespace, known)?;
 
     if plan::missing_owner(namespace, known).is_some() {
@@ -132,12 +143,21 @@ pub fn joined(rules: &Rules, site: &Site, members: &[Candidate]) -> Result<Vec<S
         return Err(format!("Site {name} is being deleted or released"));
     }
 
-    for member in members.chunks(1) {
-        if let Ok(Some(id)) = plan::common_value(rules.rule.id_from.as_deref(), member, "id")
-            && id != site.spec.id
-        {
-            return Err(format!("namespace {} has another ID than Site {name}", member[0].name));
-        }
+    let ready = site.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Ready));
+    let lost = [Reason::NamespaceLost, Reason::NamespaceTerminating].map(|it| it.as_str());
+    if ready.is_some_and(|it| lost.contains(&it.reason.as_str())) {
+        return Err(format!(
+            "Site {name} has lost a namespace and takes no backups; run `kubectl reprieve explain site/{name}`"
+        ));
+    }
+
+    // The name alone could be that of another tenant's Site.
+    let id = plan::common_value(rules.rule.id_from.as_deref(), members, "id")?;
+    if id.as_deref().unwrap_or(name) != site.spec.id {
+        return Err(format!(
+            "the rule gives it another ID than Site {name} has; if it belongs to that Site, add it to \
+             spec.namespaces yourself"
+        ));
     }
 
     let mut all = site.namespace_names();
@@ -154,6 +174,8 @@ pub fn joined(rules: &Rules, site: &Site, members: &[Candidate]) -> Result<Vec<S
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::kinds::Time;
 
@@ -167,11 +189,18 @@ mod tests {
             released: [("left".to_owned(), at(20)), ("reused".to_owned(), at(5))].into(),
             lost: [("lost".to_owned(), "site-1".to_owned())].into(),
         };
+        let known = Known {
+            sites: [("again".to_owned(), vec!["again".to_owned()])].into(),
+            owned: [("again".to_owned(), "old".to_owned())].into(),
+            ..Known::default()
+        };
         for (name, keys, expected) in [
             ("new", &[][..], "Create"),
             ("left", &[], "Skip"),
             ("reused", &[], "Create"),
             ("marked", &[names::ANNOTATION_RELEASED], "Skip"),
+            ("copy", &[names::ANNOTATION_RELEASED], "Create"),
+            ("again", &[names::ANNOTATION_ADOPT], "replaces a deleted"),
             ("lost", &[], "ID site-1"),
             ("monitoring", &[], "add-on"),
             ("from-git", &[names::ANNOTATION_ADOPT], "waits for Site"),
@@ -182,15 +211,36 @@ mod tests {
                 keys.iter().map(|key| (key.to_string(), name.into())).collect();
             let namespace = Candidate {
                 name: name.to_owned(),
+                uid: "marked".to_owned(),
                 labels: marks.clone(),
                 annotations: marks,
                 created: Some(at(10)),
                 ..Candidate::default()
             };
 
-            let steps = decide(&Rules::default(), vec![namespace], &Known::default(), &former);
+            let steps = decide(&Rules::default(), vec![namespace], &known, &former);
             let step = format!("{:?}", steps[0].0);
             assert!(step.contains(expected), "{name}: {step}");
+        }
+    }
+
+    #[test]
+    fn a_namespace_joins_only_a_working_site_of_its_own_tenant() {
+        let rules = Rules { policy: names::DEFAULT_POLICY.to_owned(), ..Rules::default() };
+        let member = [Candidate { name: "shop-jobs".to_owned(), ..Candidate::default() }];
+        for (id, reason, expected) in [
+            ("shop", "Progressing", r#"["shop", "shop-jobs"]"#),
+            ("site-7", "Progressing", "another ID"),
+            ("shop", "NamespaceLost", "takes no backups"),
+        ] {
+            let ready = json!({"type": "Ready", "status": "False", "reason": reason, "lastTransitionTime": at(0)});
+            let site = json!({
+                "metadata": {"name": "shop"}, "spec": {"id": id, "tenant": {"name": "x"}},
+                "status": {"conditions": [ready]},
+            });
+
+            let result = joined(&rules, &serde_json::from_value(site).unwrap(), &member);
+            assert!(format!("{result:?}").contains(expected), "{result:?}");
         }
     }
 }

@@ -34,6 +34,8 @@ pub struct Candidate {
 pub struct Known {
     /// The existing Sites and their namespaces.
     pub sites: BTreeMap<String, Vec<String>>,
+    /// The UID of each namespace that a Site has recorded. Only adoption rules need it.
+    pub owned: HashMap<String, String>,
     /// The Site or App that has each ID.
     pub ids: HashMap<String, String>,
     /// For each namespace, the values of the site label on its objects that name another Site.
@@ -296,6 +298,7 @@ mod tests {
             sites: [("old".to_owned(), vec!["shared".to_owned()])].into(),
             ids: [("9".to_owned(), "App shop of site old".to_owned())].into(),
             others: [("mixed".to_owned(), ["globex".to_owned()].into())].into(),
+            ..Known::default()
         };
         let ended = Candidate { terminating: true, ..candidate("a", &acme) };
         let promised = [(names::ANNOTATION_ADOPT.to_owned(), "x".to_owned())].into();

@@ -25,7 +25,7 @@ pub struct SiteRow {
     pub(super) awaiting: bool,
     pub(super) recreating: bool,
     pub(super) deleted: bool,
-    pub(super) recorded: Vec<NamespaceRef>,
+    pub recorded: Vec<NamespaceRef>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -94,3 +94,29 @@ async fn a_rule_adopts_new_tenants_but_no_released_namespace_or_used_id() {
         !text(&live["metadata"]["annotations"]["reprieve.dev/failures"]).contains("adoption")
     });
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_reinstallation_keeps_the_rules_of_the_stored_policy() {
+    let Some(mut office) = Office::start().await else { return };
+    office.admin.kubectl("delete dpol default").expect_ok();
+    let policy = json!({
+        "apiVersion": "reprieve.dev/v1alpha1", "kind": "DeletionPolicy",
+        "metadata": {"name": "default"}, "spec": {"environment": "Production", "adoption": [{"selector": "tenant"}]},
+    });
+    // The store orders policies by whole seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    office.admin.create(&policy).expect_ok();
+    office.add_namespace("acme", "acme");
+    office.wait_for_adoption("acme", "acme");
+
+    office.0.operator.process_mut().terminate().unwrap();
+    office.0.operator.process_mut().wait(std::time::Duration::from_secs(10)).await.unwrap();
+    office.admin.kubectl("delete dpol default").expect_ok();
+    let initial =
+        r#"--initial-policy={"metadata":{"name":"default"},"spec":{"environment":"Production"}}"#;
+    office.0.operator = office.sandbox.start_operator(&[SIGNING_KEY, initial]).await.unwrap();
+
+    office.add_namespace("globex", "globex");
+    office.wait_for_adoption("globex", "globex");
+}

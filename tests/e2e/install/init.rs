@@ -96,8 +96,7 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     let from_notepad = format!("\u{feff}{}", keys[0].replace('\n', "\r\n"));
     fs::write(home.join("copy/identity.txt"), from_notepad).unwrap();
     let again = laptop.init(&format!("{STORE} --keys-dir copy"), 0, &["read a recent backup"]);
-    assert_eq!(again["settings"], values["settings"]);
-    assert_eq!(again["policy"]["create"], false);
+    assert_eq!(again, values);
 }
 
 /// Takes a backup with these keys in another cluster, and copies its store into the bucket.
