@@ -57,7 +57,8 @@ spec:
         description: >-
           A DeletionRequest requests the deletion of Sites or Apps. Creating one starts a
           dry run that writes a plan to the status. Nothing else happens until a quorum
-          approves the digest of that plan.
+          approves the digest of that plan. Before Kubernetes 1.36, set the annotation
+          reprieve.dev/requested-by to your user name, or use `kubectl reprieve request`.
         properties:
           spec:
             description: >-

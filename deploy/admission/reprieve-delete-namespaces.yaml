@@ -45,7 +45,7 @@ spec:
     reason: Forbidden
   - expression: "!('reprieve.dev/site' in variables.labels) || (variables.isOperator && variables.purge != '')"
     message: only the operator can delete a site namespace, when it purges the Site
-    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. ' + variables.keep + 'To delete it with its data, write a request: kubectl explain deletionrequest.spec. To find the Site ID: kubectl get site ' + variables.labels['reprieve.dev/site']"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. ' + variables.keep + 'To delete it with its data, request that: kubectl reprieve request --reason TEXT site/' + variables.labels['reprieve.dev/site']"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'

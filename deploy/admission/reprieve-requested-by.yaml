@@ -39,7 +39,7 @@ spec:
       request.operation == 'CREATE' || variables.before[?'reprieve.dev/requested-by']
       == variables.after[?'reprieve.dev/requested-by']
     message: the requester of a deletion cannot be changed
-    messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl create -f <file>'"
+    messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl reprieve request --help'"
     reason: Forbidden
   - expression: "!('reprieve.dev/cancelled-by' in variables.after) || variables.before[?'reprieve.dev/cancelled-by'] == variables.after[?'reprieve.dev/cancelled-by'] || (variables.after['reprieve.dev/cancelled-by'] == request.userInfo.username && variables.cancels)"
     message: >-
@@ -49,7 +49,7 @@ spec:
     reason: Forbidden
   - expression: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true || variables.before[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username"
     message: only the requester can confirm a draft
-    messageExpression: "'DeletionRequest ' + request.name + ' is a draft created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl create -f <file>'"
+    messageExpression: "'DeletionRequest ' + request.name + ' is a draft created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl reprieve request --help'"
     reason: Forbidden
   variables:
   - expression: "oldObject == null ? {} : oldObject.metadata.?annotations.orValue({})"

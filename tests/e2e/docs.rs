@@ -67,7 +67,7 @@ const BY_ROLE: &str = "tests/e2e/everyday runs it as a user who has only the doc
 
 /// The blocks that do not run here: the page, the start of the block, and the reason.
 const SKIPPED: &[(&str, &str, &str)] = &[
-    ("README.md", "cargo install ", "needs a registry; see tests/image and tests/e2e/install"),
+    ("README.md", "cargo install ", "tests/e2e/real_node/first_pages.rs runs it"),
     ("README.md", "cargo demo", "tests/e2e/demo.rs runs the demo"),
     ("docs/install.md", "cargo install ", "needs a registry; tests/image checks the image"),
     ("docs/install.md", "helm ", "tests/e2e/install runs it"),
@@ -92,6 +92,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/recycle-bin.md", "", "needs volumes; see tests/e2e/real_node/bin"),
     ("docs/bucket-emptied.md", "", "needs the AWS CLI"),
     ("docs/check.md", "", "needs volumes; see tests/e2e/real_node/check.rs"),
+    ("docs/trial.md", "", "tests/e2e/real_node/first_pages.rs runs it"),
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
     ("docs/undo.md", "", BY_ROLE),

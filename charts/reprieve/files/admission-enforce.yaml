@@ -45,7 +45,7 @@ spec:
     reason: Forbidden
   - expression: "!('reprieve.dev/site' in variables.labels) || (variables.isOperator && variables.purge != '')"
     message: only the operator can delete a site namespace, when it purges the Site
-    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. ' + variables.keep + 'To delete it with its data, write a request: kubectl explain deletionrequest.spec. To find the Site ID: kubectl get site ' + variables.labels['reprieve.dev/site']"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.labels['reprieve.dev/site'] + ' and can be deleted only by the operator, when a DeletionRequest purges that Site. ' + variables.keep + 'To delete it with its data, request that: kubectl reprieve request --reason TEXT site/' + variables.labels['reprieve.dev/site']"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
@@ -144,7 +144,7 @@ spec:
       variables.cast.size() == 0 || !(variables.state in ['Completed', 'Refused',
       'Expired', 'Cancelled'])
     message: the DeletionRequest has ended
-    messageExpression: "'DeletionRequest ' + request.name + ' has ended (' + variables.state + ') and cannot be approved or rejected. If you still want the deletion, create a new request: kubectl create -f <file>'"
+    messageExpression: "'DeletionRequest ' + request.name + ' has ended (' + variables.state + ') and cannot be approved or rejected. If you still want the deletion, create a new request: kubectl reprieve request --help'"
     reason: Forbidden
   - expression: variables.approvals.size() == 0 || !variables.wasDraft
     message: a draft cannot be approved

@@ -34,7 +34,7 @@ spec:
       (variables.isOperator && variables.phase in ['Purging', 'Releasing']) ||
       variables.letGo || variables.emptyDuplicate
     message: Sites and Apps can be deleted only through a DeletionRequest
-    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + variables.keep + '''To create a request: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\"},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
+    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + variables.keep + '''To create a request: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\",\"annotations\":{\"reprieve.dev/requested-by\":''' + strings.quote(request.userInfo.username).replace(\"'\", '\\\\u0027') + '''}},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
@@ -1111,7 +1111,7 @@ spec:
       request.operation == 'CREATE' || variables.before[?'reprieve.dev/requested-by']
       == variables.after[?'reprieve.dev/requested-by']
     message: the requester of a deletion cannot be changed
-    messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl create -f <file>'"
+    messageExpression: "'the annotation reprieve.dev/requested-by of DeletionRequest ' + request.name + ' cannot be changed or removed. To change the requester, ask that user to create a new DeletionRequest: kubectl reprieve request --help'"
     reason: Forbidden
   - expression: "!('reprieve.dev/cancelled-by' in variables.after) || variables.before[?'reprieve.dev/cancelled-by'] == variables.after[?'reprieve.dev/cancelled-by'] || (variables.after['reprieve.dev/cancelled-by'] == request.userInfo.username && variables.cancels)"
     message: >-
@@ -1121,7 +1121,7 @@ spec:
     reason: Forbidden
   - expression: "!variables.wasDraft || dyn(object).?spec.?draft.orValue(null) == true || variables.before[?'reprieve.dev/requested-by'].orValue('') == request.userInfo.username"
     message: only the requester can confirm a draft
-    messageExpression: "'DeletionRequest ' + request.name + ' is a draft created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl create -f <file>'"
+    messageExpression: "'DeletionRequest ' + request.name + ' is a draft created by ' + variables.before[?'reprieve.dev/requested-by'].orValue('an unknown user') + ', and only that user can confirm it. To request the deletion yourself, create a new DeletionRequest: kubectl reprieve request --help'"
     reason: Forbidden
   variables:
   - expression: "oldObject == null ? {} : oldObject.metadata.?annotations.orValue({})"

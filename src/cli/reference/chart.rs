@@ -14,8 +14,9 @@ This chart installs the Reprieve operator, its CRDs, its admission policies and 
 requires Kubernetes 1.33 or later and an object store outside the cluster.
 
 ```sh
-helm install reprieve charts/reprieve --namespace reprieve-system --create-namespace \
-  --set image.repository="$REGISTRY/reprieve" --set store.url=s3://my-bucket/reprieve
+kubectl reprieve init --store s3://my-bucket/reprieve > values.yaml
+helm install reprieve charts/reprieve --namespace reprieve-system \
+  --values values.yaml --set image.repository="$REGISTRY/reprieve"
 ```
 
 Install one release per cluster, in the namespace `reprieve-system`. The

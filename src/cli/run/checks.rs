@@ -122,7 +122,7 @@ async fn is_the_operator(client: &Client, server: &str) -> Result<(), String> {
         user if user == names::OPERATOR_USER => Ok(()),
         user => Err(format!(
             "the operator runs as {user:?}, but the guard accepts only {}; create a kubeconfig \
-             for that ServiceAccount, see docs/operating.md",
+             for that ServiceAccount, see docs/trial.md",
             names::OPERATOR_USER
         )),
     }

@@ -77,7 +77,9 @@ pub(super) fn delete_entities() -> GuardPolicy {
                 : variables.what + ' can be deleted only through an approved DeletionRequest. '
                     + variables.keep
                     + '''To create a request: echo '{"apiVersion":"$API_VERSION","kind":"DeletionRequest",'''
-                    + '''"metadata":{"generateName":"delete-"},"spec":{"target":{"kind":"'''
+                    + '''"metadata":{"generateName":"delete-","annotations":{"$ANNOTATION_REQUESTED_BY":'''
+                    + strings.quote(request.userInfo.username).replace("'", '\\u0027')
+                    + '''}},"spec":{"target":{"kind":"'''
                     + request.kind.kind + '''","ids":["''' + oldObject.?spec.?id.orValue('<id>')
                     + '''"]},"reason":"<why>"}}' | kubectl create -f -'''"#,
         }],

@@ -15,8 +15,8 @@ const ONLY_A_PURGE: Check = Check {
     explain: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + \
          variables.labels['$LABEL_SITE'] + ' and can be deleted only by the operator, \
          when a DeletionRequest purges that Site. ' + variables.keep + \
-         'To delete it with its data, write a request: kubectl \
-         explain deletionrequest.spec. To find the Site ID: kubectl get site ' + \
+         'To delete it with its data, request that: kubectl \
+         reprieve request --reason TEXT site/' + \
          variables.labels['$LABEL_SITE']",
 };
 

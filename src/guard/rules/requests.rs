@@ -159,7 +159,7 @@ pub(super) fn approvals(mode: Mode) -> GuardPolicy {
                 message: "the DeletionRequest has ended",
                 explain: "'DeletionRequest ' + request.name + ' has ended (' + variables.state + ') \
                      and cannot be approved or rejected. If you still want the deletion, create a \
-                     new request: kubectl create -f <file>'",
+                     new request: kubectl reprieve request --help'",
             },
             Check {
                 what: "An approval of a draft",
@@ -232,7 +232,7 @@ pub(super) fn requested_by() -> GuardPolicy {
                 message: "the requester of a deletion cannot be changed",
                 explain: "'the annotation $ANNOTATION_REQUESTED_BY of DeletionRequest ' + request.name \
                      + ' cannot be changed or removed. To change the requester, ask that user to \
-                     create a new DeletionRequest: kubectl create -f <file>'",
+                     create a new DeletionRequest: kubectl reprieve request --help'",
             },
             Check {
                 what: "Setting the annotation `reprieve.dev/cancelled-by`",
@@ -258,7 +258,7 @@ pub(super) fn requested_by() -> GuardPolicy {
                 explain: "'DeletionRequest ' + request.name + ' is a draft created by ' + \
                      variables.before[?'$ANNOTATION_REQUESTED_BY'].orValue('an unknown user') + \
                      ', and only that user can confirm it. To request the deletion yourself, \
-                     create a new DeletionRequest: kubectl create -f <file>'",
+                     create a new DeletionRequest: kubectl reprieve request --help'",
             },
         ],
     }

@@ -25,7 +25,8 @@ use crate::kinds::time::Time;
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new DeletionRequest"),
     doc = "A DeletionRequest requests the deletion of Sites or Apps. Creating one starts a dry run \
          that writes a plan to the status. Nothing else happens until a quorum approves the \
-         digest of that plan.",
+         digest of that plan. Before Kubernetes 1.36, set the annotation reprieve.dev/requested-by \
+         to your user name, or use `kubectl reprieve request`.",
     printcolumn(
         name = "Kind",
         type_ = "string",

@@ -9,6 +9,7 @@ mod large;
 mod legal_hold;
 mod release;
 mod repair;
+mod suggested_requests;
 mod undo;
 
 use std::path::Path;

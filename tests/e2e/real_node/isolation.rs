@@ -120,13 +120,7 @@ fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
     let dir = PathBuf::from(read(&report));
-    let is_init = |pid: &String| {
-        read(format!("/proc/{pid}/status"))
-            .lines()
-            .any(|it| it.starts_with("NSpid") && it.ends_with("\t1"))
-    };
-    let init =
-        marked(&dir).iter().map(u32::to_string).find(is_init).expect("the node's first process");
+    let init = first_process(&dir);
     let processes = family(&init);
     for program in ["kubelet ", "containerd ", "/reprieve run"] {
         assert!(
@@ -211,4 +205,13 @@ fn without_root_the_command_explains_that_in_one_line() {
         !output.status.success() && message.lines().count() == 1 && message.contains("needs root"),
         "{message}"
     );
+}
+
+/// Returns the PID of a sandbox's first process, which has the node's namespaces.
+pub fn first_process(dir: &std::path::Path) -> String {
+    let is_first = |pid: &String| {
+        let status = read(format!("/proc/{pid}/status"));
+        status.lines().any(|it| it.starts_with("NSpid") && it.ends_with("\t1"))
+    };
+    marked(dir).iter().map(u32::to_string).find(is_first).expect("the node's first process")
 }

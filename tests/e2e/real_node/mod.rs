@@ -8,6 +8,7 @@ mod clusters;
 mod controllers;
 mod crashes;
 mod data;
+mod first_pages;
 mod install;
 mod isolation;
 mod recovery;

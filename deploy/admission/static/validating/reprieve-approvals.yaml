@@ -67,7 +67,7 @@ spec:
       variables.cast.size() == 0 || !(variables.state in ['Completed', 'Refused',
       'Expired', 'Cancelled'])
     message: the DeletionRequest has ended
-    messageExpression: "'DeletionRequest ' + request.name + ' has ended (' + variables.state + ') and cannot be approved or rejected. If you still want the deletion, create a new request: kubectl create -f <file>'"
+    messageExpression: "'DeletionRequest ' + request.name + ' has ended (' + variables.state + ') and cannot be approved or rejected. If you still want the deletion, create a new request: kubectl reprieve request --help'"
     reason: Forbidden
   - expression: variables.approvals.size() == 0 || !variables.wasDraft
     message: a draft cannot be approved
