@@ -93,8 +93,8 @@ async fn data_options(ctx: &Context, site: &Site, backup: &Backup) -> Result<(bo
     let own = site.spec.data.clone().unwrap_or_default();
     let is_asked =
         backup.labels().get(names::LABEL_DATA_ASKED).is_some_and(|value| value == "true");
-    if backup.safety_of().is_some() {
-        return Ok((!is_asked, is_asked));
+    if let Some(claims) = backup.safety_of() {
+        return Ok((!is_asked && !claims.is_empty(), is_asked));
     }
     Ok((own.snapshots || requires("snapshots"), own.store || requires("storeData") || is_asked))
 }

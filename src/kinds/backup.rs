@@ -149,7 +149,7 @@ impl Backup {
     /// Returns the only PVCs whose data a safety Backup saves, if it is limited to some.
     pub fn safety_of(&self) -> Option<Vec<&str>> {
         let claims = self.annotations().get(names::ANNOTATION_SAFETY_OF);
-        claims.filter(|_| self.is_safety()).map(|claims| claims.split(',').collect())
+        claims.filter(|_| self.is_safety()).map(|claims| claims.split_terminator(',').collect())
     }
 
     /// Returns why a Backup that was once verified cannot be restored any more.

@@ -84,7 +84,8 @@ pub fn report(
     let mut counts = SiteCounts { total: len(sites), ..Default::default() };
     let mut objects = ObjectCounts::default();
     let mut waiting = None;
-    for site in sites {
+    let pointless = as_pointless_revert(sites);
+    for site in pointless.as_deref().unwrap_or(sites) {
         objects.total += site.total;
         objects.done += site.done.min(site.total);
         status.notices.extend(site.notices.iter().cloned());
@@ -147,7 +148,11 @@ pub fn report(
     };
     truncate_entries(&mut status.failures);
     // Sort missing volumes first and the most common notice last, so that it cannot hide the others.
-    let is_common = |notice: &RestoreFailure| notice.reason == Reason::StatusRestoredLate.as_str();
+    let is_common = |notice: &RestoreFailure| {
+        [Reason::StatusRestoredLate, Reason::NothingToRestore]
+            .iter()
+            .any(|it| notice.reason == it.as_str())
+    };
     status.notices.sort_by_key(|notice| (!is_missing_volume(&notice), is_common(notice)));
     truncate_entries(&mut status.notices);
     let mut notes = vec![];
@@ -214,6 +219,21 @@ pub fn report(
     status.sites = Some(counts);
     status.objects = Some(objects);
     Decision { status, events: notes, requeue: (!ended).then_some(SITE_RETRY) }
+}
+
+/// Fails the Sites of a revert if none of them differs from its backup, which then has the damage too.
+fn as_pointless_revert(sites: &[SiteReport]) -> Option<Vec<SiteReport>> {
+    let fail = |site: &SiteReport| {
+        let notice =
+            site.notices.iter().find(|it| it.reason == Reason::NothingToRestore.as_str())?;
+        let phase = SitePhase::Failed(vec![notice.clone()]);
+        matches!(site.phase, SitePhase::Verified(_)).then(|| SiteReport {
+            phase,
+            notices: vec![],
+            ..site.clone()
+        })
+    };
+    sites.iter().map(fail).collect()
 }
 
 /// Lists the data of the PVCs. After a restart, only the old status has those of the finished sites.

@@ -125,6 +125,11 @@ fn describe(earlier: &[CatalogueEntry], entry: &CatalogueEntry) -> Option<String
 /// Describes a backup that is not a complete one of a healthy Site.
 fn remark(entry: &CatalogueEntry) -> Option<String> {
     match (entry.safety, &entry.failed[..]) {
+        (Some(Safety::Volumes), _)
+            if entry.data.is_empty() && entry.own_snapshots().next().is_none() =>
+        {
+            Some("(safety backup of objects only)".to_owned())
+        }
         (Some(Safety::Volumes), _) => Some("(safety backup of volumes only)".to_owned()),
         (Some(Safety::Site), _) => Some("(safety backup)".to_owned()),
         (None, []) => None,

@@ -14,10 +14,10 @@ use crate::cluster::create_if_absent;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site};
+use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::backups::{self, SAFETY_SECONDS};
-use crate::restore::job::Job;
+use crate::restore::job::{Job, failure};
 use crate::restore::objects::outcome::{is_transient, refusal};
 use crate::restore::objects::{ObjectWriter, created_by_us};
 use crate::store::{Expected, Identity};
@@ -69,7 +69,9 @@ impl RestoreContext {
                 is_safety,
             )
         };
-        let before = backup("before", true);
+        // A Backup of no volumes runs no hook, snapshot or copy, which the damage could break.
+        let mut before = backup("before", true);
+        before.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), String::new());
         let name = before.name_any();
         let Some(before) = api.get_opt(&name).await? else {
             if !differing.is_empty() {
@@ -85,7 +87,8 @@ impl RestoreContext {
                      kubectl reprieve backup ls {})",
                     job.backup.name, job.name
                 );
-                return Err(Interrupted::failed(job, Reason::NothingToRestore, why));
+                let notices = vec![failure(&job.name, None, Reason::NothingToRestore, why)];
+                return Ok(Reverted { notices, ..Reverted::default() });
             }
             return Ok(Reverted::default());
         };
@@ -127,7 +130,7 @@ impl RestoreContext {
                 format!("waiting for Backup {name}"),
             ));
         }
-        // A partial backup has every object. The snapshot of a terminating PVC always fails.
+        // A Backup that an earlier version has started can be partial, and has every object.
         let (true, Some(location)) =
             (backup.is_verified() || backup.is_partial(), &status.location)
         else {

@@ -154,7 +154,7 @@ async fn previews_and_reverts_without_surprises() {
         panic!("{listed:#}")
     };
     assert_eq!(first["name"], good);
-    assert!(before["loss"].as_str().is_some_and(|it| it.contains("1 ConfigMap")), "{before}");
+    assert!(before["loss"].as_str().is_some_and(|it| it.contains("objects only")), "{before}");
     let before = before["name"].as_str().expect("a name");
     let between =
         office.json("oncall", &format!("diff acme --backup {good} --to {before} --object secret"));
@@ -179,4 +179,27 @@ async fn previews_and_reverts_without_surprises() {
     assert_eq!(office.json("auditor", "status")["sites"][0]["id"], "site-4711");
     assert!(office.json("auditor", "doctor").is_array());
     office.0.sandbox.stop().expect("the sandbox stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_revert_needs_no_hook_or_snapshot_and_passes_undamaged_sites() {
+    let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    office.run("oncall", "backup --all", 0, &[]);
+    let password = || office.admin.get("secret db -n acme")["data"].take();
+    let good = password();
+
+    // The hook's Pod finds no node, and the volume's driver takes no snapshots.
+    let pod = json!({
+        "restartPolicy": "Never", "nodeSelector": {"no": "node"}, "containers": [{"name": "a", "image": "a"}],
+    });
+    let hook = json!({"name": "dump", "timeoutSeconds": 10, "template": {"spec": {"template": {"spec": pod}}}});
+    let patch = json!({"spec": {"hooks": {"beforeBackup": [hook]}, "data": {"snapshots": true}}});
+    office.kubectl(&format!("patch site acme --type=merge -p {patch}"));
+    office.kubectl(r#"patch secret db -n acme -p {"stringData":{"password":"bad"}}"#);
+
+    let revert = "restore site site-1 site-2 --object secret/db --revert";
+    office.run("oncall", revert, 0, &["2 of 2 sites", "bolt: the named objects match"]);
+    assert_eq!(password(), good);
+    office.run("oncall", revert, 3, &["2 failed", "--at"]);
 }
