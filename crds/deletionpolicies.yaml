@@ -498,6 +498,24 @@ spec:
                 description: "Keeps the volumes of deleted PVCs. If unset, the recycle bin is off. Example: `{\"keepSeconds\": 604800}`."
                 nullable: true
                 properties:
+                  changes:
+                    description: |-
+                      Also keeps the previous version of each changed object, including old Secrets, so that an undo
+                      can reverse an overwrite. Defaults to false.
+                    nullable: true
+                    type: boolean
+                  excludeKinds:
+                    description: |-
+                      The kinds whose deletions and changes the journal does not record, as `Kind` or `Kind.group`,
+                      at most 32. Namespaces, PVCs and Apps are always recorded. Example: `["PolicyReport.wgpolicyk8s.io"]`.
+                    items:
+                      maxLength: 317
+                      pattern: ^[A-Z][A-Za-z0-9]*(\.[a-z0-9.-]+)?$
+                      type: string
+                    maxItems: 32
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-type: set
                   excludeStorageClasses:
                     description: "The StorageClasses whose volumes are not kept, at most 32. Example: `[\"local\"]`."
                     items:

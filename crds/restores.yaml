@@ -60,9 +60,9 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It overwrites an object only if `spec.revert` is set. With
-          `spec.rollback`, it replaces the volumes of an existing Site instead, and keeps the
-          previous ones.
+          by reading it back. It overwrites an object only if `spec.revert` or
+          `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the volumes of an
+          existing Site instead, and keeps the previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -487,6 +487,13 @@ spec:
                       `{"sinceTime": "2026-11-20T07:00:00Z"}`.
                     nullable: true
                     properties:
+                      changes:
+                        description: |-
+                          Also returns changed objects to their state at `sinceTime`, after a safety backup. Objects that
+                          were changed after `untilTime` are left alone. Needs `recycleBin.changes` in the DeletionPolicy.
+                          Defaults to false.
+                        nullable: true
+                        type: boolean
                       ids:
                         description: |-
                           The IDs of the Sites, 1 to 1000. If unset, every Site that has lost something is restored.
@@ -503,7 +510,7 @@ spec:
                         x-kubernetes-list-type: set
                       listBursts:
                         description: |-
-                          Lists the bursts of deletions in `status.undo` instead of a plan. Requires `dryRun`. Defaults
+                          Lists the bursts of deletions and of changes in `status.undo` instead of a plan. Requires `dryRun`. Defaults
                           to false.
                         nullable: true
                         type: boolean
@@ -580,10 +587,12 @@ spec:
                     oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) ||
                     self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) &&
                     (!has(self.recycleBin) || self.recycleBin.sinceTime ==
-                    oldSelf.recycleBin.sinceTime && has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) &&
-                    (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime ==
-                    oldSelf.recycleBin.untilTime) && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) &&
-                    (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))
+                    oldSelf.recycleBin.sinceTime && (has(self.recycleBin.changes) && self.recycleBin.changes) ==
+                    (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) &&
+                    has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) && (!has(self.recycleBin.untilTime) ||
+                    self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) &&
+                    has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) ||
+                    self.recycleBin.ids == oldSelf.recycleBin.ids))
               volume:
                 description: |-
                   Restores the data of one PVC, or some of its paths, into a new PVC beside it. Nothing else is
@@ -1425,26 +1434,24 @@ spec:
                     description: The five newest bursts and the five largest others, oldest first.
                     items:
                       description: >-
-                        Deletions that are not routine, and that followed each other in one Site or for
-                        one kind.
+                        Deletions or changes that are not routine, and that followed each other in one
+                        Site or for one kind.
                       properties:
                         command:
                           description: The command that reverses the burst.
                           type: string
                         endTime:
-                          description: The time of the last deletion.
+                          description: The time of the last one.
                           format: date-time
                           type: string
                         kinds:
                           additionalProperties:
                             format: int64
                             type: integer
-                          description: The number of deleted objects by kind.
+                          description: The number of deletions or changes by kind.
                           type: object
                         ongoing:
-                          description: >-
-                            True if more deletions may follow. The command then has no end, and covers
-                            every Site.
+                          description: True if more may follow. The command then has no end, and covers every Site.
                           type: boolean
                         siteCount:
                           description: The number of Sites.
@@ -1456,7 +1463,53 @@ spec:
                             type: string
                           type: array
                         startTime:
-                          description: The time of the first deletion.
+                          description: The time of the first one.
+                          format: date-time
+                          type: string
+                      required:
+                      - command
+                      - endTime
+                      - kinds
+                      - ongoing
+                      - siteCount
+                      - sites
+                      - startTime
+                      type: object
+                    type: array
+                  changeBursts:
+                    description: The same for changes.
+                    items:
+                      description: >-
+                        Deletions or changes that are not routine, and that followed each other in one
+                        Site or for one kind.
+                      properties:
+                        command:
+                          description: The command that reverses the burst.
+                          type: string
+                        endTime:
+                          description: The time of the last one.
+                          format: date-time
+                          type: string
+                        kinds:
+                          additionalProperties:
+                            format: int64
+                            type: integer
+                          description: The number of deletions or changes by kind.
+                          type: object
+                        ongoing:
+                          description: True if more may follow. The command then has no end, and covers every Site.
+                          type: boolean
+                        siteCount:
+                          description: The number of Sites.
+                          format: int64
+                          type: integer
+                        sites:
+                          description: The names of the first 1000 Sites.
+                          items:
+                            type: string
+                          type: array
+                        startTime:
+                          description: The time of the first one.
                           format: date-time
                           type: string
                       required:

@@ -10,6 +10,7 @@ use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
 mod breaker;
+mod changes;
 #[path = "../common/mod.rs"]
 mod common;
 use common::fleet::{back_up, create_fleet, create_secret, name, until_ready, until_settled};
@@ -36,6 +37,9 @@ struct Args {
     /// Instead, measure what the circuit breaker and the journal cost the API server.
     #[arg(long, conflicts_with = "breaker")]
     overhead: bool,
+    /// Instead, measure what the recording of a rollout costs, and undo it.
+    #[arg(long, conflicts_with_all = ["breaker", "overhead"])]
+    changes: bool,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -46,6 +50,9 @@ async fn main() -> Result<()> {
     let args = Args::parse();
     if args.breaker {
         return breaker::stop_scripts(args.sites, args.rounds).await;
+    }
+    if args.changes {
+        return changes::rollouts(args.sites, args.rounds).await;
     }
     if args.overhead {
         return breaker::overhead().await;

@@ -31,6 +31,7 @@ policy:
   spec:
     environment: Production
     recycleBin:
+      changes: true
       keepSeconds: 604800
     protectCrds: true
     breaker:

@@ -25,6 +25,8 @@ spec:
   # The volume of a deleted PVC is kept for seven days.
   recycleBin:
     keepSeconds: 604800
+    # To undo overwrites too, keep the previous versions of changed objects, including Secrets.
+    # changes: true
   # A CRD cannot be deleted while a Site has objects of it.
   protectCrds: true
   # Alert when deletions damage five Sites within ten minutes.

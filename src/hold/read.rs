@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::workload::{HeldKind, HeldObject};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::volumes::claim_templates;
+use crate::cluster::objects::managers;
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
 use crate::cluster::objects::untyped::api_kind;
 use crate::kinds::names;
@@ -137,15 +138,8 @@ fn manages_stop(entry: &Value) -> bool {
     ["f:replicas", "f:suspend"].iter().any(|field| !entry["fieldsV1"]["f:spec"][field].is_null())
 }
 
-/// Returns the manager of that field, if it is likely to apply its manifest again by itself. That
-/// is Argo CD, or any server-side apply that is not known to be a command or Reprieve's own.
+/// Returns the manager of that field, if it is likely to apply its manifest again by itself.
 fn syncing_manager(metadata: &Value) -> Option<String> {
-    const COMMANDS: [&str; 4] = ["kubectl", "helm", "Terraform", names::APP_MANAGER];
     let mut entries = metadata["managedFields"].as_array()?.iter().filter(|it| manages_stop(it));
-    entries.find_map(|entry| {
-        let manager = entry["manager"].as_str()?;
-        let syncs = manager.starts_with("argocd")
-            || entry["operation"] == "Apply" && !COMMANDS.contains(&manager);
-        syncs.then(|| manager.to_owned())
-    })
+    entries.find_map(managers::syncing).map(str::to_owned)
 }

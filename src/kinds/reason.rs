@@ -676,7 +676,7 @@ reasons! {
         "No action is needed if the Site is in the state that you want. To see what has changed, run \
          `kubectl reprieve diff ID`. To revert an object, see docs/repair.md."
     ),
-    /// An existing object was overwritten with its version in the backup.
+    /// An existing object was overwritten with its version in the backup or in the journal.
     Reverted: None,
     /// The dry run has finished. Nothing was changed.
     DryRun: None,
@@ -931,6 +931,10 @@ reasons! {
     Restarted: None,
     /// A name was deleted more than once in the period of an undo, which has chosen its first version.
     SeveralVersions: Some("If that version is a leaked key or revoked access, delete it and run the command in the message."),
+    /// An undo has left changed objects as they are. The message says why.
+    ChangesNotUndone: Some("Check these objects. See docs/undo-changes.md."),
+    /// Helm or a GitOps tool manages objects whose changes an undo reverses.
+    MayBeAppliedAgain: Some("Fix the chart or the commit, and suspend the sync until then."),
     /// An undo has skipped deletions that belong to ordinary work, such as those of hooks or a scale-in.
     RoutineDeletion: Some("If one of them was a mistake, run the undo again with `--object KIND/NAMESPACE/NAME`."),
     /// A PVC was restored without the files that are damaged in the backup store.

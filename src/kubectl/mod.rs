@@ -111,9 +111,9 @@ enum Command {
     ///
     /// Names the fields that differ, and never prints their values.
     Diff(dry_run::DiffArgs),
-    /// Deleted objects and PVCs: bring them back from the recycle bin.
+    /// Deleted or overwritten objects, and deleted PVCs: bring them back from the recycle bin.
     ///
-    /// Without --since, lists the recent bursts of deletions with their commands, and changes nothing.
+    /// Without --since, lists the recent bursts of deletions and changes with their commands, and writes nothing.
     Undo(undo::Args),
     /// Lift a freeze and reset the circuit breaker, or pause it before a planned removal.
     Unfreeze(unfreeze::Args),

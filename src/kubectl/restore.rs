@@ -16,6 +16,7 @@ use super::view::advice::with_flags;
 use super::view::overview::progress;
 use super::view::reader::Reader;
 use super::view::report;
+use super::view::undo::reversal;
 use super::{Exit, dry_run, kinds};
 use crate::cli::terminal::is_interactive;
 use crate::cli::times;
@@ -281,6 +282,7 @@ pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
 pub fn report_result(restore: &Restore, reader: &Reader) -> Exit {
     let status = restore.status.clone().unwrap_or_default();
     show!("{}{}", report::volumes(&status.volumes, reader), describe_result(&status));
+    show!("{}", reversal(restore).unwrap_or_default());
     if status.conditions.is_true(ConditionType::Succeeded) {
         Exit::Success
     } else {

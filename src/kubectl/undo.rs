@@ -34,18 +34,22 @@ pub struct Args {
     /// `2026-11-20T06:00:00Z`.
     #[arg(long, value_name = "TIME", value_parser = times::since)]
     since: Option<Time>,
-    /// Leave the deletions after this time alone. Without --since, list the 24 hours before it.
+    /// Leave what was deleted or changed after this time alone. Without --since, list the 24 hours before it.
     #[arg(long, value_name = "TIME", value_parser = times::until)]
     until: Option<Time>,
-    /// ID or name of a Site. Can be repeated. Default: every Site that has lost something.
+    /// ID or name of a Site. Can be repeated. Default: every Site that has something to undo.
     #[arg(long, value_name = "SITE")]
     site: Vec<String>,
     /// Restore only this object: KIND/NAME, KIND/NAMESPACE/NAME or KIND. Can be repeated.
     #[arg(long, value_name = "OBJECT")]
     object: Vec<String>,
-    /// Leave this object deleted. Can be repeated.
+    /// Leave this object as it is. Can be repeated.
     #[arg(long, value_name = "OBJECT")]
     exclude: Vec<String>,
+    /// Also return overwritten objects to their state at --since. Their current state is backed up
+    /// first. Needs recycleBin.changes in the DeletionPolicy.
+    #[arg(long)]
+    changes: bool,
     /// Overwrite the Secrets that were recreated with other values. The Site is backed up first.
     #[arg(long)]
     revert: bool,
@@ -82,6 +86,7 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         since_time: args.since.unwrap_or(end.plus_seconds(-LISTED_SECONDS)),
         until_time: args.until,
         ids: (!ids.is_empty()).then(|| Vec::from_iter(ids)),
+        changes: args.changes,
         list_bursts: args.since.is_none(),
     };
     if !is_for_programs() {

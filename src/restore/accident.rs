@@ -58,6 +58,7 @@ impl Lookup {
             until_time: None,
             ids: None,
             list_bursts: true,
+            changes: false,
         };
         let (bursts, _) = find_bursts(&self.ctx, &self.store, &source).await.map_err(|error| {
             let (SourceError::Refused(_, why) | SourceError::Waiting(_, why)) = error;
@@ -70,6 +71,6 @@ impl Lookup {
             (first.plus_seconds(-delay)..=last).contains(&it.time)
                 && KINDS.iter().any(|(_, kind)| it.kind.trim_end_matches(".apps") == *kind)
         };
-        Ok(bursts.around(may_be_hit))
+        Ok(bursts.deletions.around(may_be_hit))
     }
 }

@@ -323,7 +323,9 @@ fn truncate_entries(all: &mut Vec<RestoreFailure>) {
         *rank += usize::from(*rank == 0 || !entry.site.is_empty());
         ranked.push((*rank, entry));
     }
-    ranked.sort_by_key(|(rank, entry)| (!is_missing_volume(&entry), *rank));
+    let is_urgent =
+        |it: &RestoreFailure| it.site.is_empty() || it.reason == Reason::ChangesNotUndone.as_str();
+    ranked.sort_by_key(|(rank, entry)| (!is_missing_volume(&entry), *rank, !is_urgent(entry)));
     all.extend(ranked.into_iter().take(MAX_ENTRIES).map(|(_, entry)| entry));
 }
 

@@ -1,7 +1,10 @@
 //! Defines a restore job (a site, one App, or a site in a drill) and its progress. Pure.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ClaimResult;
 use crate::kinds::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, VerifiedSite};
 use crate::store::{CataloguedApp, Identity};
@@ -19,6 +22,18 @@ pub struct Job {
     pub scope: JobScope,
     /// Whether this is an undo that creates a lost namespace again.
     pub recreates_namespace: bool,
+    pub overwrites: Overwrites,
+}
+
+/// The objects that an undo of changes overwrites.
+pub type Overwrites = BTreeMap<ObjectKey, Overwrite>;
+
+/// What the plan has found out about a live object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Overwrite {
+    pub fingerprint: String,
+    pub is_autoscaled: bool,
 }
 
 /// An older backup of the same ID. The Site may have had a different UID at that time.
@@ -56,6 +71,7 @@ impl Job {
             verified: None,
             scope,
             recreates_namespace: false,
+            overwrites: Overwrites::new(),
         }
     }
 

@@ -152,7 +152,7 @@ impl Sandbox {
     /// PVC loses its volume.
     pub async fn turn_on_recycle_bin(&self) -> Result<()> {
         let patch = Patch::Merge(
-            json!({ "spec": { "recycleBin": {}, "protectCrds": true, "breaker": {} } }),
+            json!({ "spec": { "recycleBin": { "changes": true }, "protectCrds": true, "breaker": {} } }),
         );
         let patched = Api::<DeletionPolicy>::all(self.admin())
             .patch(DEFAULT_POLICY, &PatchParams::default(), &patch)

@@ -1,4 +1,4 @@
-//! The archives of deleted objects, in `sites/<id>/bin/`. They have no catalogue entry, so their names say when they expire.
+//! The archives of deleted and changed objects, in `sites/<id>/bin/`. They have no catalogue entry, so their names say when they expire.
 
 use object_store::path::Path;
 use serde_json::Value;
@@ -14,6 +14,10 @@ use crate::kinds::Time;
 pub const UNDO: &str = "undo";
 /// Objects that were deleted within one second, in their last state.
 pub const JOURNAL: &str = "journal";
+/// Objects that were changed within one second, in their previous state.
+pub const CHANGES: &str = "changes";
+/// Like [`CHANGES`], for objects whose next changes are not recorded, because they change too often.
+pub const BUSY: &str = "busy";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BinFile {

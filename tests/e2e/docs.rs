@@ -96,6 +96,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
     ("docs/undo.md", "", BY_ROLE),
+    ("docs/undo-changes.md", "", BY_ROLE),
     ("docs/breaker.md", "", BY_ROLE),
     ("docs/legal-hold.md", "", BY_ROLE),
     ("docs/audit.md", "", BY_ROLE),

@@ -1,12 +1,12 @@
-//! What the journal of deletions covers, and the periods in which it may have missed some. Pure.
+//! What the journal covers, and the periods in which it may have missed deletions or changes. Pure.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::key::ObjectKey;
-use crate::kinds::Time;
 use crate::kinds::format::duration;
+use crate::kinds::{RecycleBin, Time};
 
 /// Beyond this number, the oldest gaps are merged.
 const MAX_GAPS: usize = 1000;
@@ -94,9 +94,88 @@ pub struct Coverage {
     pub policies: BTreeMap<String, Window>,
     pub kinds: BTreeMap<String, Position>,
     pub gaps: Vec<Gap>,
+    /// The kinds that each DeletionPolicy leaves out.
+    #[serde(default)]
+    pub excluded: BTreeMap<String, Vec<String>>,
+    #[serde(default)]
+    pub changes: ChangeCoverage,
+}
+
+/// What limits only the changes. The gaps of the deletions apply to them too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeCoverage {
+    /// When each DeletionPolicy turned the recording on.
+    pub since: BTreeMap<String, Time>,
+    pub gaps: Vec<Gap>,
+    /// The number of changes that this process has queued.
+    #[serde(skip)]
+    pub count: u64,
+    /// The oldest change that is neither in the store nor in a gap.
+    #[serde(skip)]
+    pub unsaved: Option<Arrival>,
+}
+
+/// When a watch has delivered an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Arrival {
+    pub instant: std::time::Instant,
+    pub time: Time,
+}
+
+/// Adds a gap to a list. Returns false if it only extends an earlier one.
+pub fn merge(all: &mut Vec<Gap>, gap: Gap) -> bool {
+    let continues = |it: &&mut Gap| {
+        (&it.kind, &it.site, &it.cause) == (&gap.kind, &gap.site, &gap.cause)
+            && gap.from.seconds_since(it.to) <= MERGE_SECONDS
+    };
+    if let Some(last) = all.iter_mut().rfind(continues) {
+        (last.from, last.to) = (last.from.min(gap.from), last.to.max(gap.to));
+        return false;
+    }
+    all.push(gap);
+    if all.len() > MAX_GAPS {
+        let (first, second) = (all.remove(0), &mut all[0]);
+        *second = Gap::new(
+            first.from.min(second.from),
+            first.to.max(second.to),
+            "the journal had many gaps",
+        );
+    }
+    true
 }
 
 impl Coverage {
+    /// Applies the recycle bins, by the names of their DeletionPolicies.
+    pub fn set_bins(&mut self, bins: &BTreeMap<String, RecycleBin>, now: Time) {
+        self.set_policies(
+            bins.iter().map(|(name, bin)| (name.clone(), bin.keep_seconds)).collect(),
+            now,
+        );
+
+        let old_starts = std::mem::take(&mut self.changes.since);
+        let old_excluded = std::mem::take(&mut self.excluded);
+        for (name, bin) in bins {
+            if bin.changes {
+                self.changes
+                    .since
+                    .insert(name.clone(), old_starts.get(name).copied().unwrap_or(now));
+            }
+
+            let excluded: Vec<_> = bin.excluded_kinds().cloned().collect();
+            for kind in
+                old_excluded.get(name).into_iter().flatten().filter(|it| !excluded.contains(it))
+            {
+                let cause = format!("DeletionPolicy {name} excluded {kind}");
+                self.add(Gap::new(now.plus_seconds(-bin.keep_seconds), now, cause).of_kind(kind));
+            }
+            self.excluded.insert(name.clone(), excluded);
+        }
+    }
+
+    pub fn excluded_by(&self, policy: &str) -> &[String] {
+        self.excluded.get(policy).map_or(&[], Vec::as_slice)
+    }
+
     pub fn set_policies(&mut self, windows: BTreeMap<String, i64>, now: Time) {
         let window = |(name, seconds)| {
             let since = match self.policies.get(&name) {
@@ -108,29 +187,14 @@ impl Coverage {
         };
         self.policies = windows.into_iter().map(window).collect();
         let longest = self.policies.values().map(|it| it.seconds).max();
-        self.gaps.retain(|gap| Some(now.seconds_since(gap.to)) <= longest);
+        for gaps in [&mut self.gaps, &mut self.changes.gaps] {
+            gaps.retain(|gap| Some(now.seconds_since(gap.to)) <= longest);
+        }
     }
 
     /// Returns false if the gap only extends an earlier one.
     pub fn add(&mut self, gap: Gap) -> bool {
-        let continues = |it: &&mut Gap| {
-            (&it.kind, &it.site, &it.cause) == (&gap.kind, &gap.site, &gap.cause)
-                && gap.from.seconds_since(it.to) <= MERGE_SECONDS
-        };
-        if let Some(last) = self.gaps.iter_mut().rfind(continues) {
-            (last.from, last.to) = (last.from.min(gap.from), last.to.max(gap.to));
-            return false;
-        }
-        self.gaps.push(gap);
-        if self.gaps.len() > MAX_GAPS {
-            let (first, second) = (self.gaps.remove(0), &mut self.gaps[0]);
-            *second = Gap::new(
-                first.from.min(second.from),
-                first.to.max(second.to),
-                "the journal had many gaps",
-            );
-        }
-        true
+        merge(&mut self.gaps, gap)
     }
 
     /// Returns every part of the period for which the journal of a Site may be incomplete.
@@ -155,6 +219,25 @@ impl Coverage {
         all
     }
 
+    /// Returns every part of the period for which changes in a Site may be unrecorded.
+    pub fn change_gaps_of(&self, site: &str, policy: &str, since: Time, now: Time) -> Vec<Gap> {
+        let Some(start) = self.changes.since.get(policy) else {
+            let cause = format!("spec.recycleBin.changes is off in DeletionPolicy {policy}");
+            return vec![Gap::new(since, now, cause)];
+        };
+
+        let mut all = self.gaps_of(site, policy, since, now);
+        all.retain(Gap::needs_backup);
+        all.extend((*start > since).then(|| Gap::new(since, *start, "they were not recorded yet")));
+        all.extend(within(&self.changes.gaps, site, since));
+        all.extend(
+            self.changes
+                .unsaved
+                .map(|it| Gap::new(it.time, now, "they are not in the backup store yet")),
+        );
+        all
+    }
+
     fn interruptions(&self, site: &str, since: Time, now: Time) -> Vec<Gap> {
         let mut all = vec![];
         for (kind, watch) in self.kinds.iter().filter(|(_, it)| it.is_interrupted()) {
@@ -162,13 +245,15 @@ impl Coverage {
             all.push(Gap::new(watch.time.max(since), now, cause).of_kind(kind));
         }
 
-        let recorded = self
-            .gaps
-            .iter()
-            .filter(|it| it.to >= since && it.site.as_ref().is_none_or(|it| it == site));
-        all.extend(recorded.map(|it| Gap { from: it.from.max(since), ..it.clone() }));
+        all.extend(within(&self.gaps, site, since));
         all
     }
+}
+
+fn within(all: &[Gap], site: &str, since: Time) -> Vec<Gap> {
+    let its =
+        all.iter().filter(|it| it.to >= since && it.site.as_ref().is_none_or(|it| it == site));
+    its.map(|it| Gap { from: it.from.max(since), ..it.clone() }).collect()
 }
 
 #[cfg(test)]

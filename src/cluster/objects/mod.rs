@@ -3,6 +3,7 @@
 
 pub mod activity;
 pub mod apply_order;
+pub mod autoscalers;
 pub mod bindings;
 pub mod breaker;
 pub(crate) mod canonical;
@@ -18,6 +19,7 @@ pub mod holder;
 pub mod json_text;
 pub mod key;
 pub mod legal_holds;
+pub mod managers;
 pub mod pages;
 pub mod readiness;
 pub mod references;

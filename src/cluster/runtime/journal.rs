@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
 
-use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::gaps::Position;
+use crate::cluster::objects::gaps::{ChangeCoverage, Coverage};
 
 /// A watch that is not connected or has not advanced after this time counts as a gap.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
@@ -52,6 +52,23 @@ impl JournalProgress {
             watch.is_connected &= !is_late(watch);
         }
         Some(coverage)
+    }
+
+    /// After [`Self::settled`], waits for the changes too. `unsaved` stays set if they take too long.
+    pub(crate) async fn settled_changes(&self) -> ChangeCoverage {
+        let asked = Instant::now();
+        let mut stored = self.stored.subscribe();
+        let is_settled =
+            |it: &ChangeCoverage| it.unsaved.is_none_or(|oldest| oldest.instant > asked);
+        let settled = stored.wait_for(|last| last.iter().all(|(_, it)| is_settled(&it.changes)));
+        drop(tokio::time::timeout(FLUSH_TIMEOUT, settled).await);
+
+        let mut changes =
+            self.stored.borrow().as_ref().map(|(_, it)| it.changes.clone()).unwrap_or_default();
+        if is_settled(&changes) {
+            changes.unsaved = None;
+        }
+        changes
     }
 }
 

@@ -146,9 +146,14 @@ fn or_default(field: &str, default: impl std::fmt::Display) -> [String; 2] {
 fn smaller_bin() -> String {
     let [was_off, is_off] = unset(BIN);
     let [kept, keeps] = or_default("recycleBin.keepSeconds", RecycleBin::DEFAULT_SECONDS);
-    let [excluded, excludes] = or_default("recycleBin.excludeStorageClasses", "[]");
+    let [recorded, records] = or_default("recycleBin.changes", false);
+    let [classes, kinds] = ["excludeStorageClasses", "excludeKinds"].map(|list| {
+        let [excluded, excludes] = or_default(&format!("{BIN}.{list}"), "[]");
+        format!("{excludes}.exists(c, !(c in {excluded}))")
+    });
     format!(
-        "(!({was_off}) && {kept} > 0 && ({is_off} || {keeps} < {kept} || {excludes}.exists(c, !(c in {excluded}))) ? ['{BIN}'] : [])"
+        "(!({was_off}) && {kept} > 0 && ({is_off} || {keeps} < {kept} || {classes} || {kinds} || \
+         {recorded} == true && {records} != true) ? ['{BIN}'] : [])"
     )
 }
 

@@ -15,15 +15,39 @@ pub struct RecycleBin {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(max = 253)), extend("x-kubernetes-list-type" = "set"))]
     pub exclude_storage_classes: Vec<String>,
+    /// Also keeps the previous version of each changed object, including old Secrets, so that an undo
+    /// can reverse an overwrite. Defaults to false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub changes: bool,
+    /// The kinds whose deletions and changes the journal does not record, as `Kind` or `Kind.group`,
+    /// at most 32. Namespaces, PVCs and Apps are always recorded. Example: `["PolicyReport.wgpolicyk8s.io"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 32),
+        inner(length(max = 317), regex(pattern = r"^[A-Z][A-Za-z0-9]*(\.[a-z0-9.-]+)?$")),
+        extend("x-kubernetes-list-type" = "set")
+    )]
+    pub exclude_kinds: Vec<String>,
 }
 
 impl RecycleBin {
     /// Seven days.
     pub const DEFAULT_SECONDS: i64 = 604_800;
+
+    /// Returns the kinds that the journal leaves out. No lost namespace could come back without the others.
+    pub fn excluded_kinds(&self) -> impl Iterator<Item = &String> {
+        const NEEDED: [&str; 3] = ["Namespace", "PersistentVolumeClaim", "App.reprieve.dev"];
+        self.exclude_kinds.iter().filter(|kind| !NEEDED.contains(&kind.as_str()))
+    }
 }
 
 impl Default for RecycleBin {
     fn default() -> Self {
-        Self { keep_seconds: Self::DEFAULT_SECONDS, exclude_storage_classes: vec![] }
+        Self {
+            keep_seconds: Self::DEFAULT_SECONDS,
+            exclude_storage_classes: vec![],
+            changes: false,
+            exclude_kinds: vec![],
+        }
     }
 }

@@ -21,7 +21,16 @@ pub struct UndoSource {
     /// Example: `2026-11-20T07:05:00Z`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_time: Option<Time>,
-    /// Lists the bursts of deletions in `status.undo` instead of a plan. Requires `dryRun`. Defaults
+    /// Also returns changed objects to their state at `sinceTime`, after a safety backup. Objects that
+    /// were changed after `untilTime` are left alone. Needs `recycleBin.changes` in the DeletionPolicy.
+    /// Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub changes: bool,
+    /// Lists the bursts of deletions and of changes in `status.undo` instead of a plan. Requires `dryRun`. Defaults
     /// to false.
     #[serde(
         default,
@@ -52,6 +61,9 @@ pub struct UndoReport {
     /// The five newest bursts and the five largest others, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bursts: Vec<Burst>,
+    /// The same for changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub change_bursts: Vec<Burst>,
     /// The number of objects or bursts that are not listed.
     pub omitted: i64,
 }
@@ -77,21 +89,21 @@ pub struct ObjectGroup {
     pub namespaces: Vec<String>,
 }
 
-/// Deletions that are not routine, and that followed each other in one Site or for one kind.
+/// Deletions or changes that are not routine, and that followed each other in one Site or for one kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Burst {
-    /// The time of the first deletion.
+    /// The time of the first one.
     pub start_time: Time,
-    /// The time of the last deletion.
+    /// The time of the last one.
     pub end_time: Time,
-    /// True if more deletions may follow. The command then has no end, and covers every Site.
+    /// True if more may follow. The command then has no end, and covers every Site.
     pub ongoing: bool,
     /// The number of Sites.
     pub site_count: i64,
     /// The names of the first 1000 Sites.
     pub sites: Vec<String>,
-    /// The number of deleted objects by kind.
+    /// The number of deletions or changes by kind.
     pub kinds: BTreeMap<String, i64>,
     /// The command that reverses the burst.
     pub command: String,

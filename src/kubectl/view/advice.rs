@@ -15,10 +15,11 @@ use crate::kinds::{Command, DeletionRequest, RestoreDrill, RestoreSource};
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
 
 /// Patterns of API fields, and their equivalents in the plugin. `NAME` stands for [`NAME`].
-const FIELDS: [(&str, &str); 20] = [
+const FIELDS: [(&str, &str); 21] = [
     ("untilTime", "--until"),
     ("sinceTime", "--since"),
     (r"source\.recycleBin\.ids", "--site"),
+    (r"source\.recycleBin\.changes", "--changes"),
     (r"spec\.notBeforeTime", "--not-before"),
     (r"spec\.revert", "--revert"),
     (r"spec\.maxEntities", "--max-entities"),

@@ -6,14 +6,18 @@ use super::advice::with_flags;
 use super::reader::Reader;
 use super::report;
 use crate::cli::text::printable;
-use crate::kinds::format::{counted, listed};
-use crate::kinds::{Burst, ObjectGroup, RestoreStatus, Time, UndoReport, UndoSource};
+use crate::kinds::format::{counted, listed, shell_word};
+use crate::kinds::{
+    Burst, ObjectGroup, ObjectSelector, Restore, RestoreStatus, Time, UndoReport, UndoSource,
+};
 
 /// A longer table gets one row for each kind.
 const MAX_ROWS: usize = 15;
 /// How many warnings, or notices of one reason, are shown.
 const MAX_ALIKE: usize = 3;
 const MAX_NAMED: usize = 3;
+/// The journal sees a write within this time.
+const WATCH_DELAY_SECONDS: i64 = 2;
 
 /// Echoes the resolved times.
 pub fn period(source: &UndoSource, reader: &Reader) -> String {
@@ -22,7 +26,8 @@ pub fn period(source: &UndoSource, reader: &Reader) -> String {
         false => format!("{time} ({})", reader.ago(time)),
     };
     let until = source.until_time.map_or("now".to_owned(), time);
-    format!("Deletions from {} until {until}:", time(source.since_time))
+    let what = if source.changes { "Deletions and changes" } else { "Deletions" };
+    format!("{what} from {} until {until}:", time(source.since_time))
 }
 
 pub fn bursts(report: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {
@@ -35,7 +40,17 @@ pub fn bursts(report: &UndoReport, status: &RestoreStatus, reader: &Reader) -> S
         text += &format!("Not listed: {omitted}. To see more, add --until or --site.\n");
     }
 
-    for burst in &report.bursts {
+    text += &burst_list(&report.bursts, reader);
+    if !report.change_bursts.is_empty() {
+        text += "\nChanges in the same period, which include ordinary rollouts:\n";
+        text += &burst_list(&report.change_bursts, reader);
+    }
+    text + "\nNothing was changed.\n"
+}
+
+fn burst_list(bursts: &[Burst], reader: &Reader) -> String {
+    let mut text = String::new();
+    for burst in bursts {
         let kinds = burst.kinds.iter().map(|(kind, count)| format!("{count} {kind}"));
         text += &format!(
             "\n{} to {}, in {}: {}\n  {}\n  {}\n",
@@ -49,12 +64,46 @@ pub fn bursts(report: &UndoReport, status: &RestoreStatus, reader: &Reader) -> S
         if burst.ongoing {
             text += &format!(
                 "  This may not be over. For a command that covers nothing else, list again {} \
-                 seconds after the last deletion.\n",
+                 seconds after its end.\n",
                 Burst::PAUSE_SECONDS
             );
         }
     }
-    text + "\nNothing was changed.\n"
+    text
+}
+
+/// Returns the command that reverses an undo of changes, whose writes are in the journal too.
+pub fn reversal(restore: &Restore) -> Option<String> {
+    let source = restore.spec.source.recycle_bin.as_ref().filter(|it| it.changes)?;
+    let status = restore.status.as_ref().filter(|it| it.objects.iter().any(|all| all.total > 0))?;
+    let until = status.completion_time?.plus_seconds(WATCH_DELAY_SECONDS);
+    let mut command =
+        format!("{} --until {until} --changes", Burst::open_command(status.start_time?));
+
+    let failed = status.failures.iter().map(|it| &it.site).filter(|it| !it.is_empty());
+    let ended: BTreeSet<_> =
+        status.verified_sites.iter().map(|it| &it.name).chain(failed).collect();
+    let are_all = status.sites.as_ref().is_some_and(|it| it.total <= ended.len() as i64);
+    let sites = if are_all { ended } else { source.ids.iter().flatten().collect() };
+    command.extend(sites.iter().map(|site| format!(" --site={}", shell_word(site))));
+    for (flag, selectors) in [("object", &restore.spec.include), ("exclude", &restore.spec.exclude)]
+    {
+        let objects = selectors.iter().flatten().filter_map(as_argument);
+        command.extend(objects.map(|object| format!(" --{flag}={}", shell_word(&object))));
+    }
+    if restore.spec.restart {
+        command += " --restart";
+    }
+    Some(format!("To reverse what this undo has overwritten, run:\n  {command}\n"))
+}
+
+/// Returns nothing for a selector that only a manifest can express.
+fn as_argument(selector: &ObjectSelector) -> Option<String> {
+    let ObjectSelector { group, kind, namespace, name } = selector;
+    let mut text = kind.clone().filter(|_| namespace.is_none() || name.is_some())?;
+    text.extend(group.iter().map(|group| format!(".{group}")));
+    text.extend(namespace.iter().chain(name).map(|part| format!("/{part}")));
+    Some(text)
 }
 
 pub fn plan(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {

@@ -11,11 +11,13 @@ use serde_json::{Value, json};
 
 use super::catalogue::{entries, reported};
 use super::tally::Tally;
-use crate::cluster::objects::canonical::differing_fields;
+use crate::cluster::objects::canonical::{canonical_form, differing_fields};
 use crate::cluster::objects::defaults::{self, normalized};
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::writers;
 use crate::cluster::objects::pages::Freshness;
+use crate::cluster::objects::routine::changes::with_routine_fields;
 use crate::cluster::objects::site_objects::Walk;
 use crate::cluster::{by_name, chain};
 use crate::kinds::format::listed;
@@ -25,7 +27,7 @@ use crate::restore::archive::plan::matches;
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::namespaces::belongs_to;
 use crate::restore::source::selection::{SourceError, store_error};
-use crate::store::{CatalogueEntry, Expected};
+use crate::store::{CatalogueEntry, Expected, RawEntry};
 
 const FIELDS_SHOWN: usize = 8;
 
@@ -94,6 +96,18 @@ pub fn changed_fields(old: &Value, new: &Value) -> String {
     let hasher = RandomState::new();
     let [old, new] = [old, new].map(|it| outline(&normalized(it.clone()), &hasher));
     fields(&old, &new)
+}
+
+/// Names the fields that an undo would change back, and their field managers.
+pub fn describe_change(earlier: &RawEntry, live: &Value, is_autoscaled: bool) -> String {
+    let old = with_routine_fields(&earlier.object(), live, is_autoscaled);
+    let new = canonical_form(live.clone());
+    let before: Value = earlier.live.as_ref().and_then(|it| it.read()).unwrap_or_default();
+    let managers = match &writers(&before, live, &differing_fields(&old, &new))[..] {
+        [] => "an unknown client".to_owned(),
+        known => known.join(" and "),
+    };
+    format!("{managers} changed {}", changed_fields(&old, &new))
 }
 
 fn fields(old: &Value, new: &Value) -> String {

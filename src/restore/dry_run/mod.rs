@@ -77,6 +77,7 @@ async fn list_bursts(
     source: &UndoSource,
     tally: &mut Tally,
 ) -> (Vec<RestoreFailure>, Vec<RestoreFailure>) {
+    let source = &UndoSource { changes: true, ..source.clone() };
     match Box::pin(source::undo::find_bursts(&context.cluster, &context.store, source)).await {
         Ok((bursts, choice)) => {
             tally.groups.get_or_insert_default().report = bursts.report();

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
-use super::diff::changed_fields;
+use super::diff::{changed_fields, describe_change};
 use super::tally::Tally;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
@@ -22,6 +22,7 @@ use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
 use crate::restore::rollback;
 use crate::restore::site::app::restrict_to_app;
 use crate::restore::site::attempt::Interrupted;
+use crate::restore::site::changes::{Mode, Outcome, undo_change};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::revert::NO_PVC;
@@ -200,6 +201,16 @@ impl Preview<'_> {
         if !live["metadata"]["deletionTimestamp"].is_null() {
             let outcome = if self.context.options.is_undo { Create } else { Skip };
             return Ok((outcome, "exists, but is being deleted".to_owned()));
+        }
+        if let Some(planned) = self.job.overwrites.get(key) {
+            let tried = undo_change(self.writer, planned, kind, desired, &live, Mode::DryRun);
+            return Ok(match tried.await? {
+                Outcome::Equal => (Unchanged, String::new()),
+                Outcome::Overwritten => {
+                    (Revert, describe_change(&desired.entry, &live, planned.is_autoscaled))
+                }
+                Outcome::Refused(why) => (Refuse, why),
+            });
         }
         let mut now = canonical_form(live.clone());
         now["apiVersion"] = json!(*desired.item.api_version);

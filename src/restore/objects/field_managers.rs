@@ -8,15 +8,12 @@ use super::client::ObjectWriter;
 use super::outcome::WriteResponse;
 use crate::cluster::is_conflict;
 use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::managers::entries;
 use crate::restore::archive::transform::{is_ours, managed_fields};
 use crate::store::RawEntry;
 
 /// The controller of a reverted workload keeps updating its status.
 const MAX_ATTEMPTS: usize = 8;
-
-fn entries(object: &Value) -> impl Iterator<Item = &Value> {
-    object["metadata"]["managedFields"].as_array().into_iter().flatten()
-}
 
 /// The managers in the archive fit the archived content. Without them, those from `before` the write
 /// are the best that is known. An entry without a time counts as restored.

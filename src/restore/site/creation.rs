@@ -37,7 +37,7 @@ impl Creation<'_> {
         }
 
         // The Secrets come first, because a swap starts the workloads that read them.
-        let Reverted { keys: reverted, mut notices } =
+        let Reverted { keys: reverted, mut notices, refused } =
             context.revert_named(writer, job, site, plan).await?;
 
         let mut seen = find_existing(writer, plan).await?;
@@ -46,7 +46,9 @@ impl Creation<'_> {
             plan.leave_out(key);
             seen.remove(key);
         }
-        let taken = context.check_taken(writer, job, plan, &seen).await?;
+        let mut taken = context.check_taken(writer, job, plan, &seen).await?;
+        taken.retain(|it| refused.iter().all(|known| known.object != it.object));
+        taken.extend(refused);
 
         let purged = match namespaces::recorded(site) {
             Some(_) => context.purged_apps(plan, &seen).await?,
@@ -67,6 +69,13 @@ impl Creation<'_> {
             context.swap_claims(job, plan, &seen, &progress.swaps).await?;
         }
         let mut created = created?;
+
+        // `check_taken` has verified these. They may differ from the archive in their routine fields.
+        for key in job.overwrites.keys().filter(|key| seen.contains_key(key)) {
+            let object = plan.object_label(key);
+            created.notices.retain(|it| it.object != object);
+            created.kept.insert(key.clone());
+        }
         context.restart_readers(plan, &reverted, &progress.swaps, &mut created).await?;
 
         // The workloads may not start until these are resolved.

@@ -3,6 +3,7 @@
 pub mod affected;
 pub mod app;
 pub mod attempt;
+pub mod changes;
 pub mod context;
 pub mod crd_defaults;
 pub mod create;

@@ -1,5 +1,5 @@
-//! Overwrites the objects that a Restore with `spec.revert` names. An object is overwritten only
-//! while a verified backup contains exactly its current version.
+//! Overwrites the objects that a Restore with `spec.revert` names, or that an undo changes back. A
+//! value is overwritten only while a verified backup contains it.
 
 use std::collections::HashMap;
 
@@ -7,6 +7,7 @@ use kube::{Api, ResourceExt};
 use serde_json::Value;
 
 use super::attempt::Interrupted;
+use super::changes::{Mode, Outcome, undo_change};
 use super::context::RestoreContext;
 use super::undo::is_regenerated;
 use super::verify::find_existing;
@@ -14,6 +15,7 @@ use crate::cluster::create_if_absent;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::routine::changes::Content;
 use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::backups::{self, SAFETY_SECONDS};
@@ -25,13 +27,21 @@ use crate::store::{Expected, Identity};
 pub const NO_PVC: &str =
     "a PVC cannot be reverted; to get its data back, use kubectl reprieve rollback";
 
-/// The digests of the named objects in the Backup that precedes the revert.
-type Saved = HashMap<ObjectKey, String>;
+/// What the Backup that precedes the revert has.
+#[derive(Default)]
+struct Saved {
+    /// The digests of the named objects.
+    digests: HashMap<ObjectKey, String>,
+    /// The objects whose changes are undone. They keep their routine fields, so those may differ.
+    changed: HashMap<ObjectKey, Content>,
+}
 
 #[derive(Default)]
 pub struct Reverted {
     pub keys: Vec<ObjectKey>,
     pub notices: Vec<RestoreFailure>,
+    /// The changes that cannot be undone. They do not stop the others.
+    pub refused: Vec<RestoreFailure>,
 }
 
 impl RestoreContext {
@@ -54,11 +64,11 @@ impl RestoreContext {
         site: &Site,
         plan: &Plan,
     ) -> Result<Reverted, Interrupted> {
-        if !self.revert {
+        if !self.revert && job.overwrites.is_empty() {
             return Ok(Reverted::default());
         }
         // Try all objects first, so that one refusal changes none.
-        let (differing, missing) = self.overwrite_all(writer, job, plan, None).await?;
+        let (tried, missing) = self.overwrite_all(writer, job, plan, None).await?;
         let api: Api<Backup> = Api::all(self.cluster.client.clone());
         let backup = |when, is_safety| {
             backups::new(
@@ -74,7 +84,7 @@ impl RestoreContext {
         before.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), String::new());
         let name = before.name_any();
         let Some(before) = api.get_opt(&name).await? else {
-            if !differing.is_empty() {
+            if !tried.keys.is_empty() {
                 create_if_absent(&api, &before).await?;
                 return Err(Interrupted::waiting(
                     Reason::BackingUp,
@@ -90,9 +100,20 @@ impl RestoreContext {
                 let notices = vec![failure(&job.name, None, Reason::NothingToRestore, why)];
                 return Ok(Reverted { notices, ..Reverted::default() });
             }
-            return Ok(Reverted::default());
+            return Ok(tried);
         };
-        let saved = self.saved(job, site, &before).await?;
+        let saved = match self.saved(job, site, &before).await {
+            // The deletions of an undo of changes need no safety backup.
+            Err(Interrupted::Failed(failures)) if !self.revert => {
+                let why = failures.first().map(|it| it.message.clone()).unwrap_or_default();
+                let refuse = |key| plan.notice(key, Reason::VerifyFailed, why.clone());
+                return Ok(Reverted {
+                    refused: job.overwrites.keys().map(refuse).collect(),
+                    ..Reverted::default()
+                });
+            }
+            saved => saved?,
+        };
         let (reverted, _) = self.overwrite_all(writer, job, plan, Some(&saved)).await?;
         let default = backups::default_location(&self.store, &job.site.id).await;
         let default = default.map_err(|error| Interrupted::unreadable(job, &error))?;
@@ -104,13 +125,17 @@ impl RestoreContext {
             )
             .await?;
         }
-        let why = format!(
-            "overwritten from backup {}; Backup {name} has the previous version",
-            job.backup.name
-        );
-        let notices =
-            reverted.iter().map(|key| plan.notice(key, Reason::Reverted, why.clone())).collect();
-        Ok(Reverted { keys: reverted, notices })
+        let source = match self.options.is_undo {
+            true => "the recycle bin".to_owned(),
+            false => format!("backup {}", job.backup.name),
+        };
+        let why = format!("overwritten from {source}; Backup {name} has the previous version");
+        let notices = reverted
+            .keys
+            .iter()
+            .map(|key| plan.notice(key, Reason::Reverted, why.clone()))
+            .collect();
+        Ok(Reverted { notices, ..reverted })
     }
 
     /// Whether an earlier attempt has created one of the objects, because it was missing.
@@ -146,10 +171,12 @@ impl RestoreContext {
         let unreadable = |error| Interrupted::unreadable(job, &error);
         let reader =
             self.store.read(location, Expected { site, digest: status.digest.clone() }).await;
-        let (mut reader, mut saved) = (reader.map_err(unreadable)?, Saved::new());
+        let (mut reader, mut saved) = (reader.map_err(unreadable)?, Saved::default());
         while let Some(entry) = reader.next_raw().await.map_err(unreadable)? {
-            if self.reverts(&entry.key) {
-                saved.insert(entry.key, entry.digest);
+            if job.overwrites.contains_key(&entry.key) {
+                saved.changed.insert(entry.key.clone(), Content::of(&entry.object()));
+            } else if self.reverts(&entry.key) {
+                saved.digests.insert(entry.key, entry.digest);
             }
         }
         Ok(saved)
@@ -163,7 +190,8 @@ impl RestoreContext {
         job: &Job,
         plan: &Plan,
         saved: Option<&Saved>,
-    ) -> Result<(Vec<ObjectKey>, usize), Interrupted> {
+    ) -> Result<(Reverted, usize), Interrupted> {
+        let mut refused = vec![];
         let (mut reader, mut differing, mut missing) = (self.open(job, plan).await?, vec![], 0);
         while let Some(entry) = reader.next().await? {
             self.check_entry(job, plan, &entry)?;
@@ -174,6 +202,17 @@ impl RestoreContext {
                 missing += 1;
                 continue;
             };
+            if let Some(planned) = job.overwrites.get(&key) {
+                let desired = DesiredObject::new(item, entry, &plan.name);
+                let mode =
+                    saved.map_or(Mode::DryRun, |it| Mode::Write(it.changed.get(&key).copied()));
+                match undo_change(writer, planned, kind, &desired, &live, mode).await? {
+                    Outcome::Equal => {}
+                    Outcome::Overwritten => differing.push(key),
+                    Outcome::Refused(why) => refused.push(plan.notice(&key, Reason::Conflict, why)),
+                }
+                continue;
+            }
             if !self.reverts(&key) {
                 continue;
             }
@@ -181,7 +220,7 @@ impl RestoreContext {
                 || plan.is_equal(&key, live.clone(), false)
             {
                 // An earlier attempt has overwritten it, and may have stopped right after that.
-                let saved = saved.and_then(|saved| saved.get(&key));
+                let saved = saved.and_then(|saved| saved.digests.get(&key));
                 if saved.is_some_and(|saved| *saved != digest(&live)) && created_by_us(&live, "") {
                     writer.return_fields(kind, &entry, &live).await?;
                     differing.push(key);
@@ -193,7 +232,7 @@ impl RestoreContext {
             if key.is_pvc() {
                 return Err(failed(NO_PVC.to_owned()));
             }
-            if saved.is_some_and(|saved| saved.get(&key) != Some(&digest(&live))) {
+            if saved.is_some_and(|saved| saved.digests.get(&key) != Some(&digest(&live))) {
                 let why = "not overwritten, because it has changed again since the Site was backed up; \
                      stop whatever changes it, then create a new Restore";
                 return Err(failed(why.to_owned()));
@@ -213,7 +252,7 @@ impl RestoreContext {
                 }
             }
         }
-        Ok((differing, missing))
+        Ok((Reverted { keys: differing, refused, notices: vec![] }, missing))
     }
 }
 

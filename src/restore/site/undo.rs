@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use serde_json::Value;
 
 use super::attempt::{Interrupted, Seen};
+use super::changes::{CHANGED_AGAIN, is_undone};
 use super::context::RestoreContext;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::key::ObjectKey;
@@ -67,6 +68,9 @@ impl RestoreContext {
                     Reason::StillTerminating,
                     why + "; undo again when it is gone",
                 ));
+            } else if let Some(planned) = job.overwrites.get(key) {
+                let failure = || plan.notice(key, Reason::Conflict, CHANGED_AGAIN.to_owned());
+                failures.extend((!is_undone(planned, &entry, &live)).then(failure));
             } else if is_regenerated(&entry, &live) {
                 failures.push(plan.notice(key, Reason::Conflict, REGENERATED.to_owned()));
             }

@@ -13,6 +13,7 @@ use crate::kinds::{
     DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, TargetKind, Time,
 };
 use crate::restore::job::Earlier;
+use crate::restore::job::Overwrites;
 use crate::store::{CatalogueEntry, CataloguedApp, Listing, Restored, Store};
 
 /// The maximum age of the discovery results that are used to report missing kinds.
@@ -221,6 +222,7 @@ async fn choose_for_request(store: &Store, apps: &[&PlanEntity]) -> Result<Choic
         match store.entry_of(&backup.location).await {
             Ok(Some(entry)) => choice.chosen.push(Chosen {
                 recreates_namespace: false,
+                overwrites: Overwrites::new(),
                 earlier: Earlier::of_hold(entity, &entry.site),
                 site: entry.site,
                 backup: backup.clone(),

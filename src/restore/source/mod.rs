@@ -102,6 +102,7 @@ fn scope_of_choice(choice: &Result<Choice, SourceError>) -> Result<RestoreScope,
         Job {
             earlier: chosen.earlier.clone(),
             recreates_namespace: chosen.recreates_namespace,
+            overwrites: chosen.overwrites.clone(),
             ..job
         }
     });

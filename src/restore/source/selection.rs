@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::kinds::format::listed;
 use crate::kinds::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
+use crate::restore::job::Overwrites;
 use crate::restore::job::{Earlier, failure};
 use crate::store::Safety;
 use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Purge, StoreError, layout};
@@ -36,6 +37,8 @@ pub struct Chosen {
     /// Whether this is an undo that creates a lost namespace again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recreates_namespace: bool,
+    #[serde(default, skip_serializing_if = "Overwrites::is_empty")]
+    pub overwrites: Overwrites,
 }
 
 impl Chosen {
@@ -47,6 +50,7 @@ impl Chosen {
             time: entry.time,
             app: app.cloned(),
             recreates_namespace: false,
+            overwrites: Overwrites::new(),
         }
     }
 

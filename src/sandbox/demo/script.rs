@@ -72,7 +72,33 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
     );
     stage.show.check(back == objects.len(), claim, objects.len(), back)?;
     stage.run_plugin("olga", &["unfreeze", "--reason=the script is stopped"]).await?;
-    set_breaker(stage, json!(Breaker::default())).await
+    set_breaker(stage, json!(Breaker::default())).await?;
+    undo_overwrite(stage, after).await
+}
+
+async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Result<()> {
+    secrets.retain(|it| it["kind"] == "Secret");
+    // The period of an undo begins at a whole second.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let since = format!("--since={}", Time::from(chrono::Utc::now()));
+
+    stage
+        .show
+        .command("admin", "kubectl patch secret db -n $site   # a wrong password, for five Sites");
+    for secret in &when_ready(stage, &secrets).await? {
+        untyped::patch(&stage.admin, secret, json!({ "stringData": { "password": "wrong" } }))
+            .await?;
+    }
+    stage.run_plugin("carol", &["undo", &since, "--changes", "--yes"]).await?;
+
+    let after = when_ready(stage, &secrets).await?;
+    let back = secrets.iter().zip(&after).filter(|(old, new)| old["data"] == new["data"]).count();
+    stage.show.check(
+        back == secrets.len(),
+        "The overwritten passwords are back",
+        secrets.len(),
+        back,
+    )
 }
 
 async fn set_breaker(stage: &Scenario<'_>, settings: Value) -> Result<()> {

@@ -85,6 +85,7 @@ mod tests {
             recycle_bin: Some(RecycleBin {
                 keep_seconds,
                 exclude_storage_classes: vec!["local".into()],
+                ..RecycleBin::default()
             }),
             ..DeletionPolicySpec::built_in()
         };

@@ -1,18 +1,14 @@
 //! Writes the queued objects to the store, and then hands the positions of the watches over to be saved.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::{StreamExt, stream};
-
-use super::metrics::JournalMetrics;
-use super::queue::Batch;
 use super::recorder::Recorder;
-use crate::cluster::objects::gaps::Coverage;
-use crate::cluster::{Error, Loop, Result};
+use super::writer::Writer;
+use crate::cluster::objects::gaps::{Coverage, Gap};
+use crate::cluster::{Loop, Result};
 use crate::kinds::Time;
-use crate::store::{Store, StoreError, bin, emptied};
+use crate::store::{Store, emptied};
 
 /// The subjects of its failures are the Sites whose objects wait.
 pub(crate) const NAME: &str = "journal";
@@ -20,14 +16,12 @@ pub(crate) const NAME: &str = "journal";
 const TICK: Duration = Duration::from_millis(500);
 /// The API server can resume the watch of a busy kind for about two minutes.
 const SAVE_INTERVAL: Duration = Duration::from_secs(20);
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(120);
-const MAX_IN_FLIGHT: usize = 16;
 
 pub(super) struct Flusher {
     recorder: Arc<Recorder>,
-    store: Store,
-    /// The batches that have left the queue and are not stored yet, by location.
-    batches: BTreeMap<String, Arc<Batch>>,
+    writer: Writer,
+    /// Positions that wait for the changes before them, and when they were taken.
+    waiting: Option<(Instant, Coverage)>,
     save_due: Instant,
     /// The last loss of the store that is recorded as a gap.
     emptied: Option<Time>,
@@ -49,19 +43,24 @@ impl Loop for Flusher {
 
         // Take the positions first, so that they are never ahead of the objects.
         let began = Instant::now();
-        let coverage = recorder.coverage.lock().clone();
-        let taken = recorder.queue.lock().take();
-        self.batches.extend(taken.map(|batch| (batch.location.clone(), Arc::new(batch))));
+        let coverage = {
+            let mut current = recorder.coverage.lock();
+            current.changes.unsaved = recorder.changes.backlog.lock().oldest_unsaved();
+            current.clone()
+        };
+        let taken = Instant::now();
+        self.writer.take(&recorder.queue);
 
         let needs_saving =
             self.needs_saving(&coverage, recorder.to_save.borrow().as_ref().unwrap_or(initial));
 
-        self.flush_and_report().await?;
-        recorder.queue.lock().is_stalled = false;
+        self.writer
+            .flush_and_report(&recorder.queue, "write deleted objects to the journal")
+            .await?;
         recorder.ctx.journal.publish(began, coverage.clone());
 
-        if needs_saving {
-            recorder.to_save.send_replace(Some(coverage));
+        if needs_saving || self.waiting.is_some() {
+            self.hand_over(taken, coverage);
             self.save_due = began + SAVE_INTERVAL;
         }
         Ok(TICK)
@@ -69,7 +68,7 @@ impl Loop for Flusher {
 
     async fn woken(&mut self) {
         // A full queue must not shorten the back-off from a store that fails.
-        if !self.batches.is_empty() {
+        if self.writer.has_work() {
             std::future::pending::<()>().await;
         }
         self.recorder.ctx.journal.flush.notified().await;
@@ -78,75 +77,38 @@ impl Loop for Flusher {
 
 impl Flusher {
     pub fn new(recorder: Arc<Recorder>, store: Store) -> Self {
-        Self { recorder, store, batches: BTreeMap::new(), emptied: None, save_due: Instant::now() }
+        let writer = Writer::new(recorder.ctx.clone(), store, NAME);
+        Self { recorder, writer, waiting: None, emptied: None, save_due: Instant::now() }
     }
 
     fn needs_saving(&self, coverage: &Coverage, saved: &Coverage) -> bool {
-        let is_urgent = !self.batches.is_empty()
+        let is_urgent = self.writer.has_work()
             || (&coverage.gaps, &coverage.policies) != (&saved.gaps, &saved.policies)
+            || coverage.changes != saved.changes
+            || coverage.excluded != saved.excluded
             || saved.kinds.values().any(|it| it.version.is_empty() && !it.is_unused);
         coverage != saved && (is_urgent || Instant::now() >= self.save_due)
     }
 
-    async fn flush_and_report(&mut self) -> Result<()> {
-        let operation = "write deleted objects to the journal";
-        let result = match tokio::time::timeout(FLUSH_TIMEOUT, self.flush()).await {
-            Ok(result) => result.map_err(|error| Error::other(operation, error)),
-            Err(_) => Err(Error::other(operation, "the backup store does not respond")),
+    /// Hands over the newest positions that have no unsaved change before them.
+    fn hand_over(&mut self, taken: Instant, mut coverage: Coverage) {
+        // The deletions need a recent position. Only a restart reads this gap.
+        if let Some(stuck) =
+            coverage.changes.unsaved.take_if(|it| it.instant.elapsed() > SAVE_INTERVAL)
+        {
+            let cause = "the operator stopped before it had stored them";
+            coverage.changes.gaps.push(Gap::new(stuck.time, self.recorder.ctx.now(), cause));
+        }
+        let Some(unsaved) = coverage.changes.unsaved else {
+            self.waiting = None;
+            self.recorder.to_save.send_replace(Some(coverage));
+            return;
         };
 
-        let failures = self.recorder.ctx.failures();
-        let waiting: BTreeSet<&str> =
-            self.batches.values().map(|it| it.site.name.as_str()).collect();
-        failures.retain(NAME, |subject, _| waiting.contains(subject));
-        for site in waiting {
-            failures.record(NAME, site, result.as_ref().err());
+        if let Some((_, mut earlier)) = self.waiting.take_if(|(at, _)| *at < unsaved.instant) {
+            earlier.changes.gaps.clone_from(&coverage.changes.gaps);
+            self.recorder.to_save.send_replace(Some(earlier));
         }
-        result
+        self.waiting.get_or_insert((taken, coverage));
     }
-
-    /// Leaves the batches that could not be written, also if it is cancelled.
-    async fn flush(&mut self) -> Result<(), StoreError> {
-        if self.batches.is_empty() {
-            return Ok(());
-        }
-        let store = &self.store;
-        store.check_writable()?;
-        store.check_available().await?;
-
-        let writes: Vec<_> = self
-            .batches
-            .values()
-            .cloned()
-            .map(|batch| async move { (write(store, &batch).await, batch) })
-            .collect();
-        let mut writes = stream::iter(writes).buffer_unordered(MAX_IN_FLIGHT);
-        let mut result = Ok(());
-        while let Some((written, batch)) = writes.next().await {
-            // An earlier attempt may have lost only its response.
-            if written.is_ok() || store.size_of(&batch.location).await.is_some() {
-                let metrics = self.recorder.ctx.metrics.of::<JournalMetrics>();
-                metrics.objects.inc_by(batch.objects.len() as u64);
-                self.recorder.queue.lock().release(&batch);
-                self.batches.remove(&batch.location);
-            } else {
-                result = written;
-            }
-        }
-        result
-    }
-}
-
-async fn write(store: &Store, batch: &Batch) -> Result<(), StoreError> {
-    let mut writer =
-        store.write(&batch.location, &bin::header(&batch.site, bin::JOURNAL, batch.time))?;
-    for object in batch.objects.values() {
-        if let Some(entry) = object.read().and_then(bin::entry_of)
-            && let Err(error) = writer.add(&entry).await
-        {
-            writer.abort().await;
-            return Err(error);
-        }
-    }
-    writer.finish().await.map(drop)
 }

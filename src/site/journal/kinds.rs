@@ -56,7 +56,7 @@ impl Loop for Watches {
     const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
     async fn reconcile(&mut self) -> Result<Duration> {
-        let queued = self.recorder.queue.lock().bytes;
+        let queued = self.recorder.queue.lock().bytes + self.recorder.changes.queue.lock().bytes;
         self.recorder.ctx.metrics.of::<JournalMetrics>().queued.set(queued as i64);
 
         self.recorder.load().await?;
@@ -80,14 +80,14 @@ impl Watches {
 
     async fn update(&mut self) -> Result<()> {
         let Self { recorder, inventories, running, crd_changed } = self;
-        let windows: std::collections::BTreeMap<_, _> = recorder
+        let bins: std::collections::BTreeMap<_, _> = recorder
             .fleet
             .rows()
             .policies
             .iter()
-            .filter_map(|(name, spec)| Some((name.clone(), spec.as_ref()?.bin()?.keep_seconds)))
+            .filter_map(|(name, spec)| Some((name.clone(), spec.as_ref()?.bin()?.clone())))
             .collect();
-        let has_bin = !windows.is_empty();
+        let has_bin = !bins.is_empty();
         let has_breaker = recorder
             .fleet
             .rows()
@@ -109,7 +109,7 @@ impl Watches {
         if has_bin && coverage.policies.is_empty() {
             inventories.count_all();
         }
-        coverage.set_policies(windows, now);
+        coverage.set_bins(&bins, now);
         let mut old = std::mem::take(running);
         for kind in served
             .namespaced_data()

@@ -11,7 +11,11 @@ metrics! {
         pub objects: Counter = "journal_objects",
         /// Periods in which the journal may have missed deletions
         pub gaps: Counter = "journal_gaps",
-        /// The size of the deleted objects that are not in the backup store yet
+        /// Previous versions of changed objects that were written to the journal in the backup store
+        pub changes: Counter = "journal_changes",
+        /// Periods in which the journal may have missed changes, but no deletions
+        pub change_gaps: Counter = "journal_change_gaps",
+        /// The size of the deleted and changed objects that are not in the backup store yet
         pub queued: Gauge = "journal_queue_bytes",
     } {}
 }

@@ -1,7 +1,8 @@
-//! The journal: writes the objects that are deleted inside Sites to the backup store, so that an undo needs no backup.
+//! The journal: writes the objects that are deleted or overwritten inside Sites to the backup store, so that an undo needs no backup.
 //!
 //! A watch position is saved only once everything before it is in the store or in a gap.
 
+mod changes;
 pub(crate) mod flush;
 mod kinds;
 pub mod metrics;
@@ -9,9 +10,11 @@ mod queue;
 mod recorder;
 mod saved;
 mod watch;
+mod writer;
 
 use std::sync::Arc;
 
+use self::changes::{ChangeFlusher, Reader};
 use self::flush::Flusher;
 use self::kinds::Watches;
 use self::recorder::Recorder;
@@ -36,6 +39,7 @@ pub(super) async fn run(
         suspects,
         coverage: Default::default(),
         queue: Default::default(),
+        changes: Default::default(),
         initial: Default::default(),
         to_save: Default::default(),
     });
@@ -43,6 +47,8 @@ pub(super) async fn run(
 
     tokio::join!(
         repeat(ctx.clone(), saver, down.clone()),
+        repeat(ctx.clone(), Reader::new(recorder.clone()), down.clone()),
+        repeat(ctx.clone(), ChangeFlusher::new(recorder.clone(), store.clone()), down.clone()),
         repeat(ctx.clone(), Flusher::new(recorder.clone(), store), down.clone()),
         repeat(ctx, Watches::new(recorder, inventories, &down), down.clone()),
     );

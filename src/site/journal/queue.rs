@@ -1,18 +1,75 @@
-//! Holds deleted objects until they are in the store, within a fixed size.
+//! Holds objects until they are in the store, within a fixed size.
 
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::Time;
 use crate::store::Identity;
-use crate::store::bin::{BinFile, JOURNAL};
+use crate::store::bin::BinFile;
 
 const MAX_BYTES: usize = 32 << 20;
 const MAX_SITE_BYTES: usize = MAX_BYTES / 4;
 
+/// A full queue delays its caller for at most this long.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
+const ROOM_POLL: Duration = Duration::from_millis(10);
+
+/// The cause of the gap that a full queue leaves.
+pub const FULL: &str = "the backup store did not keep up";
+
+/// Says where and for how long one version of an object is stored.
+#[derive(Clone)]
+pub struct Record {
+    pub site: Identity,
+    pub keep_seconds: i64,
+    pub time: Time,
+    /// The content of its file. See [`BinFile`].
+    pub content: &'static str,
+    pub key: ObjectKey,
+}
+
+impl Record {
+    /// Returns the gap that the loss of this record leaves.
+    pub fn gap(&self, cause: &str) -> Gap {
+        let gap = Gap::new(self.time, self.time, cause).of_kind(&self.key.qualified_kind());
+        Gap { site: Some(self.site.name.clone()), ..gap }
+    }
+}
+
+/// Queues an object. Returns false if there is no room even after an early `flush`.
+pub async fn offer(
+    queue: &Mutex<Queue>,
+    flush: &Notify,
+    record: &Record,
+    object: JsonText,
+) -> bool {
+    let started = Instant::now();
+    loop {
+        {
+            let mut queue = queue.lock();
+            if queue.has_room(&record.site, &object) {
+                queue.push(record.clone(), object);
+                return true;
+            }
+            queue.is_stalled |= started.elapsed() > ROOM_TIMEOUT;
+            if queue.is_stalled {
+                return false;
+            }
+        }
+        flush.notify_one();
+        tokio::time::sleep(ROOM_POLL).await;
+    }
+}
+
 /// The content of one archive.
 pub struct Batch {
+    pub content: &'static str,
     pub location: String,
     pub site: Identity,
     pub time: Time,
@@ -30,27 +87,25 @@ pub struct Queue {
 }
 
 impl Queue {
-    pub fn has_room(&self, site: &Identity, object: &JsonText) -> bool {
+    fn has_room(&self, site: &Identity, object: &JsonText) -> bool {
         let size = object.get().len();
         self.bytes + size <= MAX_BYTES
             && self.shares.get(&site.uid).unwrap_or(&0) + size <= MAX_SITE_BYTES
     }
 
-    pub fn push(
-        &mut self,
-        site: Identity,
-        keep_seconds: i64,
-        time: Time,
-        key: ObjectKey,
-        object: JsonText,
-    ) {
+    fn push(&mut self, record: Record, object: JsonText) {
+        let Record { site, keep_seconds, time, content, key } = record;
         self.bytes += object.get().len();
         *self.shares.entry(site.uid.clone()).or_default() += object.get().len();
         let batches = self.waiting.entry(site.uid.clone()).or_default();
-        match batches.last_mut().filter(|it| it.time == time && !it.objects.contains_key(&key)) {
+        match batches
+            .last_mut()
+            .filter(|it| it.time == time && it.content == content && !it.objects.contains_key(&key))
+        {
             Some(batch) => _ = batch.objects.insert(key, object),
             None => batches.push(Batch {
-                location: BinFile::new_location(&site, JOURNAL, time, keep_seconds),
+                location: BinFile::new_location(&site, content, time, keep_seconds),
+                content,
                 site,
                 time,
                 objects: [(key, object)].into(),
@@ -84,7 +139,10 @@ mod tests {
     fn push(queue: &mut Queue, (name, second, secret): (&str, i64, &str), object: &JsonText) {
         let time = Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(second);
         let key = ObjectKey::new("", "Secret", Some(name), secret);
-        queue.push(site(name), 60, time, key, object.clone());
+        queue.push(
+            Record { site: site(name), keep_seconds: 60, time, content: "journal", key },
+            object.clone(),
+        );
     }
 
     #[test]

@@ -1,15 +1,15 @@
 //! Assigns each deleted object to its Site, and queues it or records a gap.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use kube::core::DeserializeGuard;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{OnceCell, watch};
 
+use super::changes::Changes;
 use super::metrics::JournalMetrics;
-use super::queue::Queue;
+use super::queue::{FULL, Queue, Record, offer};
 use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
@@ -18,11 +18,7 @@ use crate::cluster::{Context, Result};
 use crate::kinds::{DeletionPhase, Site, names};
 use crate::site::breaker::Suspects;
 use crate::site::watch::Fleet;
-use crate::store::Identity;
-
-/// A full queue delays a watch for at most this long.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(2);
-const ROOM_POLL: Duration = Duration::from_millis(10);
+use crate::store::{Identity, bin};
 
 pub struct Recorder {
     pub ctx: Context,
@@ -30,6 +26,7 @@ pub struct Recorder {
     pub suspects: Arc<Suspects>,
     pub coverage: Mutex<Coverage>,
     pub queue: Mutex<Queue>,
+    pub changes: Changes,
     /// The coverage that the previous leader has saved.
     pub initial: OnceCell<Coverage>,
     /// The latest coverage that is to be saved. Everything before its positions is in the store or in a gap.
@@ -58,25 +55,10 @@ impl Recorder {
         let site = self.site_of(&key, live);
         let Some(Ok(site)) = site.as_ref().map(|it| &it.0) else { return };
         self.suspects.add(site, live);
-        let (site, Some(keep_seconds)) = (Identity::of(site), self.window_of(site)) else { return };
-        let (object, time, started) = (JsonText::of(live), self.ctx.now(), Instant::now());
-        loop {
-            {
-                let mut queue = self.queue.lock();
-                if queue.has_room(&site, &object) {
-                    return queue.push(site, keep_seconds, time, key, object);
-                }
-                queue.is_stalled |= started.elapsed() > ROOM_TIMEOUT;
-                if queue.is_stalled {
-                    break;
-                }
-            }
-            self.ctx.journal.flush.notify_one();
-            tokio::time::sleep(ROOM_POLL).await;
+        let Some(record) = self.record_for(site, key, bin::JOURNAL) else { return };
+        if !offer(&self.queue, &self.ctx.journal.flush, &record, JsonText::of(live)).await {
+            self.add_gap(record.gap(FULL));
         }
-        let gap =
-            Gap::new(time, time, "the backup store did not keep up").of_kind(&key.qualified_kind());
-        self.add_gap(Gap { site: Some(site.name), ..gap });
     }
 
     pub fn add_gap(&self, gap: Gap) {
@@ -92,7 +74,7 @@ impl Recorder {
         }
     }
 
-    fn site_of(&self, key: &ObjectKey, live: &Value) -> Option<Arc<DeserializeGuard<Site>>> {
+    pub fn site_of(&self, key: &ObjectKey, live: &Value) -> Option<Arc<DeserializeGuard<Site>>> {
         let Some(namespace) = &key.namespace else {
             return self.fleet.shared_site(live["metadata"]["labels"][names::LABEL_SITE].as_str()?);
         };
@@ -109,10 +91,21 @@ impl Recorder {
         sites.find(|site| site.0.as_ref().is_ok_and(has_had_it))
     }
 
-    /// Returns the window of a Site's recycle bin, unless the Site is being purged or released.
-    fn window_of(&self, site: &Site) -> Option<i64> {
-        let seconds = self.fleet.rows().bin_seconds(&site.spec.policy_ref.name)?;
+    /// Returns a record if the Site's recycle bin wants it, unless the Site is being purged or released.
+    pub fn record_for(&self, site: &Site, key: ObjectKey, content: &'static str) -> Option<Record> {
+        let rows = self.fleet.rows();
+        let settings = rows.policies.get(&site.spec.policy_ref.name)?.as_ref()?.bin()?;
         let deletion = site.status.as_ref().and_then(|it| it.deletion.as_ref());
-        deletion.is_none_or(|it| it.phase == DeletionPhase::Held).then_some(seconds)
+        let is_wanted = (content == bin::JOURNAL || settings.changes)
+            && settings.excluded_kinds().all(|kind| *kind != key.qualified_kind())
+            && deletion.is_none_or(|it| it.phase == DeletionPhase::Held);
+
+        is_wanted.then(|| Record {
+            site: Identity::of(site),
+            keep_seconds: settings.keep_seconds,
+            time: self.ctx.now(),
+            content,
+            key,
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Follows the deletions of one kind. It keeps no objects, and records a gap where a cache would list them again.
+//! Follows the deletions and changes of one kind. It keeps no objects, and records a gap where a cache would list them again.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::recorder::Recorder;
 use crate::cluster::During;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{Gap, Position};
-use crate::kinds::names;
+use crate::kinds::{Time, names};
 
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
 /// A watch has caught up once it reaches the API server's version, or is silent for this long.
@@ -32,14 +32,22 @@ pub const INTERRUPTED: &str = "a watch could not resume after an outage or resta
 struct Watch {
     recorder: Arc<Recorder>,
     name: String,
-    kind: Kind,
+    kind: Arc<Kind>,
+    /// Set until the watch has caught up. Its events have then happened at any time since this one.
+    replays_since: Option<Time>,
     /// The UIDs of the terminating objects that are recorded. Their finalizers may still change them.
     recorded: HashSet<String>,
 }
 
 pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
-    let (mut watch, mut pause) =
-        (Watch { recorder, name, kind, recorded: HashSet::new() }, RETRY.0);
+    let mut watch = Watch {
+        recorder,
+        name,
+        kind: Arc::new(kind),
+        replays_since: None,
+        recorded: HashSet::new(),
+    };
+    let mut pause = RETRY.0;
     loop {
         let result = match watch.follow().await {
             Err(kube::Error::Api(status)) if status.code == 410 => watch.skip_to_now().await,
@@ -81,6 +89,7 @@ impl Watch {
         }
         self.position(|it| (it.version, it.time) = (version, now));
         self.recorded.clear();
+        self.recorder.changes.known.lock().clear();
         Ok(())
     }
 
@@ -98,6 +107,7 @@ impl Watch {
             .watch(&params, &version)
             .map_err(kube::Error::BuildRequest)?;
         let mut events = self.recorder.ctx.client.request_events::<Value>(request).await?.boxed();
+        self.replays_since = self.position(|it| it.time);
         let mut asked = self.recorder.ctx.journal.catch_up.subscribe();
         let (mut started, mut target, mut is_current) = (Instant::now(), None, false);
         loop {
@@ -119,6 +129,7 @@ impl Watch {
             }
             self.recorder.ctx.failures().record(NAME, &self.name, None);
             is_current |= version.as_ref().is_none_or(|it| it.parse().ok() >= target);
+            self.replays_since.take_if(|_| is_current);
             let now = self.recorder.ctx.now();
             self.position(|it| {
                 if let Some(version) = version {
@@ -133,6 +144,7 @@ impl Watch {
 
     /// Returns the version of the event.
     async fn handle(&mut self, event: WatchEvent<Value>) -> kube::Result<Option<String>> {
+        self.recorder.notice_change(&event, &self.kind, self.replays_since);
         let (live, is_gone) = match event {
             WatchEvent::Added(live) | WatchEvent::Modified(live) => (live, false),
             WatchEvent::Deleted(live) => (live, true),

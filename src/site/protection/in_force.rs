@@ -46,6 +46,7 @@ pub fn protections(name: &str, policy: &DeletionPolicySpec) -> Vec<&'static str>
     let breaker = policy.breaker().filter(|_| is_default);
     let all = [
         ("spec.recycleBin", policy.bin().is_some()),
+        ("spec.recycleBin.changes", policy.bin().is_some_and(|bin| bin.changes)),
         ("spec.protectCrds", is_default && policy.protect_crds),
         ("spec.adoption", !policy.adoption.is_empty()),
         ("spec.breaker", breaker.is_some()),

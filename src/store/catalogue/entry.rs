@@ -85,7 +85,7 @@ pub struct CatalogueEntry {
 pub enum Safety {
     /// The whole Site, before or during a repair.
     Site,
-    /// Some volumes, in the middle of a restore. The archive lacks the objects that came later.
+    /// Some volumes or none, in the middle of a restore. The archive lacks the objects that came later.
     Volumes,
 }
 

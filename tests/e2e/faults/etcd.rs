@@ -1,5 +1,7 @@
 //! Controls a sandbox's etcd through its HTTP API.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kube::Config;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use reprieve::sandbox::{Program, Sandbox};
@@ -50,6 +52,16 @@ impl Etcd {
             Err(error) if error.to_string().contains("compacted") => {}
             Err(error) => panic!("{error}"),
         }
+    }
+
+    /// Also sets the key from which the API server learns of a compaction, so that its cache forgets the history.
+    pub async fn compact_and_announce(&self) {
+        let key = STANDARD.encode("compact_rev_key");
+        let now = self.post("/v3/kv/range", json!({"key": key})).await.expect("read the revision");
+        self.compact().await;
+
+        let value = STANDARD.encode(now["header"]["revision"].as_str().expect("a revision"));
+        self.post("/v3/kv/put", json!({"key": key, "value": value})).await.expect("announce it");
     }
 
     /// Raises or clears the `NOSPACE` alarm. etcd rejects writes while it is raised.

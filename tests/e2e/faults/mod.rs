@@ -7,7 +7,7 @@
 mod cancel_and_denial;
 mod cluster;
 mod crash;
-mod etcd;
+pub mod etcd;
 mod leaders;
 mod matrix;
 mod network;

@@ -59,7 +59,7 @@ pub fn base(kind: &str) -> Value {
             },
             "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400, "snapshots": true, "storeData": true, "dataBeforePurge": true},
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
-            "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"]},
+            "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"], "changes": true, "excludeKinds": ["Secret"]},
             "protectCrds": true,
             "adoption": [{"selector": "none-has-this", "siteLabel": "tenant", "idFrom": "id", "tenantFrom": "name", "schedule": "@hourly", "includeSystem": true}],
             "breaker": {"mode": "Alert", "sites": 5, "windowSeconds": 600, "exemptUsers": ["robot"]},
@@ -154,7 +154,7 @@ pub fn full(kind: &str) -> Value {
             "sites": {"ids": ["site-1"], "atTime": time},
             "apps": {"ids": ["app-1"], "atTime": time},
             "store": "All",
-            "recycleBin": {"sinceTime": time, "untilTime": time, "listBursts": true, "ids": ["site-1"]},
+            "recycleBin": {"sinceTime": time, "untilTime": time, "changes": true, "listBursts": true, "ids": ["site-1"]},
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);

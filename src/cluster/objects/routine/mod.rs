@@ -1,6 +1,8 @@
 //! Tells a routine deletion from a possible accident, for undo, the circuit breaker and loss
 //! detection. The freeze is tested against the same examples, in `examples.yaml`. Pure.
 
+pub mod changes;
+
 use serde_json::Value;
 
 use super::key::group_of;

@@ -8,6 +8,7 @@ use super::facts::{Body, Origin, Version};
 use crate::cluster::objects::apply_order::rank;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, status_changed};
+use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
 use crate::kinds::{PlanBackup, Site, Time};
 use crate::store::bin::{self, BinFile};
@@ -27,9 +28,15 @@ pub struct Archives {
     pub versions: Vec<Version>,
     sources: Vec<(String, Expected)>,
     bytes: usize,
+    /// Whether each version gets its [`Content`].
+    with_content: bool,
 }
 
 impl Archives {
+    pub fn new(with_content: bool) -> Self {
+        Self { with_content, ..Self::default() }
+    }
+
     /// Adds the `wanted` objects of an archive, unless any part of it is invalid.
     pub async fn read(
         &mut self,
@@ -55,7 +62,8 @@ impl Archives {
                 } else {
                     Body::Stored(self.sources.len())
                 };
-                versions.push(Version::of(key, &live, origin, seen, body));
+                let content = self.with_content.then(|| Content::of(&live));
+                versions.push(Version { content, ..Version::of(key, &live, origin, seen, body) });
             }
         }
         expected.digest = Some(reader.into_manifest()?.root_digest);

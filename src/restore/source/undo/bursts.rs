@@ -18,7 +18,7 @@ const MAX_SITES: usize = 1000;
 /// A gap this close to a burst may hide a part of it.
 const GAP_SECONDS: i64 = 5;
 
-/// A deletion that is not routine.
+/// A deletion that is not routine, or such a change.
 pub struct Deletion {
     pub site: Arc<Identity>,
     pub time: Time,
@@ -169,8 +169,13 @@ mod tests {
                 Identity { name: format!("s{site}"), id: format!("${site}"), uid: String::new() };
             Deletion { site: Arc::new(site), kind: kind.to_owned(), time: at(time) }
         };
-        let source =
-            UndoSource { since_time: at(0), until_time: None, ids: None, list_bursts: true };
+        let source = UndoSource {
+            since_time: at(0),
+            until_time: None,
+            ids: None,
+            list_bursts: true,
+            changes: false,
+        };
         Bursts::new(all.map(deletion).collect(), &source, at(now))
     }
 

@@ -46,6 +46,9 @@ pub struct Selected<'a> {
     pub passed_over: Vec<&'a Version>,
     /// The names that stay as they are, because all their deletions were routine.
     pub routine: Vec<(&'a ObjectKey, Routine)>,
+    /// The first versions of those that were renewed, which an undo of changes treats as overwritten.
+    /// Pull Secrets are left out, because their tokens expire.
+    pub renewed: HashMap<&'a ObjectKey, &'a Version>,
     /// What only a backup has, in a version that was deleted before the period.
     pub deleted_earlier: Vec<&'a ObjectKey>,
     /// For a name that was deleted again after its chosen version, the last of those deletions.
@@ -79,8 +82,14 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
         selected.suspect.extend(suspect);
 
         let is_routine = all.iter().all(|it| class_of(it).is_some());
-        if is_routine && !facts.is_named(key) {
+        if is_routine && !is_named(facts.include, key) {
             selected.routine.extend(all.first().and_then(|it| Some((key, class_of(it)?))));
+            let renewed = facts.first_object(&all).filter(|it| {
+                it.origin == Origin::Deletion
+                    && class_of(it) == Some(Routine::Renewal)
+                    && !it.is_pull_secret
+            });
+            selected.renewed.extend(renewed.map(|it| (key, it)));
             continue;
         }
 
@@ -108,6 +117,11 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
     let used: HashSet<_> = selected.restored.iter().map(|it| &it.volume).collect();
     in_bin.retain(|it| !used.contains(&it.volume));
     Selected { passed_over: in_bin, ..selected }
+}
+
+pub fn is_named(include: &[ObjectSelector], key: &ObjectKey) -> bool {
+    let mut by_name = include.iter().filter(|it| it.name.is_some());
+    by_name.any(|it| it.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name))
 }
 
 /// Removes the versions from backups that were deleted before the period. Returns the names that
@@ -166,11 +180,6 @@ impl<'a> Facts<'a> {
                 return uids.filter(|uid| !timely.contains(uid)).collect();
             }
         }
-    }
-
-    fn is_named(&self, key: &ObjectKey) -> bool {
-        let mut by_name = self.include.iter().filter(|it| it.name.is_some());
-        by_name.any(|it| it.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name))
     }
 
     fn volume(&self, version: &Version) -> Option<&Volume> {

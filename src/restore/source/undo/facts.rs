@@ -1,10 +1,12 @@
-//! One version of a deleted object. Pure.
+//! One version of a deleted or changed object. Pure.
 
 use serde_json::Value;
 
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::Lifetime;
+use crate::cluster::objects::managers::is_controlled;
+use crate::cluster::objects::routine::changes::Content;
+use crate::cluster::objects::routine::{Lifetime, PULL_SECRET};
 use crate::cluster::objects::third_party::{Controller, Member, Roles};
 use crate::kinds::{Time, names};
 use crate::store::Entry;
@@ -20,13 +22,15 @@ pub enum Origin {
     Backup,
     /// What a volume records about its PVC.
     Volume,
+    /// The object as it was before a change.
+    Change,
 }
 
 #[derive(Clone, Debug)]
 pub struct Version {
     pub key: ObjectKey,
     pub origin: Origin,
-    /// The time of its deletion, or of its backup.
+    /// The time of its deletion, its change or its backup.
     pub seen: Time,
     pub instance: Instance,
     pub owners: Vec<Controller>,
@@ -46,6 +50,13 @@ pub struct Version {
     pub member: Option<Member>,
     /// For a replicated database, its instances.
     pub roles: Option<Roles>,
+    /// Its resourceVersion, which orders the versions of one object.
+    pub revision: u64,
+    /// Only an undo of changes computes it.
+    pub content: Option<Content>,
+    /// Whether an App or a controller derives it from another object.
+    pub is_controlled: bool,
+    pub is_pull_secret: bool,
     pub body: Body,
 }
 
@@ -61,6 +72,16 @@ pub enum Body {
 pub struct Instance {
     pub uid: String,
     pub created: Option<Time>,
+}
+
+impl Instance {
+    pub fn of(live: &Value) -> Self {
+        let metadata = &live["metadata"];
+        Self {
+            uid: metadata["uid"].as_str().unwrap_or_default().to_owned(),
+            created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
+        }
+    }
 }
 
 impl Version {
@@ -85,11 +106,14 @@ impl Version {
             text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
         let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
         Self {
+            revision: text(&metadata["resourceVersion"])
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(0),
+            content: None,
+            is_pull_secret: live["type"] == PULL_SECRET,
+            is_controlled: is_controlled(live),
             claim_templates: claim_templates(live),
-            instance: Instance {
-                uid: text(&metadata["uid"]).unwrap_or_default(),
-                created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
-            },
+            instance: Instance::of(live),
             release: text(&labels["name"]).filter(|_| live["type"] == HELM_RELEASE),
             uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
             is_prunable: matches!(labels["status"].as_str(), Some("superseded" | "failed")),

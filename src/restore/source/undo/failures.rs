@@ -31,6 +31,18 @@ pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreF
     failure(&site.name, None, Reason::JournalGap, why)
 }
 
+/// No backup can say which objects were changed in a gap.
+pub fn unrecorded_changes(site: &Identity, gap: &Gap) -> RestoreFailure {
+    let Gap { from, to, cause, kind, .. } = gap;
+    let why = format!(
+        "changes {}between {from} and {to} may not be undone, because {cause}. Compare the Site with \
+         a backup: `kubectl reprieve diff {}`. If the accident began later, choose a later sinceTime",
+        kind.as_ref().map(|kind| format!("to the kind {kind} ")).unwrap_or_default(),
+        site.name
+    );
+    failure(&site.name, None, Reason::JournalGap, why)
+}
+
 pub fn bin_off(site: &Site) -> RestoreFailure {
     let why = format!(
         "its deletions are not recorded, because the recycle bin is off in DeletionPolicy {}. Run \
@@ -67,7 +79,8 @@ pub fn lost_namespace(site: &Identity, name: &str, why: &str) -> RestoreFailure 
 }
 
 pub fn unmatched(selector: &ObjectSelector, since: Time) -> RestoreFailure {
-    let why =
-        format!("spec.include ({selector}) matches no deletion since {since} that can be undone");
+    let why = format!(
+        "spec.include ({selector}) matches no deletion or change since {since} that can be undone"
+    );
     failure("", None, Reason::NothingToRestore, why)
 }

@@ -72,6 +72,9 @@ impl<'a> Undo<'a> {
                 "the latest deletions are not in the backup store yet; see the operator's log";
             return Err(SourceError::Waiting(Reason::StoreUnavailable, why.to_owned()));
         };
+        if source.changes {
+            coverage.changes = ctx.journal.settled_changes().await;
+        }
         if let Some(time) = emptied::observe(ctx, store).await.map_err(unavailable)? {
             coverage.add(emptied::gap(time));
         }
@@ -112,6 +115,10 @@ impl<'a> Undo<'a> {
                 sites.extract_if(.., |it| !self.has_bin(it) && self.claims_of(it).is_empty());
             choice.failures.extend(unrecorded.map(|it| failures::bin_off(&it)));
         }
+
+        let excluded =
+            sites.iter().flat_map(|it| self.coverage.excluded_by(&it.spec.policy_ref.name));
+        choice.notices.extend(notices::excluded_kinds(excluded));
 
         let newer = sites.iter().filter(|it| self.since(it) > self.source.since_time);
         choice.notices.extend(notices::newer(newer.map(|it| (it.name_any(), self.since(it)))));

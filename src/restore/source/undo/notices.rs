@@ -1,6 +1,6 @@
 //! Says what an undo leaves out, and what it takes from a backup. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::decide::Selected;
 use super::facts::{Origin, Version};
@@ -80,6 +80,46 @@ fn versions(site: &Identity, chosen: &Version, last: &Version) -> String {
         shell_word(&site.id),
         last.seen
     )
+}
+
+/// Mentions the Sites with changes in the period, for an undo that reverses only deletions.
+pub fn changed(sites: &[String]) -> Option<RestoreFailure> {
+    let why = format!(
+        "objects were also changed in this period, in {}. To undo that too, set source.recycleBin.changes",
+        listed(sites, MAX_NAMED)
+    );
+    (!sites.is_empty()).then(|| failure("", None, Reason::ChangesNotUndone, why))
+}
+
+/// Sums up what an undo of changes leaves, because a status has room for the notices of only some Sites.
+pub fn remaining(of_sites: &[RestoreFailure]) -> RestoreFailure {
+    let left = of_sites.iter().filter(|it| it.reason == Reason::ChangesNotUndone.as_str());
+    let sites = Vec::from_iter(BTreeSet::from_iter(left.map(|it| it.site.clone())));
+
+    let mut why =
+        "an undo deletes nothing, so any objects that were added in this period stay".to_owned();
+    if !sites.is_empty() {
+        why += &format!(". Some changes also stay, in {}", listed(&sites, MAX_NAMED));
+    }
+    failure("", None, Reason::ChangesNotUndone, why)
+}
+
+pub fn unlisted_changes(sites: &[String]) -> Option<RestoreFailure> {
+    let why = format!(
+        "the list may lack changes in {}, because the journal has a gap or too many of them. A dry \
+         run for a period has the details",
+        listed(sites, MAX_NAMED)
+    );
+    (!sites.is_empty()).then(|| failure("", None, Reason::JournalGap, why))
+}
+
+pub fn excluded_kinds<'a>(kinds: impl Iterator<Item = &'a String>) -> Option<RestoreFailure> {
+    let kinds = Vec::from_iter(BTreeSet::from_iter(kinds.cloned()));
+    let why = format!(
+        "not recorded, because of spec.recycleBin.excludeKinds: {}",
+        listed(&kinds, MAX_NAMED)
+    );
+    (!kinds.is_empty()).then(|| failure("", None, Reason::Excluded, why))
 }
 
 pub fn leaving(sites: &[String]) -> Option<RestoreFailure> {

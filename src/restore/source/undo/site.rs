@@ -1,10 +1,14 @@
 //! Gathers the deletions of one Site, and writes the archive that reverses them.
 
+use tokio::time::Instant;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::archives::Archives;
 use super::bursts::Deletion;
+use super::changes::recorded::{self, Recorded, has_changes};
+use super::changes::{self, Planned};
 use super::databases::{self, LiveMember};
 use super::decide::{Facts, Selected, backups_for, select};
 use super::facts::{Instance, Origin, Version};
@@ -16,7 +20,7 @@ use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Routine, classify};
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
-use crate::restore::job::{Earlier, failure};
+use crate::restore::job::{Earlier, Overwrites, failure};
 use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
 use crate::store::bin::{BinFile, JOURNAL};
 use crate::store::{CatalogueEntry, Expected, Identity, StoreError, layout};
@@ -39,6 +43,7 @@ pub struct SiteUndo<'a> {
     lost_namespaces: HashMap<String, State>,
     gaps: Vec<Gap>,
     archives: Archives,
+    change_files: Vec<BinFile>,
     backups: Vec<CatalogueEntry>,
     /// The time of the oldest backup that was read for the gaps.
     backed_up: Option<Time>,
@@ -63,6 +68,16 @@ pub struct Part {
     pub routine: Vec<(ObjectKey, Routine)>,
     /// The deletions shortly before the period, and after it.
     pub outside: Vec<(ObjectKey, Time)>,
+    /// Whether the period has changes.
+    pub has_changes: bool,
+}
+
+/// What may be an accident in one Site.
+pub struct Suspects {
+    pub deletions: Vec<Deletion>,
+    pub gaps: SiteGaps,
+    pub changes: Vec<Deletion>,
+    pub has_all_changes: bool,
 }
 
 fn is_app(key: &ObjectKey) -> bool {
@@ -89,7 +104,8 @@ impl<'a> SiteUndo<'a> {
         Self {
             gaps,
             lost_namespaces: undo.namespaces.lost_by(&site),
-            archives: Archives::default(),
+            archives: Archives::new(undo.source.changes && !undo.source.list_bursts),
+            change_files: vec![],
             backups: vec![],
             backed_up: None,
             earlier: vec![],
@@ -121,14 +137,31 @@ impl<'a> SiteUndo<'a> {
             return Err(SourceError::Waiting(Reason::Progressing, why));
         }
 
+        let mut recorded = Recorded::default();
+        if undo.source.changes {
+            recorded =
+                Recorded::read(undo, &self.site, &self.change_files, &mut self.archives).await?;
+        }
+
         let mut choice =
             Choice { failures: std::mem::take(&mut self.failures), ..Choice::default() };
         let mut selected = self.select(&observed);
+        let mut planned = Planned::default();
+        if undo.source.changes {
+            planned = changes::plan(undo, &self.site, &recorded, &mut selected)
+                .await
+                .map_err(unavailable)?;
+        }
+        choice.notices = planned.notices(&self.identity.name);
+        choice.failures.extend(planned.failures);
+
         let has_work = selected.restored.iter().any(|it| undo.is_selected(&it.key));
         match self.check_namespaces(&selected) {
             Some(failure) if has_work || undo.include.is_empty() => choice.failures.push(failure),
             // The archive has unselected objects too, because a selected workload brings its PVCs.
-            None if has_work => choice.chosen.push(self.write(&selected.restored).await?),
+            None if has_work => {
+                choice.chosen.push(self.write(&selected.restored, planned.overwrites).await?)
+            }
             _ => {}
         }
 
@@ -140,8 +173,10 @@ impl<'a> SiteUndo<'a> {
         selected.restored.retain(|it| undo.is_selected(&it.key));
         selected.deleted_earlier.retain(|key| undo.is_selected(key));
         selected.routine.retain(|(key, _)| undo.is_selected(key));
-        choice.notices = notices::of_site(&self.identity, &selected);
+        choice.notices.extend(notices::of_site(&self.identity, &selected));
+        let period = self.since..=undo.source.until_time.unwrap_or(self.now);
         Ok(Part {
+            has_changes: self.change_files.iter().any(|it| period.contains(&it.time)),
             outside,
             choice,
             restored: selected.restored.iter().map(|it| it.key.clone()).collect(),
@@ -154,8 +189,8 @@ impl<'a> SiteUndo<'a> {
         })
     }
 
-    /// Returns the deletions that may be an accident, and writes nothing.
-    pub async fn deletions(mut self) -> Result<(Vec<Deletion>, SiteGaps), SourceError> {
+    /// Writes nothing, and reads no changes after the deadline.
+    pub async fn suspects(mut self, deadline: Instant) -> Result<Suspects, SourceError> {
         let (files, _) = self.list_journal().await?;
         let until = self.undo.source.until_time.unwrap_or(self.now);
         let in_period = files.iter().filter(|it| (self.since..=until).contains(&it.time));
@@ -176,10 +211,12 @@ impl<'a> SiteUndo<'a> {
         let deletions = self.select(&observed).suspect.into_iter().map(deletion).collect();
 
         self.gaps.retain(Gap::needs_backup);
-        Ok((
-            deletions,
-            SiteGaps { site: self.identity, gaps: self.gaps, remedy: Remedy::NotListed },
-        ))
+        let (changes, has_all_changes) = match self.undo.source.changes {
+            true => recorded::suspects(self.undo, &self.site, &self.change_files, deadline).await,
+            false => (vec![], true),
+        };
+        let gaps = SiteGaps { site: self.identity, gaps: self.gaps, remedy: Remedy::NotListed };
+        Ok(Suspects { deletions, gaps, changes, has_all_changes })
     }
 
     async fn outside(
@@ -206,10 +243,14 @@ impl<'a> SiteUndo<'a> {
             .collect())
     }
 
-    /// Returns the files of this Site object, and those of earlier ones with its ID.
-    async fn list_journal(&self) -> Result<(Vec<BinFile>, Vec<BinFile>), SourceError> {
+    /// Returns the files with deletions of this Site object, and those of earlier ones with its ID.
+    async fn list_journal(&mut self) -> Result<(Vec<BinFile>, Vec<BinFile>), SourceError> {
         let directory = layout::site_directory(&self.identity.id);
-        let files = self.undo.store.bin_files(&directory).await.map_err(|it| store_error(&it))?;
+        let mut files =
+            self.undo.store.bin_files(&directory).await.map_err(|it| store_error(&it))?;
+        self.change_files = files
+            .extract_if(.., |it| has_changes(it) && it.site_uid == self.identity.uid)
+            .collect();
         let journal = files.into_iter().filter(|it| it.content == JOURNAL);
         Ok(journal.partition(|it| it.site_uid == self.identity.uid))
     }
@@ -356,6 +397,9 @@ impl<'a> SiteUndo<'a> {
         let would_be_recorded = |key: &ObjectKey| {
             let watch = coverage.kinds.get(&key.qualified_kind());
             watch.is_some_and(|it| !it.is_unused)
+                && !coverage
+                    .excluded_by(&self.site.spec.policy_ref.name)
+                    .contains(&key.qualified_kind())
                 && !is_app(key)
                 && !self.gaps.iter().any(|it| it.concerns(key))
         };
@@ -399,7 +443,11 @@ impl<'a> SiteUndo<'a> {
         })
     }
 
-    async fn write(&self, restored: &[&Version]) -> Result<Chosen, SourceError> {
+    async fn write(
+        &self,
+        restored: &[&Version],
+        overwrites: Overwrites,
+    ) -> Result<Chosen, SourceError> {
         let written =
             self.archives.write(self.undo.store, &self.site, restored, self.since, self.now);
         let backup = written.await.map_err(|it| store_error(&it))?;
@@ -418,6 +466,7 @@ impl<'a> SiteUndo<'a> {
             earlier: earlier
                 .map(|it| Earlier { site: it.site.clone(), backup: it.as_backup() })
                 .collect(),
+            overwrites,
             recreates_namespace: !self.lost_namespaces.is_empty(),
         })
     }

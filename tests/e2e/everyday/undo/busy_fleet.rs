@@ -12,6 +12,7 @@ use reprieve::sandbox::Program;
 use serde_json::{Value, json};
 
 use super::Office;
+use super::changes::last_command;
 use super::churn::Tenant;
 use super::routine::{scale_in, scale_out};
 use crate::support::alert_rules::Scraper;
@@ -24,6 +25,13 @@ const DAMAGED: usize = 5;
 /// What the script may delete.
 const ACCIDENTS: [&str; 4] =
     ["sts,secret,pvc", "all,secret,pvc", "secret,deploy,sts", "pvc,secret"];
+/// What the bad apply may do, besides replacing a password.
+const OVERWRITES: [&str; 4] = [
+    "set image sts/db postgres=postgres:18",
+    "scale sts/db --replicas=0",
+    r#"patch secret key -p {"data":null}"#,
+    "label secret,sts --all stage=test",
+];
 const POLICY: &str = include_str!("../../../../deploy/samples/policy.yaml");
 
 type Action = fn(&Tenant<'_>);
@@ -185,4 +193,27 @@ async fn the_printed_command_reverses_the_accident_and_nothing_else() {
         assert_eq!(after.get(name), before.get(name), "{name}: {output}");
     }
     step("the undo");
+
+    undo_a_bad_apply(office, all, &damaged, random);
+    step("the bad apply");
+}
+
+fn undo_a_bad_apply(office: &Office, all: &[Schedule], damaged: &BTreeSet<&str>, random: &mut Rng) {
+    let overwrites = random.choose_multiple(OVERWRITES, 2);
+    let before = state(office, damaged);
+    in_parallel(office, all, |tenant, it| {
+        if it.is_damaged {
+            office.set_password(it.site, "generated");
+            overwrites.iter().for_each(|line| tenant.kubectl(line));
+        } else {
+            tenant.kubectl("rollout restart sts/db");
+            tenant.kubectl(&format!("annotate secret db synced={}", Utc::now().to_rfc3339()));
+        }
+    });
+
+    let list = office.run("oncall", "undo", 0, &["--changes"]);
+    let start = Utc::now();
+    let output = office.run("oncall", &format!("{} --yes", last_command(&list)), 0, &[]);
+    assert_eq!(&written_since(office, start), damaged, "{list}{output}");
+    assert_eq!(state(office, damaged), before, "{overwrites:?}: {list}{output}");
 }

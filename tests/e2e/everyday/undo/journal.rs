@@ -57,6 +57,8 @@ async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_journal_is_verified_and_expires_unless_it_is_held() {
     let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    // Each Site first gets a file with a change.
+    office.set_password("acme", "new");
     office.kubectl("label secret db -n bolt owner=helm name=shop version=3 status=uninstalling");
     let undo = undo_from_now();
     office.kubectl("delete secret -A --field-selector=metadata.name=db");
@@ -67,13 +69,13 @@ async fn the_journal_is_verified_and_expires_unless_it_is_held() {
         &["Create: 2", "helm rollback shop 3 -n bolt"],
     );
     let files = || ["site-1", "site-2"].map(|id| office.stored(&format!("sites/{id}/bin")));
-    std::fs::copy(&files()[1][0], &files()[0][0]).expect("another Site's file");
+    std::fs::copy(&files()[1][1], &files()[0][1]).expect("another Site's file");
     office.run("oncall", &format!("{undo} --yes"), 3, &["journal is invalid"]);
     assert!(office.has("secret db -n bolt") && !office.has("secret db -n acme"));
 
     office.run("lawyer", "legal-hold bolt --reason=case", 0, &[]);
     let housekeeper = Housekeeper::new(&office.sandbox).await;
-    for (days, expected) in [(6, [1, 3]), (8, [0, 3])] {
+    for (days, expected) in [(6, [2, 4]), (8, [0, 4])] {
         housekeeper.run_after_days(days).await;
         assert_eq!(files().map(|it| it.len()), expected, "after {days} days");
     }

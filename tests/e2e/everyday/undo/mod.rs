@@ -4,6 +4,8 @@ mod breaker;
 mod broken_watch;
 mod bursts;
 mod busy_fleet;
+mod change_faults;
+mod changes;
 mod churn;
 mod from_backup;
 mod incomplete;

@@ -66,7 +66,13 @@ async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
         ))
     };
     eventually("a longer window", || edit(r#"{"keepSeconds":7200}"#).ok);
-    for smaller in ["null", r#"{"keepSeconds":60}"#, r#"{"excludeStorageClasses":["standard"]}"#] {
+    for smaller in [
+        "null",
+        r#"{"keepSeconds":60}"#,
+        r#"{"excludeStorageClasses":["standard"]}"#,
+        r#"{"changes":false}"#,
+        r#"{"excludeKinds":["Secret"]}"#,
+    ] {
         edit(smaller).expect_denied(&["recycleBin", "weaken"]);
     }
     editor.kubectl("annotate dpol default empty.reprieve.dev/x=y").expect_denied(&["weaken"]);

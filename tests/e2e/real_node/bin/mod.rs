@@ -2,6 +2,7 @@
 
 mod lifetime;
 mod moved;
+mod overwritten;
 mod reports;
 mod retained;
 mod undo;

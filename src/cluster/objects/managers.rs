@@ -1,0 +1,56 @@
+//! Says who has written an object, and who would write it again. Pure.
+
+use serde_json::Value;
+
+use crate::kinds::names;
+
+pub fn entries(object: &Value) -> impl Iterator<Item = &Value> {
+    object["metadata"]["managedFields"].as_array().into_iter().flatten()
+}
+
+/// Returns the manager of an entry, if it is likely to apply its manifest again by itself. That
+/// is Argo CD, or any server-side apply that is not known to be a command or Reprieve's own.
+pub fn syncing(entry: &Value) -> Option<&str> {
+    const COMMANDS: [&str; 4] = ["kubectl", "helm", "Terraform", names::APP_MANAGER];
+    entry["manager"].as_str().filter(|manager| {
+        manager.starts_with("argocd")
+            || entry["operation"] == "Apply" && !COMMANDS.contains(manager)
+    })
+}
+
+/// Returns Helm or the GitOps tool that deploys an object.
+pub fn deploying_tool(live: &Value) -> Option<&str> {
+    entries(live).filter(|entry| entry["subresource"].is_null()).find_map(|entry| {
+        syncing(entry).or(entry["manager"].as_str().filter(|it| it.starts_with("helm")))
+    })
+}
+
+/// Whether an App or a controller derives this object from another one.
+pub fn is_controlled(live: &Value) -> bool {
+    let metadata = &live["metadata"];
+    let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+    live["apiVersion"] != names::API_VERSION
+        && (owners.any(|owner| owner["controller"] == true)
+            || metadata["labels"][names::LABEL_APP].is_string()
+            || metadata["annotations"]["cert-manager.io/certificate-name"].is_string())
+}
+
+/// Returns the managers that have changed these fields since `before`. Kubernetes does not record
+/// who has removed a field.
+pub fn writers<'a>(before: &Value, live: &'a Value, fields: &[Vec<String>]) -> Vec<&'a str> {
+    let owns = |entry: &Value, path: &[String]| {
+        path.iter().try_fold(&entry["fieldsV1"], |set, name| set.get(format!("f:{name}"))).is_some()
+    };
+    let mut owners: Vec<_> =
+        entries(live).filter(|entry| fields.iter().any(|path| owns(entry, path))).collect();
+
+    // A list counts as one field, so it can have owners that have changed nothing.
+    let has_written = |entry: &&Value| {
+        !entries(before)
+            .any(|old| ["manager", "subresource", "time"].iter().all(|it| old[it] == entry[it]))
+    };
+    if owners.iter().any(has_written) {
+        owners.retain(has_written);
+    }
+    owners.iter().filter_map(|entry| entry["manager"].as_str()).collect()
+}

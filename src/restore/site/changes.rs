@@ -1,0 +1,90 @@
+//! Writes the earlier state of one changed object, for an undo and for its dry run.
+
+use serde_json::Value;
+use serde_json::value::to_raw_value;
+
+use super::attempt::Interrupted;
+use crate::cluster::is_conflict;
+use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::routine::changes::{Content, fingerprint, with_routine_fields};
+use crate::kinds::Reason;
+use crate::restore::archive::DesiredObject;
+use crate::restore::job::Overwrite;
+use crate::restore::objects::outcome::{is_transient, refusal};
+use crate::restore::objects::{ObjectWriter, created_by_us};
+use crate::store::RawEntry;
+
+pub const CHANGED_AGAIN: &str =
+    "has changed again during the undo; stop whatever changes it, then undo again";
+
+pub enum Mode {
+    DryRun,
+    /// It has the object's content in the safety backup. No other content is overwritten.
+    Write(Option<Content>),
+}
+
+pub enum Outcome {
+    Equal,
+    Overwritten,
+    Refused(String),
+}
+
+/// Whether an object has the archived state, apart from routine changes.
+pub fn is_undone(planned: &Overwrite, entry: &RawEntry, live: &Value) -> bool {
+    !Content::of(live).differs_from(&Content::of(&entry.object()), planned.is_autoscaled)
+}
+
+pub async fn undo_change(
+    writer: &ObjectWriter<'_>,
+    planned: &Overwrite,
+    kind: &Kind,
+    desired: &DesiredObject<'_>,
+    live: &Value,
+    mode: Mode,
+) -> Result<Outcome, Interrupted> {
+    let key = desired.key();
+    let is_dry_run = matches!(mode, Mode::DryRun);
+    if is_undone(planned, &desired.entry, live) {
+        if is_dry_run || !created_by_us(live, "") {
+            return Ok(Outcome::Equal);
+        }
+        // An earlier attempt has overwritten it, and may have stopped right after that.
+        writer.return_fields(kind, &desired.entry, live).await?;
+        return Ok(Outcome::Overwritten);
+    }
+    let is_saved = match mode {
+        Mode::DryRun => true,
+        Mode::Write(saved) => {
+            saved.is_some_and(|it| !Content::of(live).differs_from(&it, planned.is_autoscaled))
+        }
+    };
+    if !is_saved || fingerprint(live, planned.is_autoscaled) != planned.fingerprint {
+        return Ok(Outcome::Refused(CHANGED_AGAIN.to_owned()));
+    }
+
+    let object =
+        to_raw_value(&with_routine_fields(&desired.entry.object(), live, planned.is_autoscaled));
+    let entry =
+        RawEntry { object: object.map_err(kube::Error::SerdeError)?, ..desired.entry.clone() };
+    let wanted = DesiredObject::new(desired.item, entry, desired.site);
+    match writer.overwrite(kind, &wanted, live, is_dry_run).await {
+        Ok(_) if is_dry_run => Ok(Outcome::Overwritten),
+        Ok(_) => {
+            writer.return_fields(kind, &desired.entry, live).await?;
+            Ok(Outcome::Overwritten)
+        }
+        // The real write reads the object again.
+        Err(error) if is_dry_run && is_conflict(&error) => Ok(Outcome::Overwritten),
+        // The webhook may be among the deleted objects, which come back only after this step.
+        Err(kube::Error::Api(status)) if status.message.contains("failed calling webhook") => {
+            let why = "cannot be changed back while an admission webhook is down; undo again later";
+            Ok(Outcome::Refused(why.to_owned()))
+        }
+        Err(error) if is_transient(&error) => {
+            Err(Interrupted::Waiting(Reason::Progressing, refusal(key, &error)))
+        }
+        Err(error) => {
+            Ok(Outcome::Refused(format!("cannot be changed back: {}", refusal(key, &error))))
+        }
+    }
+}
