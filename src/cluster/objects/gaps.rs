@@ -95,9 +95,9 @@ pub struct Coverage {
     pub kinds: BTreeMap<String, Position>,
     pub gaps: Vec<Gap>,
     /// The kinds that each DeletionPolicy leaves out.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub excluded: BTreeMap<String, Vec<String>>,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "ChangeCoverage::is_empty")]
     pub changes: ChangeCoverage,
 }
 
@@ -113,6 +113,12 @@ pub struct ChangeCoverage {
     /// The oldest change that is neither in the store nor in a gap.
     #[serde(skip)]
     pub unsaved: Option<Arrival>,
+}
+
+impl ChangeCoverage {
+    fn is_empty(&self) -> bool {
+        self.since.is_empty() && self.gaps.is_empty()
+    }
 }
 
 /// When a watch has delivered an event.

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{OnceCell, watch};
 
-use super::changes::Changes;
+use super::changes::state::Changes;
 use super::metrics::JournalMetrics;
 use super::queue::{FULL, Queue, Record, offer};
 use crate::cluster::objects::gaps::{Coverage, Gap};

@@ -43,6 +43,7 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     );
     office.site("acme", 4711, false);
     admin.kubectl("create secret generic old -n acme").expect_ok();
+    admin.kubectl("label secret old -n acme changed=true").expect_ok();
     admin.kubectl("delete secret old -n acme").expect_ok();
     office.site("globex", 2, false);
     admin
@@ -108,8 +109,8 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     let (archives, others) = (office.stored("sites/site-4711"), office.stored("sites/site-2"));
     assert_eq!(
         office.stored("sites/site-4711/bin").len(),
-        1,
-        "the journal has the Secret, and nothing of the purge"
+        2,
+        "the journal has the change and the deletion of the Secret, and nothing of the purge"
     );
     office.follow("alice", "docs/erasure.md", "kubectl reprieve erase");
     office.approve("erase-acme");

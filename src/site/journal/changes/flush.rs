@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Changes;
+use super::state::Changes;
 use crate::cluster::{Loop, Result};
 use crate::site::journal::recorder::Recorder;
 use crate::site::journal::writer::Writer;

@@ -6,21 +6,19 @@ mod backlog;
 mod flush;
 mod known;
 mod read;
+pub mod state;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use kube::api::WatchEvent;
-use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::sync::Notify;
 
-use self::backlog::{Backlog, Change};
+use self::backlog::Change;
 pub use self::flush::ChangeFlusher;
-use self::known::Known;
 pub use self::read::Reader;
 use super::metrics::JournalMetrics;
-use super::queue::{Queue, Record};
+use super::queue::Record;
 use super::recorder::Recorder;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{Arrival, merge};
@@ -30,17 +28,6 @@ use crate::cluster::objects::routine::changes::{BUSY_SECONDS, Content, is_always
 use crate::cluster::objects::transient::is_undoable;
 use crate::kinds::Time;
 use crate::store::bin;
-
-#[derive(Default)]
-pub struct Changes {
-    pub known: Mutex<Known>,
-    pub backlog: Mutex<Backlog>,
-    pub queue: Mutex<Queue>,
-    /// Wakes the reader.
-    unread: Notify,
-    /// Starts the next flush early.
-    flush: Notify,
-}
 
 impl Recorder {
     /// Adds an event to the backlog, if it may be a change that is not routine.

@@ -2,10 +2,13 @@
 
 use std::fs;
 
+use reprieve::sandbox::proxy::{Fault, Rule};
 use serde_json::json;
 
 use super::{Office, undo_from_now};
+use crate::everyday::SIGNING_KEY;
 use crate::faults::etcd::Etcd;
+use crate::support::checks::text;
 
 /// Keeps the operator from creating its safety backup, so that an undo stops between its plan and its writes.
 const NO_BACKUPS: &str = "
@@ -114,4 +117,31 @@ async fn a_compacted_history_is_a_named_gap() {
         3,
         &["recycleBin.changes is off"],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn doctor_names_an_api_server_without_a_history() {
+    let Some(mut office) = Office::with_databases(&["acme"]).await else { return };
+    let proxy = office.sandbox.start_proxy().expect("a proxy");
+    proxy.add(
+        Rule::new(Fault::Answer(400))
+            .when(|call| call.uri.contains("Match=Exact"))
+            .times(usize::MAX),
+    );
+    let kubeconfig = proxy.kubeconfig(&office.sandbox.operator_kubeconfig()).expect("a kubeconfig");
+    office.0.operator.process_mut().kill().expect("the operator stops");
+    office.kubectl("delete lease reprieve -n reprieve-system");
+    office.0.operator =
+        office.sandbox.start_operator_as(&kubeconfig, &[SIGNING_KEY]).await.expect("it starts");
+
+    let cause = "does not serve exact resource versions";
+    office.admin.wait_until("lease reprieve -n reprieve-system", "the failure", |live| {
+        text(&live["metadata"]["annotations"]["reprieve.dev/failures"]).contains(cause)
+    });
+    office.run("auditor", "doctor", 3, &["recycleBin.changes", cause]);
+
+    let undo = undo_from_now() + " --changes --yes";
+    office.set_password("acme", "bad");
+    office.run("oncall", &undo, 3, &["kind Secret", cause]);
 }
