@@ -296,7 +296,7 @@ fn waits_for_missing_crds(sandbox: &Sandbox) {
     let rbac = crds.with_file_name("deploy/rbac/operator.yaml").display().to_string();
     admin.run(&["apply", "--server-side", "-f", &rbac], "").expect_ok();
     // An administrator has every permission, but the guard accepts only the operator's user.
-    let fragments = ["guard", names::OPERATOR_USER, "docs/operating.md"];
+    let fragments = ["guard", names::OPERATOR_USER, "docs/trial.md"];
     readyz(listen, 503, &fragments);
     assert!(early.is_running(), "the operator must keep running");
     early.kill().expect("kill the operator");
