@@ -1,4 +1,4 @@
-//! Restores a fleet with its data on the real node, with Reprieve and then with Velero. Both use the
+//! Backs up and restores a fleet with its data on the real node, with Reprieve and then with Velero. Both use the
 //! node's S3 server. The clock stops when every workload is ready, and the files are compared afterwards.
 
 use std::fs;
@@ -12,12 +12,22 @@ use serde_json::{Value, json};
 use crate::common::fleet::name;
 use crate::common::{REPRIEVE, STEP_TIMEOUT, get, post, status_when};
 use crate::tools::run_checked;
-use crate::{files, velero};
+use crate::{Args, files, velero};
+
+/// Each tool takes two backups, and all files are new in both. Only the first creates the repositories.
+pub const BACKUPS: [&str; 2] = ["first", "second"];
+
+/// The seconds that Reprieve has needed.
+pub struct Times {
+    pub backups: Vec<f64>,
+    pub restore: Option<f64>,
+}
 
 pub struct Fleet {
     pub sandbox: Sandbox,
     pub namespaces: Vec<String>,
     digests: Vec<Vec<u8>>,
+    next_seed: u64,
 }
 
 impl Fleet {
@@ -27,8 +37,8 @@ impl Fleet {
         run_checked(kubectl.args(args.split(' ')))
     }
 
-    /// Creates a Deployment with a volume of 100 MiB in each namespace.
-    async fn fill(&mut self) -> Result<()> {
+    /// Creates a Deployment with a volume in each namespace.
+    async fn deploy(&self) -> Result<()> {
         let (client, labels) = (self.sandbox.admin(), json!({"app": "files"}));
         for namespace in &self.namespaces {
             let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
@@ -48,13 +58,45 @@ impl Fleet {
             post(&client, format!("/apis/apps/v1/namespaces/{namespace}/deployments"), deployment)
                 .await?;
         }
-        self.until_ready().await?;
-        for (seed, namespace) in (0..).zip(&self.namespaces) {
+        self.until_ready().await
+    }
+
+    /// Gives each volume 100 MiB of files that no backup has.
+    pub async fn write_new_files(&mut self) -> Result<()> {
+        self.digests.clear();
+        for namespace in &self.namespaces {
             let volume = self.volume(namespace).await?;
-            files::mixed(&volume, 100, seed)?;
+            for old in fs::read_dir(&volume)? {
+                let old = old?.path();
+                if old.is_dir() { fs::remove_dir_all(old)? } else { fs::remove_file(old)? }
+            }
+
+            files::mixed(&volume, 100, self.next_seed)?;
+            self.next_seed += 1;
             self.digests.push(files::digest(&volume)?);
         }
+        rustix::fs::sync();
         Ok(())
+    }
+
+    /// Backs up every Site with Reprieve, and returns the seconds until all copies are verified.
+    async fn back_up(&self, round: &str) -> Result<f64> {
+        let started = Instant::now();
+        for site in &self.namespaces {
+            let spec = json!({"siteRef": {"name": site}});
+            self.create("Backup", &format!("{site}-{round}"), spec).await?;
+        }
+        for site in &self.namespaces {
+            self.expect(&format!("backups/{site}-{round}"), "DataStored").await?;
+        }
+        Ok(started.elapsed().as_secs_f64())
+    }
+
+    async fn restore(&self) -> Result<()> {
+        let second = |site: &String| json!({"name": format!("{site}-second")});
+        let refs: Vec<Value> = self.namespaces.iter().map(second).collect();
+        self.create("Restore", "fleet", json!({"source": {"backupRefs": refs}})).await?;
+        self.expect("restores/fleet", "Succeeded").await
     }
 
     async fn until_ready(&self) -> Result<()> {
@@ -134,16 +176,22 @@ impl Fleet {
     }
 }
 
-pub async fn compare(sites: usize) -> Result<()> {
+pub async fn compare(args: &Args) -> Result<()> {
+    let sites = args.sites;
     if let Some(reason) = RealNode::default().unavailable() {
         bail!("{reason}");
     }
-    let programs = velero::build()?;
-    let options = Options::new(env!("CARGO_BIN_EXE_reprieve"));
+    let programs = (!args.alone).then(velero::build).transpose()?;
+    let options = Options::new(&args.operator);
     let sandbox = Sandbox::start_with_real_node(options, RealNode::default()).await?;
     sandbox.install_chart(&["--set=data.enabled=true"]).await?;
     let client = sandbox.admin();
-    let mut fleet = Fleet { sandbox, namespaces: (0..sites).map(name).collect(), digests: vec![] };
+    let mut fleet = Fleet {
+        sandbox,
+        namespaces: (0..sites).map(name).collect(),
+        digests: vec![],
+        next_seed: 0,
+    };
     for site in &fleet.namespaces {
         fleet
             .create(
@@ -157,29 +205,28 @@ pub async fn compare(sites: usize) -> Result<()> {
         })
         .await?;
     }
-    fleet.fill().await?;
-    let (idle, started) = (fleet.operator_mebibytes()?, Instant::now());
-    for site in &fleet.namespaces {
-        fleet.create("Backup", site, json!({"siteRef": {"name": site}})).await?;
+    fleet.deploy().await?;
+
+    println!("{sites} Sites of 100 MiB:");
+    let idle = fleet.operator_mebibytes()?;
+    let mut own = Times { backups: vec![], restore: None };
+    for round in BACKUPS {
+        fleet.write_new_files().await?;
+        let took = fleet.back_up(round).await?;
+        println!("  Reprieve: {round} backup {took:.0} s");
+        own.backups.push(took);
     }
-    for site in &fleet.namespaces {
-        fleet.expect(&format!("backups/{site}"), "DataStored").await?;
+    if !args.no_restore {
+        let took = fleet.lose_and_restore(fleet.restore()).await?;
+        println!("  Reprieve: restore {took:.0} s");
+        own.restore = Some(took);
     }
-    println!(
-        "{sites} Sites of 100 MiB:\n  Reprieve: backup {:.0} s",
-        started.elapsed().as_secs_f64()
-    );
-    let refs: Vec<Value> = fleet.namespaces.iter().map(|site| json!({"name": site})).collect();
-    let restore = async {
-        fleet.create("Restore", "fleet", json!({"source": {"backupRefs": refs}})).await?;
-        fleet.expect("restores/fleet", "Succeeded").await
-    };
-    let own = fleet.lose_and_restore(restore).await?;
-    println!(
-        "  Reprieve: restore {own:.0} s; operator memory {idle} MiB before, {} MiB at most",
-        fleet.operator_mebibytes()?
-    );
-    fleet.kubectl("scale deployment reprieve reprieve-gateway -n reprieve-system --replicas=0");
-    velero::compare(&fleet, &programs, own).await?;
+    let peak = fleet.operator_mebibytes()?;
+    println!("  Reprieve: operator memory {idle} MiB before, {peak} MiB at most");
+
+    if let Some(programs) = programs {
+        fleet.kubectl("scale deployment reprieve reprieve-gateway -n reprieve-system --replicas=0");
+        velero::compare(&mut fleet, &programs, &own).await?;
+    }
     fleet.sandbox.stop()
 }

@@ -15,6 +15,8 @@ mod s3;
 mod tools;
 mod velero;
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 
@@ -30,6 +32,15 @@ struct Args {
     /// Number of Sites in the fleet. Each has 100 MiB.
     #[arg(long, default_value_t = 20)]
     sites: usize,
+    /// The binary that runs as the fleet's operator, gateway and movers.
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
+    operator: PathBuf,
+    /// Measure the fleet without Velero.
+    #[arg(long)]
+    alone: bool,
+    /// Measure only the fleet's backups.
+    #[arg(long)]
+    no_restore: bool,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -63,7 +74,7 @@ async fn main() -> Result<()> {
             }
             Part::Tenfold => movers::compare("10 GiB mixed", 1, |to| files::mixed(to, 10_240, 1))?,
             Part::Gateway => movers::gateway_memory()?,
-            Part::Fleet => fleet::compare(args.sites).await?,
+            Part::Fleet => fleet::compare(&args).await?,
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Error, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::common::{post, status_when};
-use crate::fleet::Fleet;
+use crate::fleet::{BACKUPS, Fleet, Times};
 use crate::tools::{go_program, run_checked};
 
 const API: &str = "/apis/velero.io/v1/namespaces/velero";
@@ -101,20 +101,29 @@ async fn complete(fleet: &Fleet, kind: &str, name: &str, spec: Value) -> Result<
 }
 
 /// Backs up the fleet and restores it twice: with Velero's default of one transfer for each node, and
-/// with as many as Reprieve has. `own` is the time of Reprieve's restore.
-pub async fn compare(fleet: &Fleet, programs: &[PathBuf; 2], own: f64) -> Result<()> {
+/// with as many as Reprieve has.
+pub async fn compare(fleet: &mut Fleet, programs: &[PathBuf; 2], own: &Times) -> Result<()> {
     install(fleet, programs).await?;
     set_concurrency(fleet, 16);
     let kinds = ["deployments", "persistentvolumeclaims", "persistentvolumes"];
     let spec = json!({"includedNamespaces": fleet.namespaces, "includedResources": kinds, "snapshotMoveData": true});
-    let started = Instant::now();
-    complete(fleet, "Backup", "fleet", spec).await?;
-    println!("  Velero, 16 transfers: backup {:.0} s", started.elapsed().as_secs_f64());
+    for (round, own) in BACKUPS.iter().zip(&own.backups) {
+        fleet.write_new_files().await?;
+        let started = Instant::now();
+        complete(fleet, "Backup", round, spec.clone()).await?;
+        let took = started.elapsed().as_secs_f64();
+        let ratio = own / took;
+        println!(
+            "  Velero, 16 transfers: {round} backup {took:.0} s; ratio {ratio:.2} (aim: at most 0.5)"
+        );
+    }
+
+    let Some(own) = own.restore else { return Ok(()) };
     for transfers in [16, 1] {
         set_concurrency(fleet, transfers);
         let name = format!("with-{transfers}");
         let took = fleet
-            .lose_and_restore(complete(fleet, "Restore", &name, json!({"backupName": "fleet"})))
+            .lose_and_restore(complete(fleet, "Restore", &name, json!({"backupName": "second"})))
             .await?;
         println!(
             "  Velero, {transfers} transfers: restore {took:.0} s; ratio {:.2} (aim: at most 0.5)",
