@@ -438,6 +438,40 @@ spec:
                 maxItems: 100
                 nullable: true
                 type: array
+              keepBackups:
+                description: |-
+                  Keeps daily, weekly and monthly backups. A change affects only later backups. Lowering a number
+                  weakens the policy. Example: `{"days": 7, "weeks": 4, "months": 12}`.
+                nullable: true
+                properties:
+                  days:
+                    description: >-
+                      For how many days the first backup of each day in UTC is kept, at most 366.
+                      Defaults to 0.
+                    format: int32
+                    maximum: 366.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  months:
+                    description: >-
+                      For how many months the first backup of each month is kept, at most 120.
+                      Defaults to 0.
+                    format: int32
+                    maximum: 120.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  weeks:
+                    description: >-
+                      For how many weeks the first backup of each week is kept, at most 260. A week
+                      starts on Monday. Defaults to 0.
+                    format: int32
+                    maximum: 260.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
               protectCrds:
                 description: |-
                   If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from

@@ -1060,6 +1060,13 @@ spec:
                           format: date-time
                           nullable: true
                           type: string
+                        keptFor:
+                          description: |-
+                            Why the backup is kept: `Retention`, `Daily`, `Weekly`, `Monthly`, `LastBackup`, `Loss`, `LegalHold`,
+                            `DeletionRequest`, `SharedArchive` or `Unreadable`. It is `Expired` if none of these applies.
+                          items:
+                            type: string
+                          type: array
                         loss:
                           description: The objects and volumes of the previous backup that this one lacks.
                           nullable: true

@@ -354,6 +354,7 @@ async fn write_new_ones() {
             data: vec![],
             failed: vec![],
             safety: None,
+            tiers: Default::default(),
         };
         if name == "new-data" {
             (entry.format, entry.data) = (catalogue::DATA_FORMAT.into(), data());

@@ -43,7 +43,6 @@ const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 const PURE: &[&str] = &[
     "backup/claim",
     "backup/data/plan",
-    "backup/expiry/archives",
     "backup/expiry/history_limit",
     "backup/loss/data",
     "backup/retained_volumes/blockers",
@@ -112,7 +111,10 @@ const PURE: &[&str] = &[
     "site/watch/rows",
     "site/watch/table",
     "snapshots/objects",
+    "store/catalogue/tiers",
     "store/documents/earlier_owners",
+    "store/expiry/archives",
+    "store/expiry/owner",
 ];
 
 /// Tokens that give access to the cluster, a runtime or a clock.

@@ -17,10 +17,10 @@ use super::unchanged::{self, ReadBack, Unchanged};
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
-use crate::kinds::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
+use crate::kinds::{ChangedObjects, KeepBackups, ReadVersions, Reason, StoredVolume, Time};
 use crate::store::{
     ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Contents, Entry, Expected,
-    Header, Safety, Storage, Store, StoreError, Volumes, Written, archive, catalogue,
+    Header, Safety, Storage, Store, StoreError, Tiers, Volumes, Written, archive, catalogue,
 };
 
 /// An archive that is written, but not yet verified or in the catalogue.
@@ -162,6 +162,7 @@ pub async fn publish(
     {
         entry.safety = Some(Safety::Site);
     }
+    entry.tiers = tiers(store, job.keep_backups, &entry).await.map_err(unavailable)?;
     result.loss = loss;
     result.saved_separately = entry.all_saved_separately();
     result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
@@ -170,6 +171,20 @@ pub async fn publish(
         ctx.metrics.unchanged_backups.inc();
     }
     Ok(result)
+}
+
+async fn tiers(
+    store: &Store,
+    policy: KeepBackups,
+    entry: &CatalogueEntry,
+) -> Result<Tiers, StoreError> {
+    if policy == KeepBackups::default() || !entry.can_have_tiers() {
+        return Ok(Tiers::default());
+    }
+
+    let earlier = store.backups_of(&entry.site.id).await?;
+    let previous = earlier.iter().rfind(|it| it.passes_tiers_to(entry));
+    Ok(Tiers::assign(policy, entry.time, previous.map(|it| (it.time, &it.tiers))))
 }
 
 /// Writes an archive without objects that refers to an earlier archive of the unchanged Site.

@@ -16,7 +16,7 @@ use crate::kinds::{
     HookStatus, LastBackup, NamespaceRef, Reason, Site, SiteRef, SiteState, Time, names,
 };
 use crate::store::{
-    CatalogueEntry, CataloguedTenant, Header, Identity, Safety, archive, catalogue, layout,
+    CatalogueEntry, CataloguedTenant, Header, Identity, Safety, Tiers, archive, catalogue, layout,
 };
 use std::collections::BTreeSet;
 
@@ -149,6 +149,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
         predecessor: facts.last.as_ref().and_then(|last| last.status.as_ref()?.location.clone()),
         last_restore: status.and_then(|status| status.last_restore.clone()).map(Box::new),
         claim_rules: live.spec.claims.clone(),
+        keep_backups: facts.keep_backups,
         follows_repair: backup.annotations().contains_key(crate::kinds::names::ANNOTATION_REPAIR),
         saves_data: facts.takes_snapshots || facts.stores_data || has_dumps(facts),
         entry: CatalogueEntry {
@@ -173,6 +174,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             data: vec![],
             failed: vec![],
             safety,
+            tiers: Tiers::default(),
         },
         // A backup for a deletion never shares its archive.
         last: facts

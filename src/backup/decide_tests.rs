@@ -20,6 +20,7 @@ pub fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         site: site.map(|site| serde_json::from_value(site).unwrap()),
         takes_snapshots: false,
         stores_data: false,
+        keep_backups: Default::default(),
         has_earlier_backup: false,
         owned: vec!["acme".to_owned()],
         held_apps: vec![],

@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use crate::cluster::EventRecord;
 use crate::kinds::{
-    BackupStatus, ClaimRule, HeldBackup, LastBackup, LastRestore, NamespaceRef, StoredVolume, Time,
+    BackupStatus, ClaimRule, HeldBackup, KeepBackups, LastBackup, LastRestore, NamespaceRef,
+    StoredVolume, Time,
 };
 use crate::store::{CatalogueEntry, Header};
 
@@ -33,6 +34,7 @@ pub struct Job {
     pub predecessor: Option<String>,
     pub last_restore: Option<Box<LastRestore>>,
     pub claim_rules: Vec<ClaimRule>,
+    pub keep_backups: KeepBackups,
     /// Whether the backup takes snapshots or copies data.
     pub saves_data: bool,
     /// Whether a Restore has asked for the backup, so that the Site may have other damage.

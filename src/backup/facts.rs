@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::kinds::BackupPurpose;
 use crate::kinds::{
-    Backup, ChangedObjects, Deletion, DeletionPhase, HeldBackup, ReadVersions, Reason, Site,
-    StoredVolume, Time, VolumeProtection,
+    Backup, ChangedObjects, Deletion, DeletionPhase, HeldBackup, KeepBackups, ReadVersions, Reason,
+    Site, StoredVolume, Time, VolumeProtection,
 };
 
 #[derive(Clone, Debug)]
@@ -20,6 +20,7 @@ pub struct Facts {
     pub takes_snapshots: bool,
     /// Whether the Site, its policy or a DeletionRequest wants the volume data in the store.
     pub stores_data: bool,
+    pub keep_backups: KeepBackups,
     /// Whether the same DeletionRequest has an earlier Backup of this Site that runs its hooks.
     pub has_earlier_backup: bool,
     /// The namespaces in the Site's spec that it owns. The spec can name another tenant's by mistake.

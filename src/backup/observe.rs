@@ -13,7 +13,7 @@ use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::owned_namespaces;
 use crate::cluster::{Context, During, Error, Result, get_cached};
-use crate::kinds::{App, Backup, Deletion, DeletionPolicy, Site, names};
+use crate::kinds::{App, Backup, Deletion, DeletionPolicy, KeepBackups, Site, names};
 
 /// Reads the Backup and its Site. Returns `None` if the Backup does not exist.
 pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
@@ -36,8 +36,12 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         Some(site) if !backup.has_ended() => owned_namespaces(&ctx.client, site).await?,
         _ => vec![],
     };
+    let policy = match &site {
+        Some(site) if !backup.has_ended() => read_policy(ctx, site).await?,
+        _ => Value::Null,
+    };
     let (takes_snapshots, stores_data) = match &site {
-        Some(site) if !backup.has_ended() => data_options(ctx, site, &backup).await?,
+        Some(site) if !backup.has_ended() => data_options(&policy, site, &backup),
         _ => (false, false),
     };
     let api_time = match backup.has_ended() {
@@ -51,6 +55,7 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         site_object,
         takes_snapshots,
         stores_data,
+        keep_backups: KeepBackups::deserialize(&policy["spec"]["keepBackups"]).unwrap_or_default(),
         has_earlier_backup: follows,
         owned,
         held_apps,
@@ -81,22 +86,25 @@ pub async fn is_losing_a_namespace(ctx: &Context, facts: &Facts) -> Result<bool>
     Ok(false)
 }
 
-/// Returns whether the Backup keeps snapshots, and whether it copies volume data to the store.
-async fn data_options(ctx: &Context, site: &Site, backup: &Backup) -> Result<(bool, bool)> {
-    // Read it untyped, so that a mistake elsewhere in the policy does not stop backups.
+/// Reads the policy untyped, so that a mistake elsewhere in it does not stop backups.
+async fn read_policy(ctx: &Context, site: &Site) -> Result<Value> {
     let name = &site.spec.policy_ref.name;
     let path = object_path(&DeletionPolicy::url_path(&(), None), name);
     let policy: Option<Value> =
         request::get(&ctx.client, &path).await.during(format!("read DeletionPolicy {name}"))?;
-    let requires =
-        |field: &str| policy.as_ref().is_some_and(|it| it["spec"]["backup"][field] == true);
+    Ok(policy.unwrap_or_default())
+}
+
+/// Returns whether the Backup keeps snapshots, and whether it copies volume data to the store.
+fn data_options(policy: &Value, site: &Site, backup: &Backup) -> (bool, bool) {
+    let requires = |field: &str| policy["spec"]["backup"][field] == true;
     let own = site.spec.data.clone().unwrap_or_default();
     let is_asked =
         backup.labels().get(names::LABEL_DATA_ASKED).is_some_and(|value| value == "true");
     if let Some(claims) = backup.safety_of() {
-        return Ok((!is_asked && !claims.is_empty(), is_asked));
+        return (!is_asked && !claims.is_empty(), is_asked);
     }
-    Ok((own.snapshots || requires("snapshots"), own.store || requires("storeData") || is_asked))
+    (own.snapshots || requires("snapshots"), own.store || requires("storeData") || is_asked)
 }
 
 async fn last_verified(backups: &Api<Backup>, site: &Site) -> Result<Option<Backup>> {

@@ -42,6 +42,7 @@ pub(crate) use crds::with_defaults;
 pub use crds::{CRD_FILES, crds};
 pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
 pub use deletion::adoption::AdoptionRule;
+pub use deletion::backups::KeepBackups;
 pub use deletion::bin::RecycleBin;
 pub use deletion::breaker::{Breaker, BreakerMode, Unfreeze};
 pub use deletion::plan::{

@@ -105,6 +105,7 @@ pub fn catalogued(site: Identity, backup: &str, time: Time, location: &str) -> C
         data: vec![],
         failed: vec![],
         safety: None,
+        tiers: Default::default(),
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

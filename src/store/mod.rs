@@ -53,6 +53,7 @@ mod documents;
 pub mod emptied;
 mod error;
 mod error_hints;
+pub mod expiry;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub mod former_sites;
@@ -80,6 +81,7 @@ pub use catalogue::entry::{
 pub use catalogue::retention::{ExtraRetention, Hold, Replaced};
 pub use catalogue::site_archives::{ArchiveFile, SiteArchives};
 pub use catalogue::storage::{CataloguedSnapshot, Storage, Volumes};
+pub use catalogue::tiers::{Tier, Tiers};
 pub use crypto::encryption::Encryption;
 pub use crypto::generate;
 pub use crypto::signing::Keys;

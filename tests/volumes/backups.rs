@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use reprieve::backup::decisions::{
     Claim, Facts, LiveClaim, New, Past, compare, plan_copies, plan_snapshots,
 };
-use reprieve::backup::expiry::archives::{Needed, Owner, Purges, expired};
 use reprieve::cluster::ObjectVersion;
 use reprieve::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use reprieve::kinds::{BackupPurpose, BackupStatus, CopyState, HeldBackup, SnapshotState, Time};
+use reprieve::store::expiry::archives::{Needed, expired};
+use reprieve::store::expiry::{Owner, Purges};
 use reprieve::store::{
     ArchiveFile, CatalogueEntry, CataloguedData, CataloguedSnapshot, Hold, Listing, Safety,
     SiteArchives, Storage, Summary, Volumes,
@@ -92,6 +93,7 @@ impl Cluster {
             site_object: Value::Null.into(),
             takes_snapshots: self.setup.snapshots,
             stores_data: self.setup.store,
+            keep_backups: Default::default(),
             has_earlier_backup: false,
             owned: vec!["acme".to_owned()],
             held_apps: vec![],

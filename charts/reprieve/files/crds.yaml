@@ -2995,6 +2995,40 @@ spec:
                               type: object
                             maxItems: 100
                             type: array
+                          keepBackups:
+                            description: |-
+                              Keeps daily, weekly and monthly backups. A change affects only later backups. Lowering a number
+                              weakens the policy. Example: `{"days": 7, "weeks": 4, "months": 12}`.
+                            nullable: true
+                            properties:
+                              days:
+                                default: 0
+                                description: >-
+                                  For how many days the first backup of each day in UTC is kept, at most 366.
+                                  Defaults to 0.
+                                format: int32
+                                maximum: 366.0
+                                minimum: 0.0
+                                type: integer
+                              months:
+                                default: 0
+                                description: >-
+                                  For how many months the first backup of each month is kept, at most 120.
+                                  Defaults to 0.
+                                format: int32
+                                maximum: 120.0
+                                minimum: 0.0
+                                type: integer
+                              weeks:
+                                default: 0
+                                description: >-
+                                  For how many weeks the first backup of each week is kept, at most 260. A week
+                                  starts on Monday. Defaults to 0.
+                                format: int32
+                                maximum: 260.0
+                                minimum: 0.0
+                                type: integer
+                            type: object
                           protectCrds:
                             description: |-
                               If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from
@@ -3846,6 +3880,40 @@ spec:
                 maxItems: 100
                 nullable: true
                 type: array
+              keepBackups:
+                description: |-
+                  Keeps daily, weekly and monthly backups. A change affects only later backups. Lowering a number
+                  weakens the policy. Example: `{"days": 7, "weeks": 4, "months": 12}`.
+                nullable: true
+                properties:
+                  days:
+                    description: >-
+                      For how many days the first backup of each day in UTC is kept, at most 366.
+                      Defaults to 0.
+                    format: int32
+                    maximum: 366.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  months:
+                    description: >-
+                      For how many months the first backup of each month is kept, at most 120.
+                      Defaults to 0.
+                    format: int32
+                    maximum: 120.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  weeks:
+                    description: >-
+                      For how many weeks the first backup of each week is kept, at most 260. A week
+                      starts on Monday. Defaults to 0.
+                    format: int32
+                    maximum: 260.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
               protectCrds:
                 description: |-
                   If true, a CRD cannot be deleted while a Site has objects of it. It applies to all Sites, and is read only from
@@ -5743,6 +5811,13 @@ spec:
                           format: date-time
                           nullable: true
                           type: string
+                        keptFor:
+                          description: |-
+                            Why the backup is kept: `Retention`, `Daily`, `Weekly`, `Monthly`, `LastBackup`, `Loss`, `LegalHold`,
+                            `DeletionRequest`, `SharedArchive` or `Unreadable`. It is `Expired` if none of these applies.
+                          items:
+                            type: string
+                          type: array
                         loss:
                           description: The objects and volumes of the previous backup that this one lacks.
                           nullable: true

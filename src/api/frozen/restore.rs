@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::kinds::restore::{default_parallelism, parallelism};
 use crate::kinds::{
-    Condition, Consistency, DataSource, DrillSource, DryRunReport, EstimateBasis, ObjectCounts,
-    ObjectRef, ObjectSelector, OnConflict, ReportOptions, RestoreFailure, RestoreHooks, RestoreIds,
-    RestoreStore, Rollback, RollbackStage, SiteCounts, StageEstimate, Time, VerifiedSite, nullable,
+    Condition, Consistency, DataSource, DrillSource, EstimateBasis, ObjectCounts, ObjectRef,
+    ObjectSelector, OnConflict, OutcomeCount, ReportOptions, ReportedObject, RestoreFailure,
+    RestoreHooks, RestoreIds, RestoreStore, Rollback, RollbackStage, SiteCounts, StageEstimate,
+    Time, VerifiedSite, nullable,
 };
 
 frozen_kind! {
@@ -19,6 +20,8 @@ frozen_kind! {
 }
 
 current_schema!(
+    DryRunReport,
+    ReportedBackup,
     RestoreSpec,
     RestoreSource,
     RestoreStatus,
@@ -215,4 +218,40 @@ pub struct RestoreSource {
     pub store: Option<RestoreStore>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<DrillSource>,
+}
+
+/// See `kubectl explain restore.status.report`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DryRunReport {
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub counts: Vec<OutcomeCount>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<ReportedObject>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<ReportedBackup>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub older_backups: i64,
+}
+
+/// See `kubectl explain restore.status.report.backups`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReportedBackup {
+    pub name: String,
+    pub site: String,
+    pub time: Time,
+    pub objects: i64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub data_bytes: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_until_time: Option<Time>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
+}
+
+fn is_zero(number: &i64) -> bool {
+    *number == 0
 }

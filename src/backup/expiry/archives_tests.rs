@@ -2,12 +2,16 @@
 
 use serde_json::json;
 
-use super::*;
 use crate::backup::expiry::decide::may_remove;
 use crate::backup::expiry::facts::Kept;
-use crate::kinds::HeldBackup;
+use crate::kinds::{BackupPurpose, HeldBackup, Time};
+use crate::store::expiry::archives::*;
+use crate::store::expiry::{Owner, Purges};
 use crate::store::fixtures::catalogued;
-use crate::store::{Damage, Hold, Identity, Listing, StoreError, Summary, layout};
+use crate::store::{
+    ArchiveFile, CatalogueEntry, Damage, Hold, Identity, Listing, SiteArchives, StoreError,
+    Summary, layout,
+};
 
 fn at(seconds: i64) -> Time {
     chrono::DateTime::from_timestamp(1_800_000_000 + seconds, 0).unwrap().into()
@@ -45,7 +49,7 @@ fn existing(keep_days: Option<i64>) -> Owner {
 }
 
 fn expired_on(archives: &SiteArchives, owner: &Owner, needed: &Needed, day: i64) -> Vec<String> {
-    let verdict = super::expired(archives, owner, needed, at(day * DAY + 1));
+    let verdict = expired(archives, owner, needed, at(day * DAY + 1));
     verdict.expired.into_iter().map(|entry| entry.backup).collect()
 }
 
@@ -207,11 +211,7 @@ fn nothing_expires_with_an_unreadable_catalogue_or_clock_skew() {
     let mut all = archives(vec![entry("u1", 0, Some(1)), entry("u1", 1, Some(1))]);
     all.listing.refused.push(StoreError::Entry { location: "x".into(), damage: Damage::Unsigned });
     assert_eq!(expired_on(&all, &existing(None), &Needed::default(), 99), [""; 0]);
-    assert!(
-        super::expired(&all, &existing(None), &Needed::default(), at(99 * DAY))
-            .leftovers
-            .is_empty()
-    );
+    assert!(expired(&all, &existing(None), &Needed::default(), at(99 * DAY)).leftovers.is_empty());
     assert_eq!(time(at(5), at(60)), Ok(at(5)));
     for (own, api) in [(at(100 * DAY), at(0)), (at(0), at(100 * DAY)), (at(61), at(0))] {
         let why = time(own, api).unwrap_err();
@@ -236,9 +236,8 @@ fn deletes_only_archives_that_are_known_leftovers() {
         modified: at(0),
     });
     all.expired.push(attempt("b8", "1").location);
-    let left = |seconds: i64| {
-        super::expired(&all, &existing(None), &Needed::default(), at(seconds)).leftovers
-    };
+    let left =
+        |seconds: i64| expired(&all, &existing(None), &Needed::default(), at(seconds)).leftovers;
     assert_eq!(left(DAY - 1), [""; 0], "an upload may still be in progress");
     assert_eq!(left(DAY), [attempt("b0", "2").location, attempt("b8", "1").location]);
     assert_eq!(json!(attempt("b0", "2").backup()), json!("sites/site-1/b0.u"));

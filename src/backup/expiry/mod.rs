@@ -1,7 +1,8 @@
 //! Removes what has expired or is to be erased: archives, files of the recycle bin, repositories and snapshots.
 
 mod act;
-pub mod archives;
+#[cfg(test)]
+mod archives_tests;
 mod decide;
 mod facts;
 mod history_limit;

@@ -3,24 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::Value;
 
-use super::archives::{self, Needed, Owner, Purges};
 use super::facts::{Kept, Needs};
 use crate::backup::lists::{backups, backups_of, open_requests, requests};
 use crate::backup::pins::Pins;
 use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::objects::disks::snapshots::Content;
-use crate::cluster::{
-    Context, During, Error, Result, api_server_time, by_name, escape_selector_value, find_by_id,
-};
+use crate::cluster::{Context, Error, Result, api_server_time, by_name, find_by_id};
 use crate::data::generations::is_given_up;
 use crate::kinds::{Backup, EntityPhase, Site, TargetKind, Time};
 use crate::snapshots::cleanup;
+use crate::store::expiry::archives::{self, Needed};
+use crate::store::expiry::{Owner, Purges, live_site, read_site};
 use crate::store::history::ScheduledRecord;
-use crate::store::{CatalogueEntry, Generation, Identity, Restored, Store, emptied, layout};
+use crate::store::{Generation, Store, emptied, layout};
 
 pub fn expiry_error(error: impl ToString) -> Error {
     Error::other("check for expired backups", error)
@@ -51,21 +49,9 @@ pub async fn purges(ctx: &Context, store: &Store) -> Result<Purges> {
             entities.filter(|e| e.phase == EntityPhase::Purged && e.kind == TargetKind::Site);
         sites.extend(purged.map(|site| site.uid));
     }
-    let is_complete = ledger.refused.is_empty() && restores.refused.is_empty();
-    let (mut times, mut last_of_id) = (BTreeMap::new(), BTreeMap::new());
-    let raise = |all: &mut BTreeMap<String, Time>, key: &String, time: Time| {
-        all.entry(key.clone()).and_modify(|old| *old = time.max(*old)).or_insert(time);
-    };
-    for purge in &ledger.good {
-        raise(&mut times, purge.site.as_ref().map_or(&purge.uid, |site| &site.uid), purge.time);
-        raise(&mut last_of_id, &purge.id, purge.time);
-        if is_complete && purge.kind == TargetKind::Site && !open.contains(&purge.request_uid) {
-            sites.insert(purge.uid.clone());
-        }
-    }
-    let undoes = |it: &Restored| last_of_id.get(&it.id).is_none_or(|purged| *purged <= it.time);
-    let restored = restores.good.into_iter().filter(undoes).map(|it| it.id).collect();
-    Ok(Purges { sites, restored, times: is_complete.then_some(times) })
+    let mut purges = Purges::of(&ledger, &restores, &open);
+    purges.sites.extend(sites);
+    Ok(purges)
 }
 
 /// What is listed once for all Sites, by their directory in the store.
@@ -185,11 +171,13 @@ pub async fn site(
     now: Time,
 ) -> Result<Facts> {
     let (Pass { ctx, store, purges, fleet }, entries) = (pass, &kept.archives.listing.entries);
-    let site = read_site(ctx, entries).await?;
-    let keep = |site: &Site| site.spec.backup.as_ref().map(|backup| backup.keep_seconds);
-    let live_site = site.as_ref().map(|site| (site.uid().unwrap_or_default(), keep(site)));
+    let site = read_site(&ctx.client, entries).await?;
+    let owner = Owner::of(entries, site.as_ref().map(live_site), purges);
     // Entries that are not due are kept regardless of their Backups.
-    let due = entries.iter().filter(|entry| entry.keep_until_time.is_none_or(|until| until < now));
+    let due = entries.iter().filter(|entry| {
+        let tiers = archives::tiers_until(entry, &owner).map(|(_, until)| until);
+        tiers.chain(entry.keep_until_time).all(|until| until < now)
+    });
     let names = due.map(|entry| entry.backup.clone()).collect();
     let mut backups: Vec<Backup> =
         by_name(&Api::all(ctx.client.clone()), &names, "Backups").await?;
@@ -212,7 +200,7 @@ pub async fn site(
         needed.backups.insert(location, backup.spec.keep_until_time);
     }
     let needs = Needs {
-        owner: Owner::of(entries, live_site, purges),
+        owner,
         archives: needed,
         has_legal_hold: store
             .is_preserved(directory, site.as_ref(), now)
@@ -226,20 +214,4 @@ pub async fn site(
         purged,
     };
     Ok(Facts { needs, site, backups })
-}
-
-/// Finds the Site with the ID of these entries. Tries the last known name first, because a query by
-/// ID makes the API server scan all Sites.
-async fn read_site(ctx: &Context, entries: &[CatalogueEntry]) -> Result<Option<Site>> {
-    let Some(newest) = entries.iter().max_by_key(|entry| entry.time) else { return Ok(None) };
-    let Identity { name, id, .. } = &newest.site;
-    let operation = format!("find the Site with ID {id}");
-    let sites: Api<Site> = Api::all(ctx.client.clone());
-    if let Some(site) = sites.get_opt(name).await.during(&operation)?
-        && site.spec.id == *id
-    {
-        return Ok(Some(site));
-    }
-    let by_id = ListParams::default().fields(&format!("spec.id={}", escape_selector_value(id)));
-    Ok(sites.list(&by_id).await.during(operation)?.into_iter().next())
 }

@@ -314,7 +314,10 @@ fn by_archives(
     let Some(archives) = facts.archives.get(site_id) else {
         return unknown(format!("the archives of the Site with ID {site_id} were not read"));
     };
-    if let Some(entry) = archives.listing.entries.iter().find(|entry| needs(entry)) {
+    let retains = |entry: &&CatalogueEntry| {
+        needs(entry) && !facts.kept_only_by_tiers.contains(&entry.location)
+    };
+    if let Some(entry) = archives.listing.entries.iter().find(retains) {
         return needed(format!("backup {} from {} has not expired", entry.backup, entry.time));
     }
     if let Some(error) = archives.listing.refused.first() {

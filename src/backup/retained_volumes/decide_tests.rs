@@ -108,6 +108,7 @@ fn facts(kind: TargetKind) -> Facts {
         is_frozen: false,
         is_store_emptied: false,
         is_erased: false,
+        kept_only_by_tiers: Default::default(),
         orders: BTreeSet::new(),
     }
 }
@@ -133,6 +134,20 @@ fn backup(label: &str, type_: &str) -> Backup {
             "lastTransitionTime": "2026-11-23T12:00:00Z"}]},
     }))
     .unwrap()
+}
+
+#[test]
+fn a_backup_that_only_a_tier_keeps_retains_no_volume() {
+    let mut facts = facts(TargetKind::App);
+    let monthly = entry("su", 1);
+    facts.archives.get_mut("s-1").unwrap().listing.entries.push(monthly.clone());
+    let is_announced = |facts: &Facts| {
+        matches!(decide(&disk("Delete", None), facts, 7 * DAY), Decision::Announce(..))
+    };
+    assert!(!is_announced(&facts));
+
+    facts.kept_only_by_tiers.insert(monthly.location);
+    assert!(is_announced(&facts));
 }
 
 #[test]

@@ -48,6 +48,9 @@ pub struct Facts {
     pub backups: Vec<Backup>,
     /// The archives of the Sites in these purges, by Site ID.
     pub archives: BTreeMap<String, SiteArchives>,
+    /// The locations of those backups that only a tier keeps. They retain no volume, because a replaced
+    /// disk would otherwise stay as long as a monthly backup.
+    pub kept_only_by_tiers: BTreeSet<String>,
     /// The kind and ID of each existing entity whose ID appears in `purges`.
     pub existing: BTreeSet<(TargetKind, String)>,
     pub site: Option<Site>,

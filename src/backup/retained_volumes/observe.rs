@@ -23,6 +23,7 @@ use crate::cluster::{
 };
 use crate::kinds::DeletionPolicy;
 use crate::kinds::{App, DeletionRequest, Site, TargetKind, names};
+use crate::store::expiry::archives::kept_only_by_tiers;
 use crate::store::{Documents, Purge, Store, emptied, layout};
 
 fn release_error(error: impl ToString) -> Error {
@@ -233,6 +234,7 @@ pub async fn in_cluster(
         is_store_emptied: false,
         has_legal_hold: false,
         is_erased: false,
+        kept_only_by_tiers: Default::default(),
         orders: BTreeSet::new(),
     })
 }
@@ -317,6 +319,15 @@ pub async fn in_store(
     for id in sites {
         let archives =
             store.site_archives(&layout::site_directory(&id)).await.map_err(release_error)?;
+        let entries = &archives.listing.entries;
+        if entries.iter().any(|entry| !entry.tiers.keep_until.is_empty()) {
+            let site = facts.site.as_ref().filter(|site| site.spec.id == id);
+            let (owner, needed) =
+                crate::store::expiry::observe(&ctx.client, store, &id, site, entries).await?;
+            facts
+                .kept_only_by_tiers
+                .extend(kept_only_by_tiers(&archives, &owner, &needed, facts.now));
+        }
         facts.archives.insert(id, archives);
     }
     // Read this last, because it says whether the reads above were complete.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::literal::literal;
 use crate::kinds::RecycleBin;
-use crate::kinds::{Alerts, DeletionPolicySpec};
+use crate::kinds::{Alerts, DeletionPolicySpec, KeepBackups};
 
 /// Spec fields in which a lower value weakens the policy.
 pub(super) const WHEN_LOWER: &[&str] = &[
@@ -23,6 +23,9 @@ pub(super) const WHEN_LOWER: &[&str] = &[
     "backup.dataBeforePurge",
     "waves.pauseSeconds",
     "protectCrds",
+    "keepBackups.days",
+    "keepBackups.weeks",
+    "keepBackups.months",
 ];
 
 pub(super) const WHEN_HIGHER: &[&str] = &[
@@ -55,7 +58,9 @@ const ALERTS: &str = "alerts";
 /// the fields above if they moved in the weaker direction, and any other changed field at the same
 /// levels of the spec. Missing and null fields are compared as their defaults.
 pub(super) fn weaker() -> String {
-    let defaults = json!(DeletionPolicySpec::built_in());
+    let no_tiers = Some(KeepBackups::default());
+    let defaults =
+        json!(DeletionPolicySpec { keep_backups: no_tiers, ..DeletionPolicySpec::built_in() });
     let mut terms = vec![];
     for (fields, comparison) in [(WHEN_LOWER, '<'), (WHEN_HIGHER, '>')] {
         for f in fields {
@@ -203,6 +208,7 @@ mod tests {
     fn policy_fields_declare_their_weaker_direction() {
         let mut spec = DeletionPolicySpec::built_in();
         spec.protect_crds = true;
+        spec.keep_backups = Some(KeepBackups::default());
         let backup = &mut spec.backup;
         (backup.snapshots, backup.store_data, backup.data_before_purge) = (true, true, true);
         let spec = json!(spec);

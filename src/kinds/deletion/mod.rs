@@ -1,6 +1,7 @@
 //! The DeletionRequest and DeletionPolicy kinds, and the plan of a request.
 
 pub mod adoption;
+pub mod backups;
 pub mod bin;
 pub mod breaker;
 pub mod plan;

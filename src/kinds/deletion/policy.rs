@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::adoption::AdoptionRule;
+use super::backups::KeepBackups;
 use super::bin::RecycleBin;
 use super::breaker::{Breaker, BreakerMode};
 use crate::kinds::condition::Condition;
@@ -143,6 +144,14 @@ pub struct DeletionPolicySpec {
     )]
     #[schemars(length(max = 16))]
     pub adoption: Vec<AdoptionRule>,
+    /// Keeps daily, weekly and monthly backups. A change affects only later backups. Lowering a number
+    /// weakens the policy. Example: `{"days": 7, "weeks": 4, "months": 12}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub keep_backups: Option<KeepBackups>,
 }
 
 /// A kind of custom resource that owns data outside the cluster, and the setting that makes its
@@ -497,6 +506,7 @@ impl DeletionPolicySpec {
             protect_crds: false,
             breaker: None,
             adoption: vec![],
+            keep_backups: None,
         }
     }
 

@@ -131,4 +131,8 @@ pub struct ReportedBackup {
     /// True if the backup does not expire, because of a loss or a legal hold.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub held: bool,
+    /// Why the backup is kept: `Retention`, `Daily`, `Weekly`, `Monthly`, `LastBackup`, `Loss`, `LegalHold`,
+    /// `DeletionRequest`, `SharedArchive` or `Unreadable`. It is `Expired` if none of these applies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_for: Vec<String>,
 }

@@ -76,10 +76,11 @@ pub fn backups(report: &DryRunReport, limit: usize, reader: &Reader) -> String {
             it.objects.to_string(),
             if it.data_bytes == 0 { "none".to_owned() } else { size(it.data_bytes) },
             if it.held { "held".to_owned() } else { until },
+            printable(&it.kept_for.join(",")),
             printable(it.loss.as_deref().unwrap_or_default()),
         ]
     };
-    let head = ["NAME", "TIME", "OBJECTS", "DATA", "KEPT UNTIL", "LOST SINCE PREVIOUS"];
+    let head = ["NAME", "TIME", "OBJECTS", "DATA", "KEPT UNTIL", "KEPT FOR", "LOST SINCE PREVIOUS"];
     let mut text = reader.table(&head, all[..shown].iter().map(row).collect());
     let older = report.older_backups + (all.len() - shown) as i64;
     if let Some(last) = all[..shown].last().filter(|_| older > 0) {

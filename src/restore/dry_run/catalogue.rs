@@ -1,10 +1,12 @@
 //! Lists the backups of one Site from the store's catalogue.
 
 use super::tally::Tally;
+use crate::cluster::{Context, Error};
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{Reason, ReportedBackup, Time};
 use crate::restore::source::selection::{SourceError, store_error};
 use crate::store::Safety;
+use crate::store::expiry::{self, archives};
 use crate::store::{CatalogueEntry, Store, layout};
 
 const PAGE: usize = 1000;
@@ -41,31 +43,43 @@ pub async fn entries(store: &Store, id: &str) -> Result<Vec<CatalogueEntry>, Sou
 }
 
 pub async fn list(
+    ctx: &Context,
     store: &Store,
     id: &str,
     until: Option<Time>,
     tally: &mut Tally,
 ) -> Result<(), SourceError> {
     let failed = |error| store_error(&error);
-    let mut all = entries(store, id).await?;
-    let id = all[0].site.id.clone();
-    let extra = store.extra_retention(&layout::site_directory(&id)).await.map_err(failed)?;
-    let has_legal_hold = store
-        .is_preserved(&layout::site_directory(&id), None, chrono::Utc::now().into())
-        .await
-        .map_err(failed)?;
-    all.retain(|entry| until.is_none_or(|until| entry.time <= until));
+    let waiting = |error: Error| SourceError::Waiting(Reason::Progressing, error.to_string());
+    let id = entries(store, id).await?.swap_remove(0).site.id;
+    let directory = layout::site_directory(&id);
+    let stored = store.site_archives(&directory).await.map_err(failed)?;
+    let all = &stored.listing.entries;
+
+    let site = expiry::read_site(&ctx.client, all).await.map_err(waiting)?;
+    let (owner, needed) =
+        expiry::observe(&ctx.client, store, &id, site.as_ref(), all).await.map_err(waiting)?;
+    let reasons = archives::reasons(&stored, &owner, &needed, ctx.now());
+    let has_legal_hold = store.is_preserved(&directory, None, ctx.now()).await.map_err(failed)?;
+
+    let all = &all[..all.partition_point(|entry| until.is_none_or(|until| entry.time <= until))];
     let mut first = all.len().saturating_sub(PAGE);
     // The next page is selected by time, so backups of the same second must not be split.
     let whole = (first..all.len()).find(|at| *at == 0 || all[*at - 1].time != all[*at].time);
     first = whole.unwrap_or(first);
     for (at, entry) in all.iter().enumerate().skip(first).rev() {
+        let mut kept_for: Vec<String> = reasons[at].iter().map(ToString::to_string).collect();
+        if has_legal_hold {
+            kept_for.push("LegalHold".to_owned());
+        } else if kept_for.is_empty() {
+            kept_for.push("Expired".to_owned());
+        }
+
         tally.backups.push(ReportedBackup {
             loss: describe(&all[..at], entry),
-            keep_until_time: entry
-                .keep_until_time
-                .max(extra.keep_until.get(&entry.location).copied()),
-            held: has_legal_hold || extra.holds.iter().any(|hold| hold.location == entry.location),
+            keep_until_time: archives::kept_until(entry, &stored, &owner, &needed),
+            held: has_legal_hold || reasons[at].contains(&archives::KeptFor::Loss),
+            kept_for,
             ..reported(entry)
         });
     }
@@ -83,6 +97,7 @@ pub fn reported(entry: &CatalogueEntry) -> ReportedBackup {
         loss: None,
         keep_until_time: entry.keep_until_time,
         held: false,
+        kept_for: vec![],
     }
 }
 

@@ -92,7 +92,9 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
     if let (Some(options), Some(sites)) = (&spec.report, &spec.source.sites) {
         let id = sites.ids.first().map_or("", String::as_str);
         let done = match options.type_ {
-            ReportType::Backups => catalogue::list(&context.store, id, sites.at_time, tally).await,
+            ReportType::Backups => {
+                catalogue::list(&context.cluster, &context.store, id, sites.at_time, tally).await
+            }
             ReportType::Diff => diff::compare(context, id, sites.at_time, options, tally).await,
         };
         return done.err().map(|error| source_failure(id, error)).into_iter().collect();

@@ -38,6 +38,7 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         data: vec![],
         failed: vec![],
         safety: None,
+        tiers: Default::default(),
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -2,7 +2,7 @@
 
 use crate::cluster::objects::disks::volume::Volume;
 use crate::kinds::format::listed;
-use crate::kinds::{BreakerMode, DeletionPolicySpec, Reason, names};
+use crate::kinds::{BreakerMode, DeletionPolicySpec, KeepBackups, Reason, names};
 
 const MAX_NAMED: usize = 5;
 
@@ -49,6 +49,7 @@ pub fn protections(name: &str, policy: &DeletionPolicySpec) -> Vec<&'static str>
         ("spec.recycleBin.changes", policy.bin().is_some_and(|bin| bin.changes)),
         ("spec.protectCrds", is_default && policy.protect_crds),
         ("spec.adoption", !policy.adoption.is_empty()),
+        ("spec.keepBackups", policy.keep_backups.is_some_and(|it| it != KeepBackups::default())),
         ("spec.breaker", breaker.is_some()),
         ("the breaker's mode Freeze", breaker.is_some_and(|it| it.mode == BreakerMode::Freeze)),
     ];

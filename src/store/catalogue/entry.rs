@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
+use super::tiers::Tiers;
 use crate::cluster::objects::disks::sets::ClaimSet;
 use crate::kinds::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
@@ -78,6 +79,8 @@ pub struct CatalogueEntry {
     pub failed: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub safety: Option<Safety>,
+    #[serde(default, skip_serializing_if = "Tiers::is_empty")]
+    pub tiers: Tiers,
 }
 
 /// What a safety backup saves. It is never the default source of a restore.
@@ -233,6 +236,19 @@ impl CatalogueEntry {
         let mut early = entries.rev().filter(|it| at.is_none_or(|at| it.time <= at));
         let wanted = early.clone().find(|it| it.safety.is_none() || at == Some(it.time));
         wanted.or_else(|| early.find(|it| it.safety == Some(Safety::Site)))
+    }
+
+    /// Whether this can be a daily, weekly or monthly backup. One for a deletion has its own retention.
+    pub fn can_have_tiers(&self) -> bool {
+        self.safety.is_none()
+            && self.failed.is_empty()
+            && self.purpose != BackupPurpose::BeforeDeletion
+    }
+
+    /// Whether this backup says which tiers the `next` one has to fill. After a clock was set back, a
+    /// backup from the future does not.
+    pub fn passes_tiers_to(&self, next: &Self) -> bool {
+        self.can_have_tiers() && self.site.uid == next.site.uid && self.time <= next.time
     }
 
     /// Returns the PVCs and dumps of which this backup has a copy or its own snapshot. A PVC can occur twice.

@@ -8,6 +8,7 @@ mod sealed;
 pub mod sets;
 pub(super) mod site_archives;
 pub(super) mod storage;
+pub(super) mod tiers;
 
 use std::collections::HashMap;
 

@@ -10,6 +10,7 @@ mod legal_hold;
 mod release;
 mod repair;
 mod suggested_requests;
+mod tiers;
 mod undo;
 
 use std::path::Path;

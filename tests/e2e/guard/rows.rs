@@ -414,6 +414,9 @@ fn policies(rows: &mut Vec<Row>) {
     let (listed, other) = (json!({"group": "db.example.com"}), json!({"group": "a.example.com"}));
     let narrowed = json!({"group": "db.example.com", "kind": "Cache"});
     for (what, spec, weaker) in [
+        ("a tier lowered", json!({"keepBackups": {"weeks": 3}}), Some("keepBackups.weeks")),
+        ("the tiers removed", json!({"keepBackups": null}), Some("keepBackups.weeks")),
+        ("tiers raised and added", json!({"keepBackups": {"weeks": 5, "months": 1}}), None),
         ("maxAgeSeconds raised", max_age(json!(3601)), Some("backup.maxAgeSeconds")),
         ("maxAgeSeconds removed", max_age(Value::Null), Some("backup.maxAgeSeconds")),
         ("maxAgeSeconds lowered", max_age(json!(3599)), None),

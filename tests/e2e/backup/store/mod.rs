@@ -86,6 +86,7 @@ fn catalogue_entry(backup: &str, written: &Written) -> CatalogueEntry {
         data: vec![],
         failed: vec![],
         safety: None,
+        tiers: Default::default(),
         purpose: BackupPurpose::Manual,
         time: header(backup).time,
         location: written.location.clone(),

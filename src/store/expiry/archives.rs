@@ -1,63 +1,43 @@
-//! The retention rule for archives, as one part of the decision in `decide`. Keeps everything that is uncertain. Pure.
+//! The retention rule for archives, as one part of the decision in `backup::expiry`. Keeps everything that is uncertain. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::owner::Owner;
 use crate::cluster::clock_skew;
 use crate::kinds::{BackupPurpose, Time};
-use crate::store::{ArchiveFile, CatalogueEntry, ExtraRetention, SiteArchives};
+use crate::store::{ArchiveFile, CatalogueEntry, ExtraRetention, SiteArchives, Tier};
 
 /// Minimum age of an archive without a catalogue entry before it is deleted. No backup is still
 /// writing it by then.
 const LEFTOVER_MIN_AGE_SECONDS: i64 = 86_400;
 
-/// The purges of the whole fleet, according to the ledger and the DeletionRequests.
-#[derive(Clone, Debug, Default)]
-pub struct Purges {
-    /// The UIDs of purged Sites.
-    pub sites: BTreeSet<String>,
-    /// The IDs that were restored after their last purge.
-    pub restored: BTreeSet<String>,
-    /// When a Site or one of its Apps was last purged, by Site UID. `None` if part of the ledger is
-    /// unreadable.
-    pub times: Option<BTreeMap<String, Time>>,
+/// The tiers end this long after a purge. That is the shortest time for which a purged Site can be
+/// restored, so a mistaken purge costs no history, and an intended one leaves nothing for longer.
+const TIERS_AFTER_PURGE_SECONDS: i64 = 30 * 86_400;
+
+/// A reason why a backup has not expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeptFor {
+    /// Its `keepUntilTime` or the Site's `keepSeconds` has not passed, or neither is set.
+    Retention,
+    Tier(Tier),
+    LastBackup,
+    Loss,
+    DeletionRequest,
+    /// A restored PVC waits for one of its snapshots.
+    PendingClaim,
+    /// A later backup refers to its archive.
+    SharedArchive,
+    /// An entry of the Site or a retention record of this backup cannot be read.
+    Unreadable,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Owner {
-    /// The UID and `keepSeconds` of the existing Site with this ID.
-    pub live_site: Option<(String, Option<i64>)>,
-    /// The UIDs of Sites that DeletionRequests have purged.
-    pub purged: BTreeSet<String>,
-    /// Whether the ID was restored after its last purge. The Site may have been lost since.
-    pub restored: bool,
-    /// See [`Purges::times`].
-    pub purge_times: Option<BTreeMap<String, Time>>,
-}
-
-impl Owner {
-    /// Determines the owner of these entries. A purged Site that exists again does not count as
-    /// purged.
-    pub fn of(
-        entries: &[CatalogueEntry],
-        live_site: Option<(String, Option<i64>)>,
-        purges: &Purges,
-    ) -> Self {
-        let is_purged =
-            |uid: &&String| live_site.as_ref().is_none_or(|(live_uid, _)| live_uid != *uid);
-        let uids = || entries.iter().map(|entry| &entry.site.uid);
-        let purged =
-            uids().filter(|uid| purges.sites.contains(*uid)).filter(is_purged).cloned().collect();
-        let restored = entries.iter().any(|entry| purges.restored.contains(&entry.site.id));
-        let purge_times = purges
-            .times
-            .as_ref()
-            .map(|times| uids().filter_map(|uid| Some((uid.clone(), *times.get(uid)?))).collect());
-        Self { live_site, purged, restored, purge_times }
-    }
-
-    /// Returns whether this backup's Site was purged and no Site has used its ID since.
-    fn has_erased(&self, entry: &CatalogueEntry) -> bool {
-        self.live_site.is_none() && !self.restored && self.purged.contains(&entry.site.uid)
+impl std::fmt::Display for KeptFor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Tier(tier) => write!(f, "{tier:?}"),
+            other => write!(f, "{other:?}"),
+        }
     }
 }
 
@@ -95,42 +75,96 @@ pub fn time(operator: Time, api_server: Time) -> Result<Time, String> {
     Ok(operator.min(api_server))
 }
 
-pub fn expired(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time) -> Verdict {
-    // An unreadable entry might be the newest backup.
-    if !archives.listing.refused.is_empty() {
-        return Verdict::default();
-    }
+/// Returns the reasons to keep each entry of the listing, in its order. An entry without one has expired.
+pub fn reasons(
+    archives: &SiteArchives,
+    owner: &Owner,
+    needed: &Needed,
+    now: Time,
+) -> Vec<Vec<KeptFor>> {
     let entries = &archives.listing.entries;
-    if entries.iter().any(|entry| needed.ids.contains(&entry.site.id)) {
-        return Verdict::default();
-    }
+    let is_targeted = entries.iter().any(|entry| needed.ids.contains(&entry.site.id));
+    // An unreadable entry might be the newest backup.
+    let has_unreadable = !archives.listing.refused.is_empty();
+
     // Neither a safety backup nor a partial one takes the place of the last complete backup.
     let mut last = last_backups(archives, owner, |it| it.safety.is_none());
     last.extend(last_backups(archives, owner, |it| it.safety.is_none() && it.failed.is_empty()));
+
     // Later backups of such a PVC find its data only through a backup that has the snapshot.
+    let mut awaited = BTreeSet::new();
     for handle in &needed.snapshots {
-        let has_it = |it: &&CatalogueEntry| it.own_snapshots().any(|it| it.handle == *handle);
-        last.extend(entries.iter().filter(has_it).max_by_key(|it| it.time).map(|it| &*it.location));
+        let has_it = |entry: &&CatalogueEntry| entry.own_snapshots().any(|it| it.handle == *handle);
+        awaited
+            .extend(entries.iter().filter(has_it).max_by_key(|it| it.time).map(|it| &it.location));
     }
+
     let is_due = |entry: &CatalogueEntry| {
-        kept_until(entry, archives, owner, needed).is_some_and(|until| until < now)
+        retained_until(entry, archives, owner, needed).is_some_and(|until| until < now)
     };
     // An approved deletion ends the holds when the backup that it relied on expires.
     let newest = entries.iter().max_by_key(|entry| entry.time);
     let is_erased = newest.is_some_and(|newest| owner.has_erased(newest) && is_due(newest));
-    let may_expire = |entry: &&CatalogueEntry| {
-        let is_held = needed.extra.holds.iter().any(|hold| hold.location == entry.location);
-        !needed.locations.contains(&entry.location)
-            && !needed.extra.unreadable.contains(&entry.location)
-            && !last.contains(entry.location.as_str())
-            && (!is_held || is_erased)
-            && is_due(entry)
+
+    let own_reasons = |entry: &CatalogueEntry| -> Vec<KeptFor> {
+        let location = &entry.location;
+        let is_held = needed.extra.holds.iter().any(|hold| hold.location == *location);
+        let rules = [
+            (KeptFor::Retention, !is_due(entry)),
+            (KeptFor::LastBackup, last.contains(location.as_str())),
+            (KeptFor::Loss, is_held && !is_erased),
+            (KeptFor::DeletionRequest, is_targeted || needed.locations.contains(location)),
+            (KeptFor::PendingClaim, awaited.contains(location)),
+            (KeptFor::Unreadable, has_unreadable || needed.extra.unreadable.contains(location)),
+        ];
+        let tiers =
+            tiers_until(entry, owner).map(|(tier, until)| (KeptFor::Tier(tier), until >= now));
+        rules
+            .into_iter()
+            .chain(tiers)
+            .filter_map(|(reason, applies)| applies.then_some(reason))
+            .collect()
     };
-    let (expired, kept): (Vec<_>, Vec<_>) = entries.iter().partition(may_expire);
-    // Keep archives whose objects a remaining backup refers to.
-    let objects: BTreeSet<&str> = kept.iter().map(|entry| entry.objects_archive()).collect();
+    let mut all: Vec<_> = entries.iter().map(own_reasons).collect();
+
+    let kept = entries.iter().zip(&all).filter(|(_, reasons)| !reasons.is_empty());
+    let shared: BTreeSet<&str> = kept.map(|(entry, _)| entry.objects_archive()).collect();
+    for (entry, reasons) in entries.iter().zip(&mut all) {
+        if reasons.is_empty() && shared.contains(entry.location.as_str()) {
+            reasons.push(KeptFor::SharedArchive);
+        }
+    }
+    all
+}
+
+/// Returns the locations of the backups that would have expired without the tiers.
+pub fn kept_only_by_tiers(
+    archives: &SiteArchives,
+    owner: &Owner,
+    needed: &Needed,
+    now: Time,
+) -> BTreeSet<String> {
+    let reasons = reasons(archives, owner, needed, now);
+    let kept = archives.listing.entries.iter().zip(&reasons).filter(|(_, it)| !it.is_empty());
+    let is_of_tier = |reason: &KeptFor| matches!(reason, KeptFor::Tier(_) | KeptFor::SharedArchive);
+    let (by_tiers, others): (Vec<_>, Vec<_>) = kept.partition(|(_, it)| it.iter().all(is_of_tier));
+
+    let shared: BTreeSet<&str> = others.iter().map(|(entry, _)| entry.objects_archive()).collect();
+    let locations = by_tiers.into_iter().map(|(entry, _)| entry.location.clone());
+    locations.filter(|location| !shared.contains(location.as_str())).collect()
+}
+
+pub fn expired(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Time) -> Verdict {
+    let entries = &archives.listing.entries;
+    let is_targeted = entries.iter().any(|entry| needed.ids.contains(&entry.site.id));
+    // These keep the leftovers too.
+    if is_targeted || !archives.listing.refused.is_empty() {
+        return Verdict::default();
+    }
+
+    let all = entries.iter().zip(reasons(archives, owner, needed, now));
     let mut expired: Vec<CatalogueEntry> =
-        expired.into_iter().filter(|e| !objects.contains(e.location.as_str())).cloned().collect();
+        all.filter(|(_, reasons)| reasons.is_empty()).map(|(entry, _)| entry.clone()).collect();
     // Delete references before the archive that they refer to.
     expired.sort_by_key(|entry| entry.objects_location.is_none());
     let leftovers = archives.files.iter().filter(|file| is_leftover(file, archives, now));
@@ -197,7 +231,26 @@ fn last_backups<'a>(
 }
 
 /// Returns the latest of all retention times that apply to a backup. `None` means forever.
-fn kept_until(
+pub fn kept_until(
+    entry: &CatalogueEntry,
+    archives: &SiteArchives,
+    owner: &Owner,
+    needed: &Needed,
+) -> Option<Time> {
+    let retained = retained_until(entry, archives, owner, needed)?;
+    Some(tiers_until(entry, owner).map(|(_, until)| until).fold(retained, Time::max))
+}
+
+/// Returns until when each of its tiers keeps a backup.
+pub fn tiers_until(entry: &CatalogueEntry, owner: &Owner) -> impl Iterator<Item = (Tier, Time)> {
+    let purge = owner.last_purge.filter(|purge| entry.time <= *purge);
+    let end = purge.map(|purge| purge.plus_seconds(TIERS_AFTER_PURGE_SECONDS));
+    let tiers = entry.tiers.keep_until.iter();
+    tiers.map(move |(tier, until)| (*tier, end.unwrap_or(*until).min(*until)))
+}
+
+/// Returns until when a backup would be kept without its tiers. `None` means forever.
+fn retained_until(
     entry: &CatalogueEntry,
     archives: &SiteArchives,
     owner: &Owner,
@@ -242,7 +295,3 @@ fn is_leftover(file: &ArchiveFile, archives: &SiteArchives, now: Time) -> bool {
     });
     has_other_attempt || archives.expired.contains(&file.location)
 }
-
-#[cfg(test)]
-#[path = "archives_tests.rs"]
-mod tests;
