@@ -280,6 +280,23 @@ spec:
                     nullable: true
                     type: boolean
                 type: object
+              backupOnChange:
+                description: |-
+                  Takes an additional backup of each Site whose Kubernetes objects have changed. Changed files in
+                  volumes are not detected, and need a schedule. Removing it or raising its interval weakens the
+                  policy. Example: `{"intervalSeconds": 3600}`.
+                nullable: true
+                properties:
+                  intervalSeconds:
+                    description: >-
+                      How long a changed Site waits after its last backup, in seconds, from 60 to
+                      86400. Defaults to 3600.
+                    format: int64
+                    maximum: 86400.0
+                    minimum: 60.0
+                    nullable: true
+                    type: integer
+                type: object
               blastRadius:
                 description: Limits on the number of entities that can be deleted.
                 nullable: true

@@ -53,6 +53,7 @@ const PURE: &[&str] = &[
     "cluster/objects/disks/class",
     "cluster/objects/disks/data",
     "cluster/objects/disks/volume",
+    "cluster/objects/ended_backup",
     "cluster/objects/gaps",
     "cluster/objects/holder",
     "cluster/objects/activity",

@@ -14,8 +14,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use chrono::{Timelike as _, Utc};
 use clap::Parser;
-use kube::Client;
-use reprieve::api::Backup;
+use kube::{Client, ResourceExt as _};
+use reprieve::api::{Backup, names};
 use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
@@ -157,6 +157,7 @@ impl Bench {
         if self.args.all_changed {
             self.all_changed(&sandbox, &operator, sites).await?;
         }
+        self.backup_on_change(&sandbox, &operator, sites).await?;
         if self.args.backups_only {
             return Ok(());
         }
@@ -211,6 +212,38 @@ impl Bench {
             verified.reaches(sites + end).await?;
         }
         self.record(meter.stop_with_latency(unrelated, "night", sites, operator).await?)
+    }
+
+    /// Measures one scan, and the backups of the 1% of the Sites that it finds changed.
+    async fn backup_on_change(
+        &mut self,
+        sandbox: &Sandbox,
+        operator: &Operator,
+        sites: usize,
+    ) -> Result<()> {
+        let client = sandbox.admin();
+        let set_interval = |seconds: u64| {
+            let spec = json!({"spec": {"backupOnChange": {"intervalSeconds": seconds}}});
+            patch(&client, format!("{REPRIEVE}/deletionpolicies/default"), spec)
+        };
+        let verified = Count::start(&client, |backup: &Backup| {
+            backup.is_verified() && backup.labels().contains_key(names::LABEL_ON_CHANGE)
+        });
+
+        // After this pause, the shorter interval makes the scan and the backups due at once.
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        change(&client, (0..sites).step_by(100), "this hour").await?;
+        let meter = Meter::start(sandbox, Some(operator))?;
+        set_interval(60).await?;
+        verified.reaches(sites.div_ceil(100)).await?;
+        let cost = meter.stop("on change", sites, operator)?;
+        set_interval(3600).await?;
+
+        let first = self.costs.iter().rfind(|it| it.job == "backup").context("no first backup")?;
+        let share = cost.share_of(first);
+        self.record(cost)?;
+        println!("          {share} of the first backup (aims: 0.1 and 0.02)");
+        Ok(())
     }
 
     async fn all_changed(

@@ -22,6 +22,7 @@ pub struct Cost {
     api_server_cpu_seconds: f64,
     operator_cpu_seconds: f64,
     requests: usize,
+    writes: usize,
     peak_mebibytes: u64,
     bystander_p99_milliseconds: Option<u128>,
     /// Growth relative to the previous fleet size: 0 is constant, 1 is linear and 2 is quadratic.
@@ -47,6 +48,13 @@ impl Cost {
             requests: exponent(self.requests.max(1) as f64, before.requests.max(1) as f64),
             memory: exponent(self.peak_mebibytes as f64, before.peak_mebibytes as f64),
         });
+    }
+
+    /// Describes this cost as a share of another one.
+    pub fn share_of(&self, other: &Self) -> String {
+        let cpu = |it: &Self| it.api_server_cpu_seconds + it.operator_cpu_seconds;
+        let writes = self.writes as f64 / other.writes as f64;
+        format!("{:.3} of the CPU, {writes:.3} of the writes", cpu(self) / cpu(other))
     }
 
     pub fn row(&self) -> String {
@@ -106,6 +114,7 @@ impl<'a> Meter<'a> {
             api_server_cpu_seconds: (api_server_cpu(self.sandbox) - self.api_server).as_secs_f64(),
             operator_cpu_seconds: (operator.process().cpu() - self.operator).as_secs_f64(),
             requests: 0,
+            writes: 0,
             peak_mebibytes: operator.process().peak_memory() >> 20,
             bystander_p99_milliseconds: None,
             exponents: None,
@@ -115,6 +124,7 @@ impl<'a> Meter<'a> {
         for line in BufReader::new(self.log).lines() {
             // The first and last lines may be incomplete.
             let Ok(record) = AuditRecord::parse(&line?) else { continue };
+            let is_write = record.is_write();
             let AuditRecord { verb, resource, subresource, user, user_agent, .. } = record;
             // Check the user agent, because the benchmark also uses the operator's ServiceAccount.
             if user.name == OPERATOR_USER
@@ -123,6 +133,7 @@ impl<'a> Meter<'a> {
                 && resource != "leases"
             {
                 cost.requests += 1;
+                cost.writes += usize::from(is_write);
                 let kind = format!("{verb} {resource} {subresource}");
                 *cost.requests_by_kind.entry(kind.trim_end().to_owned()).or_default() += 1;
             }

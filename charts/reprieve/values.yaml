@@ -34,6 +34,12 @@ policy:
       changes: true
       keepSeconds: 604800
     protectCrds: true
+    backupOnChange:
+      intervalSeconds: 3600
+    keepBackups:
+      days: 7
+      weeks: 4
+      months: 12
     breaker:
       mode: Alert
 

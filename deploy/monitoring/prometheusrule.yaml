@@ -191,6 +191,18 @@ spec:
       for: 5m
       labels:
         severity: critical
+    - alert: ReprieveChangesUnsaved
+      annotations:
+        description: >-
+          The objects of a Site were last known to be in a backup {{ $value |
+          humanizeDuration }} ago, although its policy has backupOnChange.
+        runbook: docs/runbooks/changes-unsaved.md
+        runbook_url: docs/runbooks/changes-unsaved.md
+        summary: Changes of a Site may be missing from its backups
+      expr: max(reprieve_longest_unsaved_seconds) and max(reprieve_sites_unsaved) > 0
+      for: 15m
+      labels:
+        severity: warning
     - alert: ReprieveBackupsUnscheduled
       annotations:
         description: These Sites are backed up only on request.

@@ -27,6 +27,9 @@ spec:
     keepSeconds: 604800
     # To undo overwrites too, keep the previous versions of changed objects, including Secrets.
     # changes: true
+  # To back up changed objects within an hour, and to keep some backups for a year:
+  # backupOnChange: {intervalSeconds: 3600}
+  # keepBackups: {days: 7, weeks: 4, months: 12}
   # A CRD cannot be deleted while a Site has objects of it.
   protectCrds: true
   # Alert when deletions damage five Sites within ten minutes.

@@ -74,10 +74,10 @@ pub async fn run(
     down: Shutdown,
 ) {
     ctx.concurrency = ctx.concurrency.min(MAX_CONCURRENT_BACKUPS);
-    let (controller, history) = watch::start(&ctx.client);
+    let controller = watch::start(&ctx);
     let batches = Arc::new(Batches::of(controller.store()));
     let runner = Arc::new(Runner::new(ctx.clone(), store.clone(), max_snapshots, movers));
-    let trimmed = expiry::trim::run(ctx.clone(), store.clone(), history, down.clone());
+    let trimmed = expiry::trim::run(ctx.clone(), store.clone(), down.clone());
     let scheduled = schedule::run(ctx.clone(), down.clone());
     let swept = housekeeping::run(ctx.clone(), store.clone(), down.clone());
     let backups = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {

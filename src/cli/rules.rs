@@ -196,6 +196,16 @@ pub fn rules() -> Vec<Rule> {
             runbook: "backups-overdue",
         },
         Rule {
+            alert: "ReprieveChangesUnsaved",
+            expr: "max(reprieve_longest_unsaved_seconds) and max(reprieve_sites_unsaved) > 0".to_owned(),
+            pending: "15m",
+            severity: "warning",
+            summary: "Changes of a Site may be missing from its backups",
+            description: "The objects of a Site were last known to be in a backup \
+                 {{ $value | humanizeDuration }} ago, although its policy has backupOnChange.",
+            runbook: "changes-unsaved",
+        },
+        Rule {
             alert: "ReprieveBackupsUnscheduled",
             expr: r#"max(reprieve_sites_without_current_backup{reason="NoSchedule"}) > 0"#.to_owned(),
             pending: "15m",

@@ -42,7 +42,7 @@ pub(crate) use crds::with_defaults;
 pub use crds::{CRD_FILES, crds};
 pub use data::{BackupData, CopyContent, CopyState, DataCopy, StoredVolume};
 pub use deletion::adoption::AdoptionRule;
-pub use deletion::backups::KeepBackups;
+pub use deletion::backups::{BackupOnChange, KeepBackups};
 pub use deletion::bin::RecycleBin;
 pub use deletion::breaker::{Breaker, BreakerMode, Unfreeze};
 pub use deletion::plan::{
@@ -93,6 +93,7 @@ pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,
     RestoreSpec, RestoreStatus, RestoreStore,
 };
+pub(crate) use site::default_keep_seconds;
 pub use site::{
     BackupSchedule, Deletion, DeletionPhase, Inventory, LastBackup, LastDrill, LastRestore,
     RESTORE_STOPPED, Site, SiteRestore, SiteSpec, SiteState, SiteStatus, StatusRule, Tenant,

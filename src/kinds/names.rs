@@ -240,3 +240,5 @@ pub const ANNOTATION_ADOPTED_BY: &str = "reprieve.dev/adopted-by-policy";
 /// On an adopted Site: the UID of a namespace. The first scheduled backup is due as soon as the Site
 /// owns that namespace. A restored Site has other UIDs, so it waits for its schedule.
 pub const ANNOTATION_FIRST_BACKUP: &str = "reprieve.dev/first-backup";
+/// Label on a Backup that the operator has created because the Site had changed. Its value is `true`.
+pub const LABEL_ON_CHANGE: &str = "reprieve.dev/on-change";

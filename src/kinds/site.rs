@@ -184,7 +184,7 @@ impl BackupSchedule {
     }
 }
 
-fn default_keep_seconds() -> i64 {
+pub(crate) fn default_keep_seconds() -> i64 {
     2_592_000
 }
 

@@ -148,12 +148,16 @@ impl Sandbox {
         install_all(self).await
     }
 
-    /// Turns on what `deploy/samples/policy.yaml` recommends, as `cargo sandbox up` does. After an installation alone, a deleted
+    /// Turns on the protections of `kubectl reprieve init`, as `cargo sandbox up` does. After an installation alone, a deleted
     /// PVC loses its volume.
     pub async fn turn_on_recycle_bin(&self) -> Result<()> {
-        let patch = Patch::Merge(
-            json!({ "spec": { "recycleBin": { "changes": true }, "protectCrds": true, "breaker": {} } }),
-        );
+        let patch = Patch::Merge(json!({ "spec": {
+                "recycleBin": { "changes": true },
+                "protectCrds": true,
+                "breaker": {},
+                "backupOnChange": {},
+                "keepBackups": { "days": 7, "weeks": 4, "months": 12 },
+            } }));
         let patched = Api::<DeletionPolicy>::all(self.admin())
             .patch(DEFAULT_POLICY, &PatchParams::default(), &patch)
             .await;

@@ -12,8 +12,11 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::facts::Count;
+use super::on_change::decide::Scan;
 use super::watch::Fleet;
 use super::watch::index::Rows;
+use crate::cluster::objects::digest::ShortDigest;
+use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects;
 use crate::cluster::runtime::failures::WHOLE;
 use crate::cluster::runtime::metrics::ShrunkSites;
@@ -65,6 +68,8 @@ struct State {
     shrunk: Arc<ShrunkSites>,
     /// The kinds that the counts have found, as `Kind.group`.
     kinds: BTreeSet<String>,
+    /// The digests of the last full round, until `on_change` takes them.
+    scans: Vec<(String, Scan)>,
     wants_full_round: bool,
     /// When `kinds` last became complete.
     last_full_round: Option<Time>,
@@ -164,6 +169,10 @@ impl Inventories {
             state.last_full_round = full_round;
         }
         state.kinds.extend(kinds);
+    }
+
+    pub fn take_scans(&self) -> Vec<(String, Scan)> {
+        std::mem::take(&mut self.state().scans)
     }
 
     /// Starts the next full round early.
@@ -302,7 +311,7 @@ pub async fn run(ctx: Context, fleet: Fleet, inventories: Inventories, down: Shu
 
 async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
     fleet.wait_for_sync().await;
-    let mut next_round = Instant::now() + FULL_ROUND_INTERVAL;
+    let mut last_round = Instant::now();
     let (mut last, mut not_before) = (Instant::now(), Instant::now());
     loop {
         tokio::time::sleep(TICK).await;
@@ -312,15 +321,15 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
             continue;
         }
         let started = Instant::now();
-        let everything =
-            std::mem::take(&mut inventories.state().wants_full_round) || started >= next_round;
+        let everything = std::mem::take(&mut inventories.state().wants_full_round)
+            || started >= last_round + round_interval(fleet);
         let sites = if everything {
             fleet.sites().iter().map(|site| site.name_any()).collect()
         } else {
             inventories.take_due(ctx.now(), is_busy(fleet))
         };
         if everything {
-            next_round = started + FULL_ROUND_INTERVAL;
+            last_round = started;
         }
         if sites.is_empty() {
             continue;
@@ -330,11 +339,15 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
         let watched =
             |name: &String| Some((name.clone(), Size::watched(&fleet.site(name)?, &fleet.rows())));
         let mut sizes = sites.iter().filter_map(watched).collect();
-        let max_age = if everything { Duration::ZERO } else { KINDS_MAX_AGE };
-        let counted = count(ctx, fleet, &mut sizes, max_age).await;
+        let freshness = if everything { Freshness::Live } else { Freshness::Cached };
+        let counted = count(ctx, fleet, &mut sizes, freshness).await;
         ctx.failures().record("inventory", WHOLE, counted.as_ref().err());
         match counted {
-            Ok(kinds) => {
+            Ok(Found { kinds, digests }) => {
+                if everything {
+                    let scan = |(site, digest)| (site, Scan { time: at, digest });
+                    inventories.state().scans = digests.into_iter().map(scan).collect();
+                }
                 inventories
                     .record_kinds(kinds, (everything && sizes.len() == sites.len()).then_some(at));
                 let counted: Vec<String> = sizes.keys().cloned().collect();
@@ -349,13 +362,27 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
     }
 }
 
-/// Fills in the object counts, and returns the kinds of those objects.
+/// Returns the time between full rounds, which a short `backupOnChange.intervalSeconds` reduces.
+fn round_interval(fleet: &Fleet) -> Duration {
+    let rows = fleet.rows();
+    let wanted = rows.policies.iter().filter_map(|(_, spec)| spec.as_ref()?.backup_on_change);
+    let intervals = wanted.map(|it| Duration::from_secs(it.interval_seconds.unsigned_abs()));
+    intervals.fold(FULL_ROUND_INTERVAL, Duration::min)
+}
+
+struct Found {
+    kinds: BTreeSet<String>,
+    digests: Vec<(String, ShortDigest)>,
+}
+
+/// Fills in the object counts.
 async fn count(
     ctx: &Context,
     fleet: &Fleet,
     sizes: &mut BTreeMap<String, Size>,
-    max_age: Duration,
-) -> Result<BTreeSet<String>> {
+    freshness: Freshness,
+) -> Result<Found> {
+    let max_age = if freshness == Freshness::Live { Duration::ZERO } else { KINDS_MAX_AGE };
     let mut used = BTreeSet::new();
     let kinds = ctx.kinds(max_age).await?;
     let mut sites: BTreeMap<String, Vec<String>> =
@@ -365,7 +392,7 @@ async fn count(
             namespaces.push(namespace.clone());
         }
     }
-    let counts = site_objects::count(&ctx.client, &kinds, &sites, &mut used).await;
+    let counts = site_objects::count(&ctx.client, &kinds, &sites, freshness, &mut used).await;
     let counts = counts.map_err(|error| Error::other("count the objects of Sites", error))?;
     // Drop Sites that have no count. Their conditions report a namespace that is being deleted.
     sizes.retain(|site, _| counts.contains_key(site));
@@ -373,7 +400,8 @@ async fn count(
         let count = counts[site];
         (size.objects, size.bytes) = (count.objects, count.bytes);
     }
-    Ok(used)
+    let digests = counts.into_iter().filter_map(|(site, count)| Some((site, count.digest?)));
+    Ok(Found { kinds: used, digests: digests.collect() })
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ pub(crate) mod journal;
 mod legal_hold;
 mod lost_namespace;
 mod observe;
+pub(crate) mod on_change;
 mod owners;
 pub(crate) mod protection;
 pub mod recreate;
@@ -92,11 +93,13 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let crds = used_crds::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
     let monitor = protection::monitor::run(ctx.clone(), fleet.clone(), down.clone());
     let warn_mode = warn_mode::run(ctx.clone(), fleet.clone(), down.clone());
+    let on_change = on_change::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
     spawn_all([
         sites.boxed(),
         apps.boxed(),
         counted.boxed(),
+        on_change.boxed(),
         holds.boxed(),
         adoption.boxed(),
         scheduled.boxed(),

@@ -563,3 +563,17 @@ tests:
       - expr: count(ALERTS{alertname="ReprieveAdoptionFailing", alertstate="firing", severity="warning"})
         eval_time: 7m
         exp_samples: [{labels: '{}', value: 1}]
+
+  - name: ReprieveChangesUnsaved fires after 15m
+    interval: 1m
+    input_series:
+      - series: reprieve_longest_unsaved_seconds
+        values: '7100+60x30'
+      - series: reprieve_sites_unsaved
+        values: '0 0 1x28'
+    alert_rule_test:
+      - {alertname: ReprieveChangesUnsaved, eval_time: 16m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ReprieveChangesUnsaved", alertstate="firing", severity="warning"})
+        eval_time: 17m
+        exp_samples: [{labels: '{}', value: 1}]

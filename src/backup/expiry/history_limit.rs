@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::backup::watch::Ended;
+use crate::cluster::objects::ended_backup::Ended;
 use crate::kinds::BackupPurpose;
 
 /// The number of verified Backups to keep for each Site, and the number of permanently failed ones.

@@ -10,7 +10,7 @@ use super::act::delete;
 use super::history_limit::over_limit;
 use crate::backup::lists::{open_requests, open_restores, requests};
 use crate::backup::retention::is_pending;
-use crate::backup::watch::{Ended, History};
+use crate::cluster::objects::ended_backup::Ended;
 use crate::cluster::{Context, During, Error, Result, Shutdown};
 use crate::kinds::{Backup, BackupPurpose};
 use crate::store::{Store, layout};
@@ -21,11 +21,12 @@ const SITES_PER_BATCH: usize = 64;
 const MAX_IN_FLIGHT: usize = 8;
 
 /// Trims a Site's history whenever one of its Backups finishes.
-pub async fn run(ctx: Context, store: Store, history: History, down: Shutdown) {
+pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let trims = async {
         loop {
             tokio::time::sleep(TICK).await;
-            for sites in history.take_grown().chunks(SITES_PER_BATCH) {
+            let grown = ctx.backups.lock().take_grown();
+            for sites in grown.chunks(SITES_PER_BATCH) {
                 if let Err(error) = trim(&ctx, &store, sites).await {
                     tracing::warn!(
                         "cannot delete old Backups; retrying after the Site's next backup: {error}"

@@ -12,6 +12,7 @@ use crate::restore::metrics::RestoreMetrics;
 use crate::site::bin::metrics::BinMetrics;
 use crate::site::breaker::metrics::BreakerMetrics;
 use crate::site::journal::metrics::JournalMetrics;
+use crate::site::on_change::OnChangeMetrics;
 use crate::site::protection::ProtectionMetrics;
 
 /// Returns a registry with every metric at its initial value.
@@ -21,6 +22,7 @@ pub fn all() -> Metrics {
     drop(metrics.of::<RequestMetrics>());
     drop(metrics.of::<RestoreMetrics>());
     drop(metrics.of::<ProtectionMetrics>());
+    drop(metrics.of::<OnChangeMetrics>());
     drop(metrics.of::<BinMetrics>());
     drop(metrics.of::<JournalMetrics>());
     drop(metrics.of::<BreakerMetrics>());

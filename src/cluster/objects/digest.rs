@@ -12,7 +12,9 @@ pub(crate) fn digest_text(hash: Sha256) -> String {
     let mut text = String::with_capacity(71);
     text.push_str("sha256:");
     for byte in hash.finalize() {
-        text.push_str(&format!("{byte:02x}"));
+        text.extend(
+            [byte >> 4, byte & 15].into_iter().filter_map(|it| char::from_digit(it.into(), 16)),
+        );
     }
     text
 }
@@ -54,13 +56,38 @@ impl RootDigest {
     pub fn finish(&self) -> String {
         let mut leaves: Vec<&(String, String)> = self.leaves.iter().collect();
         leaves.sort();
-        let mut hash = Sha256::new();
+        let mut root = SortedDigest::default();
         for (key, digest) in leaves {
-            // A name can contain a line break. That is unambiguous, because the object's digest
-            // also covers the name.
-            hash.update(format!("{key} {digest}\n"));
+            root.add(key, digest);
         }
-        digest_text(hash)
+        root.finish()
+    }
+}
+
+/// Computes a [`RootDigest`] in constant memory, from objects that arrive in the order of their keys.
+#[derive(Default)]
+pub(crate) struct SortedDigest(Sha256);
+
+impl SortedDigest {
+    pub fn add(&mut self, key: &impl std::fmt::Display, digest: &str) {
+        // A name can contain a line break. That is unambiguous, because the object's digest also
+        // covers the name.
+        self.0.update(format!("{key} {digest}\n"));
+    }
+
+    pub fn finish(self) -> String {
+        digest_text(self.0)
+    }
+}
+
+/// The first half of a digest, for tables that have a row for each Site or Backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShortDigest([u8; 16]);
+
+impl ShortDigest {
+    pub fn parse(digest: &str) -> Option<Self> {
+        let digits = digest.strip_prefix("sha256:")?.get(..32)?;
+        Some(Self(u128::from_str_radix(digits, 16).ok()?.to_be_bytes()))
     }
 }
 

@@ -11,6 +11,7 @@ pub mod defaults;
 pub mod digest;
 pub mod discovery;
 pub mod disks;
+pub mod ended_backup;
 pub mod exclusions;
 pub mod external;
 pub mod gaps;

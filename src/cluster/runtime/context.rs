@@ -18,6 +18,7 @@ use crate::cluster::objects::breaker::{Accident, Trip};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::discovery::{Kinds, discover};
 use crate::cluster::objects::pages::Lists;
+use crate::cluster::runtime::backup_index::BackupIndex;
 use crate::cluster::runtime::event_record::EventRecord;
 use crate::cluster::runtime::guard_state::Guard;
 use crate::cluster::runtime::history::History;
@@ -58,6 +59,7 @@ pub struct Context {
     pub erase_ordered: Arc<Notify>,
     /// When the store was last found emptied, until that is resolved.
     pub store_emptied: watch::Sender<Option<Time>>,
+    pub backups: Arc<parking_lot::Mutex<BackupIndex>>,
     pub history: Arc<History>,
     pub journal: Arc<JournalProgress>,
     /// The current trip of the circuit breaker.
@@ -100,6 +102,7 @@ impl Context {
             guard: Arc::default(),
             guard_mode: Mode::default(),
             erase_ordered: Arc::default(),
+            backups: Arc::default(),
             history: Arc::default(),
             store_emptied: watch::Sender::default(),
             journal: Arc::default(),

@@ -2,6 +2,7 @@
 //! checks.
 
 pub mod background;
+pub mod backup_index;
 pub mod context;
 pub mod controller;
 pub mod error_condition;

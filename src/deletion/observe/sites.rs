@@ -17,6 +17,7 @@ use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::exclusions::is_derived;
+use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
 use crate::cluster::objects::site_objects::{self, Count};
 use crate::cluster::objects::unapproved_delete::is_request_for;
@@ -264,8 +265,14 @@ pub(super) async fn count(
             return Ok(BTreeMap::new());
         }
         let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
-        let counts =
-            site_objects::count(&ctx.client, &kinds, &missing, &mut Default::default()).await;
+        let counts = site_objects::count(
+            &ctx.client,
+            &kinds,
+            &missing,
+            Freshness::Cached,
+            &mut Default::default(),
+        )
+        .await;
         counts.map_err(|error| Error::other("count the objects of the Sites", error))
     };
     let counts = counting.await.unwrap_or_else(|error| {
@@ -274,7 +281,7 @@ pub(super) async fn count(
     });
     let counted_time = ctx.now();
     for (name, site) in sites {
-        if let Some(Count { objects, bytes }) = counts.get(name).copied() {
+        if let Some(Count { objects, bytes, .. }) = counts.get(name).copied() {
             let apps = apps(site);
             let new = Inventory { apps, apps_ready: 0, objects, bytes, counted_time };
             known.put(&site.uid(), new);

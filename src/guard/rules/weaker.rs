@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::literal::literal;
 use crate::kinds::RecycleBin;
-use crate::kinds::{Alerts, DeletionPolicySpec, KeepBackups};
+use crate::kinds::{Alerts, BackupOnChange, DeletionPolicySpec, KeepBackups};
 
 /// Spec fields in which a lower value weakens the policy.
 pub(super) const WHEN_LOWER: &[&str] = &[
@@ -51,6 +51,9 @@ const BIN: &str = "recycleBin";
 /// An optional section. Once it is on, any change weakens the policy.
 const BREAKER: &str = "breaker";
 
+/// An optional section. Removing it or raising its interval weakens the policy.
+const ON_CHANGE: &str = "backupOnChange";
+
 /// A section that is compared as a whole, after applying its defaults.
 const ALERTS: &str = "alerts";
 
@@ -80,6 +83,7 @@ pub(super) fn weaker() -> String {
         lost_entry(ADOPTION),
         smaller_bin(),
         changed_breaker(),
+        rarer_backups(),
     ]);
     // Collect the known fields and subsections of each section of the spec.
     let mut named: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -89,6 +93,7 @@ pub(super) fn weaker() -> String {
         ADOPTION,
         BIN,
         BREAKER,
+        ON_CHANGE,
     ]) {
         let mut path = *field;
         while !path.is_empty() {
@@ -160,6 +165,13 @@ fn smaller_bin() -> String {
         "(!({was_off}) && {kept} > 0 && ({is_off} || {keeps} < {kept} || {classes} || {kinds} || \
          {recorded} == true && {records} != true) ? ['{BIN}'] : [])"
     )
+}
+
+fn rarer_backups() -> String {
+    let [was_off, is_off] = unset(ON_CHANGE);
+    let default = BackupOnChange::default().interval_seconds;
+    let [before, after] = or_default("backupOnChange.intervalSeconds", default);
+    format!("(!({was_off}) && ({is_off} || {after} > {before}) ? ['{ON_CHANGE}'] : [])")
 }
 
 fn changed_breaker() -> String {

@@ -17,3 +17,18 @@ pub struct KeepBackups {
     #[schemars(range(min = 0, max = 120))]
     pub months: i32,
 }
+
+/// Backs up a Site when its Kubernetes objects differ from its last backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BackupOnChange {
+    /// How long a changed Site waits after its last backup, in seconds, from 60 to 86400. Defaults to 3600.
+    #[schemars(range(min = 60, max = 86400))]
+    pub interval_seconds: i64,
+}
+
+impl Default for BackupOnChange {
+    fn default() -> Self {
+        Self { interval_seconds: 3600 }
+    }
+}

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::adoption::AdoptionRule;
-use super::backups::KeepBackups;
+use super::backups::{BackupOnChange, KeepBackups};
 use super::bin::RecycleBin;
 use super::breaker::{Breaker, BreakerMode};
 use crate::kinds::condition::Condition;
@@ -152,6 +152,15 @@ pub struct DeletionPolicySpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub keep_backups: Option<KeepBackups>,
+    /// Takes an additional backup of each Site whose Kubernetes objects have changed. Changed files in
+    /// volumes are not detected, and need a schedule. Removing it or raising its interval weakens the
+    /// policy. Example: `{"intervalSeconds": 3600}`.
+    #[serde(
+        default,
+        deserialize_with = "nullable::given",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub backup_on_change: Option<BackupOnChange>,
 }
 
 /// A kind of custom resource that owns data outside the cluster, and the setting that makes its
@@ -507,6 +516,7 @@ impl DeletionPolicySpec {
             breaker: None,
             adoption: vec![],
             keep_backups: None,
+            backup_on_change: None,
         }
     }
 

@@ -417,6 +417,13 @@ fn policies(rows: &mut Vec<Row>) {
         ("a tier lowered", json!({"keepBackups": {"weeks": 3}}), Some("keepBackups.weeks")),
         ("the tiers removed", json!({"keepBackups": null}), Some("keepBackups.weeks")),
         ("tiers raised and added", json!({"keepBackups": {"weeks": 5, "months": 1}}), None),
+        ("no backups on change", json!({"backupOnChange": null}), Some("backupOnChange")),
+        (
+            "rarer backups on change",
+            json!({"backupOnChange": {"intervalSeconds": 3601}}),
+            Some("backupOnChange"),
+        ),
+        ("more backups on change", json!({"backupOnChange": {"intervalSeconds": 600}}), None),
         ("maxAgeSeconds raised", max_age(json!(3601)), Some("backup.maxAgeSeconds")),
         ("maxAgeSeconds removed", max_age(Value::Null), Some("backup.maxAgeSeconds")),
         ("maxAgeSeconds lowered", max_age(json!(3599)), None),

@@ -61,6 +61,7 @@ pub fn base(kind: &str) -> Value {
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"], "changes": true, "excludeKinds": ["Secret"]},
             "protectCrds": true,
+            "backupOnChange": {"intervalSeconds": 3600},
             "keepBackups": {"days": 7, "weeks": 4, "months": 12},
             "adoption": [{"selector": "none-has-this", "siteLabel": "tenant", "idFrom": "id", "tenantFrom": "name", "schedule": "@hourly", "includeSystem": true}],
             "breaker": {"mode": "Alert", "sites": 5, "windowSeconds": 600, "exemptUsers": ["robot"]},

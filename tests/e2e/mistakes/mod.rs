@@ -32,6 +32,7 @@ enum Action {
     Edit,
     Prune,
     BackUp,
+    BackUpOnChange,
     LoseNamespace,
     RestoreNewest,
     RestoreByTime,
@@ -47,10 +48,11 @@ enum Action {
 
 /// How often each action occurs. The seed decides only the order, the Sites and the details, so
 /// every run covers every action.
-const ACTIONS: [(Action, usize); 18] = [
+const ACTIONS: [(Action, usize); 19] = [
     (Action::Edit, 7),
     (Action::Prune, 5),
     (Action::BackUp, 8),
+    (Action::BackUpOnChange, 1),
     (Action::LoseNamespace, 3),
     (Action::RestoreNewest, 3),
     (Action::RestoreByTime, 3),
@@ -144,6 +146,7 @@ async fn perform(world: &mut World, action: Action, site: usize) {
         Action::Edit => world.edit(site),
         Action::Prune => world.prune(site),
         Action::BackUp => world.back_up(site),
+        Action::BackUpOnChange => world.back_up_on_change(site),
         Action::LoseNamespace => world.lose_namespace(site),
         Action::RestoreNewest => world.restore_newest(site),
         Action::RestoreByTime => world.restore_by_time(site),

@@ -156,6 +156,33 @@ impl World {
         }
     }
 
+    /// Edits a Site, and lets the operator find out which Sites need a backup.
+    pub fn back_up_on_change(&mut self, site: usize) {
+        let set_interval = |world: &Self, seconds: u32| {
+            let spec = json!({"spec": {"backupOnChange": {"intervalSeconds": seconds}}});
+            world
+                .cluster
+                .admin
+                .kubectl(&format!("patch dpol default --type=merge -p {spec}"))
+                .expect_ok();
+        };
+        self.edit(site);
+        set_interval(self, 60);
+
+        let started = Instant::now();
+        while self.tenants[site].newest_backup().objects != self.tenants[site].objects {
+            assert!(started.elapsed() < Duration::from_secs(240), "the edit was not backed up");
+            std::thread::sleep(Duration::from_millis(500));
+            self.scan_catalogue(site);
+        }
+
+        set_interval(self, 3600);
+        next_second();
+        let all = "wait backups -l reprieve.dev/on-change --for=jsonpath={.status.completionTime} --timeout=60s";
+        self.cluster.admin.kubectl(all).expect_ok();
+        (0..self.tenants.len()).for_each(|site| self.scan_catalogue(site));
+    }
+
     /// Deletes the Site's namespace while the guard's rule for namespaces is removed.
     pub fn lose_namespace(&mut self, site: usize) {
         let (admin, tenant) = (&self.cluster.admin, &mut self.tenants[site]);

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use kube::Client;
 use serde_json::Value;
 
-use super::walk::Walk;
+use super::walk::{Walk, list_key};
 use crate::cluster::objects::canonical::canonical_form;
+use crate::cluster::objects::digest::{RootDigest, ShortDigest, SortedDigest, digest_of};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::key::ObjectKey;
@@ -22,13 +23,15 @@ const FEW: usize = 2;
 pub struct Count {
     pub objects: i64,
     pub bytes: i64,
+    /// The digest that a backup of these objects would have.
+    pub digest: Option<ShortDigest>,
 }
 
 impl Count {
-    fn add(&mut self, form: &Value, used: &mut BTreeSet<String>) {
-        used.extend(ObjectKey::of(form).map(|it| it.qualified_kind()));
+    fn add(&mut self, key: &ObjectKey, form: &str, used: &mut BTreeSet<String>) {
+        used.insert(key.qualified_kind());
         self.objects += 1;
-        self.bytes += i64::try_from(form.to_string().len()).unwrap_or(i64::MAX);
+        self.bytes += i64::try_from(form.len()).unwrap_or(i64::MAX);
     }
 }
 
@@ -38,6 +41,7 @@ pub async fn count(
     client: &Client,
     kinds: &Kinds,
     sites: &BTreeMap<String, Vec<String>>,
+    freshness: Freshness,
     used: &mut BTreeSet<String>,
 ) -> Result<BTreeMap<String, Count>, CollectError> {
     if sites.len() > FEW {
@@ -45,7 +49,7 @@ pub async fn count(
     }
     let mut counts = BTreeMap::new();
     for (site, namespaces) in sites {
-        match count_one(client, kinds, site, namespaces, used).await {
+        match count_one(client, kinds, site, namespaces, freshness, used).await {
             Ok(count) => drop(counts.insert(site.clone(), count)),
             Err(CollectError::NamespaceTerminating(_) | CollectError::Get { .. }) => {}
             Err(error) => return Err(error),
@@ -59,14 +63,17 @@ async fn count_one(
     kinds: &Kinds,
     site: &str,
     namespaces: &[String],
+    freshness: Freshness,
     used: &mut BTreeSet<String>,
 ) -> Result<Count, CollectError> {
-    let mut walk = Walk::begin(client, kinds, site, namespaces, Freshness::Cached).await?;
+    let mut walk = Walk::begin(client, kinds, site, namespaces, freshness).await?;
     let mut count = Count::default();
+    let mut root = RootDigest::default();
     while let Some(object) = walk.next().await? {
-        count.add(&object.form, used);
+        count.add(&object.key, &object.form.to_string(), used);
+        root.add(&object.key, &object.digest);
     }
-    Ok(count)
+    Ok(Count { digest: ShortDigest::parse(&root.finish()), ..count })
 }
 
 async fn count_together(
@@ -75,32 +82,43 @@ async fn count_together(
     sites: &BTreeMap<String, Vec<String>>,
     used: &mut BTreeSet<String>,
 ) -> Result<BTreeMap<String, Count>, CollectError> {
-    let mut counts: BTreeMap<String, Count> =
-        sites.keys().map(|site| (site.clone(), Count::default())).collect();
+    let mut counts: HashMap<&str, (Count, SortedDigest)> =
+        sites.keys().map(|site| (site.as_str(), Default::default())).collect();
     let owned = sites.iter().flat_map(|(site, all)| all.iter().map(move |n| (n.as_str(), site)));
     let owners: HashMap<&str, &String> = owned.collect();
     let roots = [(names::API_VERSION, "Site"), ("v1", "Namespace")];
     let roots = roots.into_iter().filter_map(|(version, kind)| kinds.find(version, kind));
     let inside = roots.chain(kinds.namespaced_data()).map(|kind| (kind, None));
     let cluster_scoped = kinds.cluster_scoped_data().map(|kind| (kind, Some(names::LABEL_SITE)));
-    for (kind, label) in inside.chain(cluster_scoped) {
+
+    // The API server sorts each list by key. An API that does not makes its Sites look changed.
+    let mut lists: Vec<_> = inside.chain(cluster_scoped).collect();
+    lists.sort_by_cached_key(|(kind, _)| list_key(kind, None).to_string());
+    for (kind, label) in lists {
         let mut add = |live: Value| {
             let metadata = &live["metadata"];
             let name = metadata["name"].as_str().unwrap_or_default();
             let owner = |namespace: &str| owners.get(namespace).map(|site| site.as_str());
             let site = match (metadata["namespace"].as_str(), kind.resource.kind.as_str()) {
                 (Some(namespace), _) => owner(namespace),
-                (None, "Site") => Some(name),
+                (None, "Site") if label.is_none() => Some(name),
                 (None, _) if label.is_some() => metadata["labels"][names::LABEL_SITE].as_str(),
                 (None, _) => owner(name),
             };
-            if let Some(count) = site.and_then(|site| counts.get_mut(site))
+            if let Some((count, root)) = site.and_then(|site| counts.get_mut(site))
                 && !is_derived(&live)
+                && let Some(key) = ObjectKey::of(&live)
             {
-                count.add(&canonical_form(live), used);
+                let form = canonical_form(live).to_string();
+                count.add(&key, &form, used);
+                root.add(&key, &digest_of(form.as_bytes()));
             }
         };
         for_each(client, kind, label, Freshness::Live, &mut add).await?;
     }
-    Ok(counts)
+
+    let finished = counts.into_iter().map(|(site, (count, root))| {
+        (site.to_owned(), Count { digest: ShortDigest::parse(&root.finish()), ..count })
+    });
+    Ok(finished.collect())
 }

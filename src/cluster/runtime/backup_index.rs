@@ -1,0 +1,83 @@
+//! The Backups of each Site, as the Backup controller's watch has seen them.
+
+use std::collections::{HashMap, HashSet};
+
+use kube::ResourceExt;
+use kube::core::DeserializeGuard;
+use kube::runtime::watcher::Event;
+
+use crate::cluster::objects::ended_backup::Ended;
+use crate::kinds::Backup;
+
+#[derive(Default)]
+pub struct BackupIndex {
+    /// The finished Backups, by Site name.
+    ended: HashMap<String, Vec<Ended>>,
+    /// The Site of each unfinished Backup.
+    open: HashMap<String, String>,
+    grown: HashSet<String>,
+    is_complete: bool,
+}
+
+impl BackupIndex {
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    pub fn ended(&self, site: &str) -> &[Ended] {
+        self.ended.get(site).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the Sites that have an unfinished Backup.
+    pub fn busy_sites(&self) -> HashSet<&str> {
+        self.open.values().map(String::as_str).collect()
+    }
+
+    /// Returns the Backups of each Site for which one has finished since the last call.
+    pub fn take_grown(&mut self) -> Vec<Vec<Ended>> {
+        self.grown.drain().filter_map(|site| self.ended.get(&site).cloned()).collect()
+    }
+
+    pub fn apply(&mut self, event: &Event<DeserializeGuard<Backup>>) {
+        match event {
+            Event::Init => {
+                *self = Self { grown: std::mem::take(&mut self.grown), ..Self::default() }
+            }
+            Event::InitDone => self.is_complete = true,
+            Event::InitApply(DeserializeGuard(Ok(backup))) => self.insert(backup),
+            Event::Apply(DeserializeGuard(Ok(backup))) => {
+                self.insert(backup);
+                if backup.has_ended() {
+                    self.grown.insert(backup.spec.site_ref.name.clone());
+                }
+            }
+            Event::Delete(DeserializeGuard(Ok(backup))) => self.remove(backup),
+            _ => {}
+        }
+    }
+
+    fn insert(&mut self, backup: &Backup) {
+        self.remove(backup);
+        let site = backup.spec.site_ref.name.clone();
+        match Ended::of(backup) {
+            Some(row) => {
+                let rows = self.ended.entry(site).or_default();
+                rows.reserve_exact(1);
+                rows.push(row);
+            }
+            None => drop(self.open.insert(backup.name_any(), site)),
+        }
+    }
+
+    fn remove(&mut self, backup: &Backup) {
+        let name = backup.name_any();
+        self.open.remove(&name);
+
+        let site = &backup.spec.site_ref.name;
+        let Some(rows) = self.ended.get_mut(site) else { return };
+        rows.retain(|row| row.name != name);
+        if rows.is_empty() {
+            self.ended.remove(site);
+        }
+    }
+}
