@@ -182,9 +182,9 @@ async fn tiers(
         return Ok(Tiers::default());
     }
 
-    let earlier = store.backups_of(&entry.site.id).await?;
-    let previous = earlier.iter().rfind(|it| it.passes_tiers_to(entry));
-    Ok(Tiers::assign(policy, entry.time, previous.map(|it| (it.time, &it.tiers))))
+    let mut earlier = store.site_catalogue(&entry.site.id).await?;
+    let previous = earlier.newest(|it| it.passes_tiers_to(entry)).await?;
+    Ok(entry.tiers_after(previous.as_ref(), policy))
 }
 
 /// Writes an archive without objects that refers to an earlier archive of the unchanged Site.

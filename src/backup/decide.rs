@@ -128,7 +128,8 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
 fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
     let backup = &facts.backup;
     let (name, uid) = (backup.name_any(), backup.uid().unwrap_or_default());
-    let location = layout::archive(&site.id, &name, &uid, &facts.attempt);
+    let attempt = layout::Stamp::attempt(&site.name, now, &facts.attempt);
+    let location = layout::archive(&site.id, &name, &uid, &attempt);
     let safety = match backup.safety_of() {
         Some(_) => Some(Safety::Volumes),
         None => backup.is_safety().then_some(Safety::Site),

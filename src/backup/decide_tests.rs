@@ -132,7 +132,8 @@ fn retries_until_verified_and_never_runs_again() {
         Some(site(json!({}), json!({}))),
     );
     let Step::BackUp(job) = decide(&facts, now()) else { panic!("expected a backup job") };
-    assert_eq!(job.entry.location, "sites/site-1/b.bu.0f.jsonl.zst");
+    let time = job.header.time.utc().format("%Y%m%dt%H%M%Sz");
+    assert_eq!(job.entry.location, format!("sites/site-1/b.bu.{time}-822b33ad-0f.jsonl.zst"));
     let result = BackupResult {
         loss: None,
         held: vec![],

@@ -78,13 +78,8 @@ impl Movers {
     pub async fn generation(&self, site: &str, site_id: &str, need: &Need) -> Result<String> {
         let (store, now) = (&self.store, self.ctx.now());
         let mut all = store.generations(Some(site_id)).await.map_err(failed)?;
-        for entry in store
-            .backups_of(site_id)
-            .await
-            .map_err(failed)?
-            .iter()
-            .filter(|it| it.site.name != site)
-        {
+        let catalogue = store.site_catalogue(site_id).await.map_err(failed)?;
+        for entry in catalogue.of_other_names(site).await.map_err(failed)? {
             all.retain(|it| {
                 entry.data.iter().all(|data| data.generation != it.repository.generation)
             });

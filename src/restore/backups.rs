@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 
 use crate::kinds::{Backup, BackupPurpose, BackupSpec, Site, SiteRef, Time, names};
-use crate::store::{CatalogueEntry, Store, StoreError};
+use crate::store::{Store, StoreError};
 
 /// How long the state from before a change is kept.
 pub const SAFETY_SECONDS: i64 = 30 * 86_400;
@@ -28,6 +28,5 @@ pub fn new(site: &Site, when: &str, uid: &str, keep_until: Time, is_safety: bool
 /// A repair from that archive leaves it the default, because other parts of the Site may still be damaged.
 /// After a repair from an older one, the default has the damage, so the next backup must replace it.
 pub async fn default_location(store: &Store, id: &str) -> Result<Option<String>, StoreError> {
-    let all = store.backups_of(id).await?;
-    Ok(CatalogueEntry::newest(all.iter(), None).map(|entry| entry.location.clone()))
+    Ok(store.site_catalogue(id).await?.default_backup().await?.map(|entry| entry.location))
 }

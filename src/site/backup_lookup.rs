@@ -51,15 +51,18 @@ impl BackupLookup {
 
     async fn query(&self, ctx: &Context, site: &Site, lost: bool) -> StoreLookup {
         let id = &site.spec.id;
-        let listing = match self.store.listing_of(id).await {
-            Ok(listing) => listing,
+        let mut catalogue = match self.store.site_catalogue(id).await {
+            Ok(catalogue) => catalogue,
             Err(error) => return StoreLookup::Unavailable(error.to_string()),
         };
         // The Site's own backups matter only if it has lost a namespace.
         let uid = site.uid().unwrap_or_default();
-        let newest = listing.entries.iter().rfind(|entry| lost || entry.site.uid != uid);
+        let newest = match catalogue.newest(|entry| lost || entry.site.uid != uid).await {
+            Ok(newest) => newest,
+            Err(error) => return StoreLookup::Unavailable(error.to_string()),
+        };
         let Some(newest) = newest else {
-            return match listing.refused.first() {
+            return match catalogue.refused().first() {
                 Some(error) => StoreLookup::Unreadable(error.to_string()),
                 None => StoreLookup::NoBackups,
             };

@@ -1,6 +1,6 @@
 //! The paths of the files in the store.
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, NaiveDateTime, Utc};
 
 use crate::cluster::objects::digest::digest_of;
 use crate::kinds::Time;
@@ -43,8 +43,44 @@ pub fn late(site_id: &str, namespace_uid: &str) -> String {
 }
 
 pub fn archive(site_id: &str, backup: &str, backup_uid: &str, attempt: &str) -> String {
-    let [backup, uid, attempt] = [backup, backup_uid, attempt].map(segment);
+    let [mut backup, uid, attempt] = [backup, backup_uid, attempt].map(segment);
+    // The UID is unique by itself, and a file system allows only 255 bytes.
+    backup.truncate(MAX_SEGMENT_LENGTH);
     format!("{}/{backup}.{uid}.{attempt}{ARCHIVE_SUFFIX}", site_directory(site_id))
+}
+
+/// What the name of a backup's files says about it, so that a reader can skip its catalogue entry.
+/// Modification times would not do, because they change when a bucket is copied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    /// The backup's own time is no later than this.
+    pub time: Time,
+    /// See [`Stamp::name_digest`].
+    pub name_digest: String,
+}
+
+impl Stamp {
+    const TIME: &str = "%Y%m%dt%H%M%Sz";
+
+    /// Returns the `attempt` of [`archive`] for a backup that starts at this time.
+    pub fn attempt(site_name: &str, time: Time, random: &str) -> String {
+        format!("{}-{}-{random}", time.utc().format(Self::TIME), Self::name_digest(site_name))
+    }
+
+    /// Tells apart the Sites that have used one ID.
+    pub fn name_digest(site_name: &str) -> String {
+        digest_of(site_name.as_bytes()).trim_start_matches("sha256:")[..8].to_owned()
+    }
+
+    /// Parses the location of a catalogue entry. Those of releases before 0.5.0 have no stamp.
+    pub fn of_entry(location: &str) -> Option<Self> {
+        let (_, attempt) = location.strip_suffix(".json")?.rsplit_once('.')?;
+        let [time, name_digest, _] = attempt.split('-').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let time = NaiveDateTime::parse_from_str(time, Self::TIME).ok()?;
+        Some(Self { time: time.and_utc().into(), name_digest: name_digest.to_owned() })
+    }
 }
 
 /// Returns the part of an archive's location that all attempts of one Backup share.

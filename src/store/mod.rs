@@ -78,6 +78,7 @@ pub use catalogue::entry::{
     CatalogueEntry, CataloguedApp, CataloguedKind, CataloguedReference, CataloguedTenant, Contents,
     CopyPeak, Safety, Summary,
 };
+pub use catalogue::newest::SiteCatalogue;
 pub use catalogue::retention::{ExtraRetention, Hold, Replaced};
 pub use catalogue::site_archives::{ArchiveFile, SiteArchives};
 pub use catalogue::storage::{CataloguedSnapshot, Storage, Volumes};

@@ -47,6 +47,7 @@ const SHARED: &[&str] = &[
     "docs/runbooks/alert-source-down.md",
     "docs/runbooks/backups-failing.md",
     "docs/runbooks/backups-overdue.md",
+    "docs/runbooks/changes-unsaved.md",
     "docs/runbooks/data-missing.md",
     "docs/runbooks/loss-detected.md",
     "docs/runbooks/disks-to-be-released.md",

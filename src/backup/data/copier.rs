@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 
 use super::placement::{self, User};
 use super::plan::fail;
@@ -22,7 +22,7 @@ use crate::kinds::{BackupPurpose, Consistency, CopyState, DataCopy, Reason, Site
 use crate::snapshots::api::storage_class;
 use crate::snapshots::objects::{catalogued, quantity};
 use crate::snapshots::staging::Availability;
-use crate::store::{CatalogueEntry, RepositorySize};
+use crate::store::{CatalogueEntry, RepositorySize, SiteCatalogue};
 use crate::store::{
     CataloguedData, CataloguedSnapshot, Mark, Placement, Repository, Store, StoreError,
 };
@@ -42,8 +42,8 @@ pub struct Copier<'a> {
     pub site: &'a Site,
     pub repository: Repository,
     pub snapshots: &'a [CataloguedSnapshot],
-    /// The Site's earlier backups, oldest first. Most polls never read them.
-    pub earlier: OnceCell<Vec<CatalogueEntry>>,
+    /// The Site's earlier backups. Most polls never read them.
+    pub earlier: OnceCell<Mutex<SiteCatalogue>>,
     pub users: OnceCell<BTreeMap<String, User>>,
 }
 
@@ -67,20 +67,26 @@ impl Copier<'_> {
         }
     }
 
-    async fn earlier(&self) -> Result<&Vec<CatalogueEntry>> {
-        let read = async || self.store.backups_of(&self.site.spec.id).await.map_err(unavailable);
-        self.earlier.get_or_try_init(read).await
+    /// Returns the newest earlier backup that is `wanted`.
+    async fn earlier(
+        &self,
+        wanted: impl Fn(&CatalogueEntry) -> bool,
+    ) -> Result<Option<CatalogueEntry>> {
+        let list = async || self.store.site_catalogue(&self.site.spec.id).await.map(Mutex::new);
+        let catalogue = self.earlier.get_or_try_init(list).await.map_err(unavailable)?;
+        catalogue.lock().await.newest(wanted).await.map_err(unavailable)
     }
 
     /// Returns the newest earlier copy of the same volume or dump.
-    async fn previous(&self, copy: &DataCopy) -> Result<Option<&CataloguedData>> {
-        let mut all = self.earlier().await?.iter().flat_map(|entry| &entry.data);
-        Ok(all.rfind(|it| it.name == copy.name && it.volume == copy.volume))
+    async fn previous(&self, copy: &DataCopy) -> Result<Option<CataloguedData>> {
+        let is_same = |it: &CataloguedData| it.name == copy.name && it.volume == copy.volume;
+        let entry = self.earlier(|entry| entry.data.iter().any(is_same)).await?;
+        Ok(entry.and_then(|entry| entry.data.into_iter().rfind(is_same)))
     }
 
     /// Whether an earlier attempt at this copy may have left data in the repository.
     async fn was_interrupted(&self, copy: &DataCopy) -> Result<bool> {
-        Ok(self.earlier().await?.last().is_some_and(|it| it.failed.contains(&copy.name))
+        Ok(self.earlier(|_| true).await?.is_some_and(|it| it.failed.contains(&copy.name))
             || self
                 .store
                 .has_mark(&self.repository, Mark::Interrupted)
@@ -100,7 +106,7 @@ impl Copier<'_> {
     }
 
     /// Returns that copy if it is in this Backup's repository.
-    async fn parent(&self, copy: &DataCopy) -> Result<Option<&CataloguedData>> {
+    async fn parent(&self, copy: &DataCopy) -> Result<Option<CataloguedData>> {
         Ok(self.previous(copy).await?.filter(|it| it.generation == self.repository.generation))
     }
 
@@ -113,7 +119,7 @@ impl Copier<'_> {
     async fn placement(&self, copy: &DataCopy) -> Result<Placement> {
         Ok(match self.user(copy).await? {
             Some(user) => user.placement.clone(),
-            None => self.previous(copy).await?.map(|it| it.placement.clone()).unwrap_or_default(),
+            None => self.previous(copy).await?.map(|it| it.placement).unwrap_or_default(),
         })
     }
 
@@ -272,7 +278,7 @@ impl Copier<'_> {
         // A backup for a deletion reads every file, and reads all of its data back.
         if self.facts.backup.spec.purpose != BackupPurpose::BeforeDeletion {
             let parent = self.parent(copy).await?;
-            args.extend(parent.map(|parent| format!("--parent={}", parent.content.id)));
+            args.extend(parent.as_ref().map(|parent| format!("--parent={}", parent.content.id)));
             let (sequence, parts) = (parent.map_or(0, |it| it.sequence + 1), self.parts());
             args.extend([format!("--part={}", sequence % parts + 1), format!("--parts={parts}")]);
         }
@@ -304,9 +310,9 @@ impl Copier<'_> {
                 // A partial backup keeps even a damaged copy, whose intact files can still be restored.
                 if let Some(previous) = previous
                     && (copy.state == CopyState::Failed
-                        || damage(std::slice::from_ref(previous)).await?.is_none())
+                        || damage(std::slice::from_ref(&previous)).await?.is_none())
                 {
-                    inherited.push(previous.clone());
+                    inherited.push(previous);
                 }
                 continue;
             };

@@ -160,10 +160,8 @@ pub async fn is_worse_than_default(
     entry: &CatalogueEntry,
     tally: &Tally,
 ) -> Result<bool, StoreError> {
-    let all = store.backups_of(&entry.site.id).await?;
-    let Some((default, summary)) =
-        CatalogueEntry::newest(all.iter(), None).zip(entry.summary.as_ref())
-    else {
+    let default = store.site_catalogue(&entry.site.id).await?.default_backup().await?;
+    let Some((default, summary)) = default.as_ref().zip(entry.summary.as_ref()) else {
         return Ok(false);
     };
     let new = New { entry, summary, claims: &tally.claims, rules: &job.claim_rules };
@@ -201,7 +199,7 @@ async fn predecessor(store: &Store, job: &Job) -> Result<Option<CatalogueEntry>,
         it.safety != Some(Safety::Volumes)
             && layout::backup_of(&it.location) != layout::backup_of(&job.entry.location)
     };
-    Ok(store.backups_of(id).await?.into_iter().rfind(is_other))
+    store.site_catalogue(id).await?.newest(is_other).await
 }
 
 /// Returns the summary of an earlier backup, without the Apps that were purged and the namespaces that were released

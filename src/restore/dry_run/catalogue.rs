@@ -7,12 +7,16 @@ use crate::kinds::{Reason, ReportedBackup, Time};
 use crate::restore::source::selection::{SourceError, store_error};
 use crate::store::Safety;
 use crate::store::expiry::{self, archives};
-use crate::store::{CatalogueEntry, Store, layout};
+use crate::store::{CatalogueEntry, Listing, Store, layout};
 
 const PAGE: usize = 1000;
 
 /// Returns the backups of the Site with this ID, or else with this name, oldest first.
 pub async fn entries(store: &Store, id: &str) -> Result<Vec<CatalogueEntry>, SourceError> {
+    Ok(listing(store, id).await?.entries)
+}
+
+async fn listing(store: &Store, id: &str) -> Result<Listing, SourceError> {
     let failed = |error| store_error(&error);
     let mut listing = store.listing_of(id).await.map_err(failed)?;
     if listing.entries.is_empty() && listing.refused.is_empty() {
@@ -38,7 +42,7 @@ pub async fn entries(store: &Store, id: &str) -> Result<Vec<CatalogueEntry>, Sou
                 format!("the backup store has no backup of a Site with the name or ID {id:?}");
             Err(SourceError::Refused(Reason::NothingToRestore, why))
         }
-        (false, _) => Ok(listing.entries),
+        (false, _) => Ok(listing),
     }
 }
 
@@ -51,9 +55,10 @@ pub async fn list(
 ) -> Result<(), SourceError> {
     let failed = |error| store_error(&error);
     let waiting = |error: Error| SourceError::Waiting(Reason::Progressing, error.to_string());
-    let id = entries(store, id).await?.swap_remove(0).site.id;
+    let listing = listing(store, id).await?;
+    let id = listing.entries[0].site.id.clone();
     let directory = layout::site_directory(&id);
-    let stored = store.site_archives(&directory).await.map_err(failed)?;
+    let stored = store.with_files(&directory, listing).await.map_err(failed)?;
     let all = &stored.listing.entries;
 
     let site = expiry::read_site(&ctx.client, all).await.map_err(waiting)?;

@@ -1,7 +1,7 @@
 //! Chooses the backups of a Restore from the catalogue. The choice is made once and saved in the
 //! backup store, so that it survives catalogue changes and operator restarts.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use kube::ResourceExt;
@@ -14,7 +14,7 @@ use crate::kinds::{
 };
 use crate::restore::job::Earlier;
 use crate::restore::job::Overwrites;
-use crate::store::{CatalogueEntry, CataloguedApp, Listing, Restored, Store};
+use crate::store::{CatalogueEntry, CataloguedApp, Identity, Restored, Store, StoreError};
 
 /// The maximum age of the discovery results that are used to report missing kinds.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
@@ -93,12 +93,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     }
     let mut listing;
     let mut choice = if let Some(RestoreIds { ids, at_time }) = &source.sites {
-        listing = Listing::default();
-        for id in ids {
-            let mut more = store.listing_of(id).await.map_err(stopped)?;
-            listing.entries.append(&mut more.entries);
-            listing.refused.append(&mut more.refused);
-        }
+        listing = store.listing_of_all(ids.clone()).await.map_err(stopped)?;
         let known = |id: &&String| listing.entries.iter().any(|e| e.site.id == **id);
         let unknown: Vec<String> = ids.iter().filter(|id| !known(id)).cloned().collect();
         let actual = describe_ids(ctx, store, &unknown, TargetKind::App).await?;
@@ -106,9 +101,20 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         fuller::improve_choice(ctx, store, restore, &listing, &mut choice).await?;
         choice
     } else if let Some(RestoreIds { ids, at_time }) = &source.apps {
-        let named = |entry: &CatalogueEntry| ids.contains(&entry.site.id) || has_app(entry, ids);
-        listing = store.catalogue_of(named).await.map_err(stopped)?;
         let actual = describe_live_ids(ctx, ids, TargetKind::Site).await?;
+        let owners =
+            known_apps(store, ids).await.map_err(stopped)?.into_iter().map(|it| it.site.id);
+        let sites: BTreeSet<String> = owners.chain(ids.iter().cloned()).collect();
+        listing = store.listing_of_all(Vec::from_iter(sites)).await.map_err(stopped)?;
+
+        // An App that was lost without a DeletionRequest may be in any older backup.
+        let not_found = [Reason::UnknownId.as_str(), Reason::NoBackupSoEarly.as_str()];
+        let failures = selection::apps(ids, *at_time, &listing, &actual).failures;
+        if failures.iter().any(|it| not_found.contains(&it.reason.as_str())) {
+            let named =
+                |entry: &CatalogueEntry| ids.contains(&entry.site.id) || has_app(entry, ids);
+            listing = store.catalogue_of(named).await.map_err(stopped)?;
+        }
         selection::apps(ids, *at_time, &listing, &actual)
     } else {
         listing = store.newest_backups().await.map_err(stopped)?;
@@ -161,22 +167,45 @@ async fn describe_ids(
         return Ok(HashMap::new());
     }
     let mut actual = describe_live_ids(ctx, ids, kind).await?;
-    let listing = store.catalogue_of(|entry| has_app(entry, ids)).await;
-    let listing = listing.map_err(|error| store_error(&error))?;
-    for entry in &listing.entries {
-        for app in entry.contents.iter().flat_map(|contents| &contents.apps) {
-            if ids.contains(&app.id) {
-                let CataloguedApp { id, namespace, name } = app;
-                let what = format!(
-                    "it belongs to App {namespace}/{name} of Site {}; to restore the App, use \
-                     source.apps.ids",
-                    entry.site.name
-                );
-                actual.insert(id.clone(), what);
-            }
-        }
+    for KnownApp { id, name, site } in
+        known_apps(store, ids).await.map_err(|it| store_error(&it))?
+    {
+        let what = format!(
+            "it belongs to App {name} of Site {}; to restore the App, use source.apps.ids",
+            site.name
+        );
+        actual.insert(id, what);
     }
     Ok(actual)
+}
+
+struct KnownApp {
+    id: String,
+    name: String,
+    site: Identity,
+}
+
+/// Finds the Apps with these IDs in the ledger, and in the newest backup of each Site.
+async fn known_apps(store: &Store, ids: &[String]) -> Result<Vec<KnownApp>, StoreError> {
+    let mut found = vec![];
+    for id in ids {
+        for purge in store.purges_of(id).await?.good {
+            let site = purge.site.filter(|_| purge.kind == TargetKind::App);
+            found.extend(site.map(|site| KnownApp { id: purge.id, name: purge.name, site }));
+        }
+    }
+
+    for entry in store.newest_backups().await?.entries {
+        let apps = entry.contents.unwrap_or_default().apps.into_iter();
+        for CataloguedApp { id, namespace, name } in apps.filter(|app| ids.contains(&app.id)) {
+            found.push(KnownApp {
+                id,
+                name: format!("{namespace}/{name}"),
+                site: entry.site.clone(),
+            });
+        }
+    }
+    Ok(found)
 }
 
 /// Describes the live entities of this kind that have these IDs.

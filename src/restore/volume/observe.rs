@@ -112,7 +112,7 @@ impl Provider<'_> {
     /// they do not count if this backup's copy is damaged.
     pub(super) async fn other_backup(&self, facts: &Facts) -> Result<Option<(String, Time)>, Stop> {
         let (claim, backup) = (&facts.wanted.claim, &facts.backup);
-        let has_other = |entry: &&CatalogueEntry| {
+        let has_other = |entry: &CatalogueEntry| {
             let is_other = |generation: &String| {
                 backup.copy.as_ref().is_none_or(|it| it.generation != *generation)
             };
@@ -125,7 +125,8 @@ impl Provider<'_> {
                     || entry.copy_of(claim).is_some_and(|it| is_other(&it.generation))
                     || entry.own_snapshot_of(claim).is_some_and(|it| is_new(&it.handle)))
         };
-        let all = readable(self.store.backups_of(self.site_id).await)?.unwrap_or_default();
-        Ok(all.iter().rfind(has_other).map(|entry| (entry.backup.clone(), entry.time)))
+        let newest =
+            async { self.store.site_catalogue(self.site_id).await?.newest(has_other).await };
+        Ok(readable(newest.await)?.unwrap_or_default().map(|entry| (entry.backup, entry.time)))
     }
 }

@@ -9,7 +9,9 @@ use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
 use super::tiers::Tiers;
 use crate::cluster::objects::disks::sets::ClaimSet;
-use crate::kinds::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
+use crate::kinds::{
+    BackupPurpose, ChangedObjects, KeepBackups, PlanBackup, ReadVersions, Tenant, Time,
+};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
@@ -248,7 +250,14 @@ impl CatalogueEntry {
     /// Whether this backup says which tiers the `next` one has to fill. After a clock was set back, a
     /// backup from the future does not.
     pub fn passes_tiers_to(&self, next: &Self) -> bool {
-        self.can_have_tiers() && self.site.uid == next.site.uid && self.time <= next.time
+        self.can_have_tiers() && self.time <= next.time
+    }
+
+    /// Returns the tiers of this backup, given the newest one that passes tiers to it. A Site with a new
+    /// UID starts afresh, because a purge may have ended the tiers of its predecessor.
+    pub fn tiers_after(&self, previous: Option<&Self>, policy: KeepBackups) -> Tiers {
+        let previous = previous.filter(|it| it.site.uid == self.site.uid);
+        Tiers::assign(policy, self.time, previous.map(|it| (it.time, &it.tiers)))
     }
 
     /// Returns the PVCs and dumps of which this backup has a copy or its own snapshot. A PVC can occur twice.

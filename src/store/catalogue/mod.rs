@@ -3,6 +3,7 @@
 
 pub(crate) mod data;
 pub(super) mod entry;
+pub(super) mod newest;
 pub(super) mod retention;
 mod sealed;
 pub mod sets;
@@ -10,14 +11,11 @@ pub(super) mod site_archives;
 pub(super) mod storage;
 pub(super) mod tiers;
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::path::Path;
 use serde_json::Value;
 
-use self::entry::Safety;
 use self::entry::{CatalogueEntry, SUPPORTED_FORMATS};
 pub use self::entry::{DATA_FORMAT, FORMAT, PARTIAL_FORMAT, REFERENCE_FORMAT, SNAPSHOT_FORMAT};
 use crate::store::archive::format::Signature;
@@ -87,29 +85,6 @@ impl Store {
         };
         let refused = self.each_entry(layout::SITES, &mut take).await?;
         Ok(Listing::of(entries, refused))
-    }
-
-    /// Returns the newest backup for each combination of site ID and name, and an error for each
-    /// rejected entry. A safety backup is returned only if there is no other.
-    pub async fn newest_backups(&self) -> Result<Listing, StoreError> {
-        let mut newest: HashMap<(String, String), CatalogueEntry> = HashMap::new();
-        let mut take = |entry: CatalogueEntry| {
-            let of = (entry.site.id.clone(), entry.site.name.clone());
-            let old = newest.get(&of);
-            let order = |it: &CatalogueEntry| {
-                (
-                    it.safety.is_none(),
-                    it.safety != Some(Safety::Volumes),
-                    it.time,
-                    it.location.clone(),
-                )
-            };
-            if old.is_none_or(|old| order(old) < order(&entry)) {
-                newest.insert(of, entry);
-            }
-        };
-        let refused = self.each_entry(layout::SITES, &mut take).await?;
-        Ok(Listing::of(newest.into_values().collect(), refused))
     }
 
     pub(in crate::store) async fn listing(&self, directory: &str) -> Result<Listing, StoreError> {
@@ -203,6 +178,11 @@ impl Listing {
         refused.sort_by_cached_key(ToString::to_string);
         entries.sort_by(|a, b| (a.time, &a.location).cmp(&(b.time, &b.location)));
         Self { entries, refused }
+    }
+
+    fn append(&mut self, other: Self) {
+        self.entries.extend(other.entries);
+        self.refused.extend(other.refused);
     }
 
     /// Logs the rejected entries and returns the valid ones.

@@ -56,8 +56,16 @@ impl Store {
     }
 
     pub async fn site_archives(&self, directory: &str) -> Result<SiteArchives, StoreError> {
-        let mut archives =
-            SiteArchives { listing: self.listing(directory).await?, ..SiteArchives::default() };
+        self.with_files(directory, self.listing(directory).await?).await
+    }
+
+    /// Adds the archives and marks of a directory to its entries.
+    pub async fn with_files(
+        &self,
+        directory: &str,
+        listing: Listing,
+    ) -> Result<SiteArchives, StoreError> {
+        let mut archives = SiteArchives { listing, ..SiteArchives::default() };
         for file in self.list_directory(directory).await?.objects {
             let location = file.location.to_string();
             if let Some(archive) = location.strip_suffix(EXPIRED) {

@@ -6,7 +6,7 @@ use super::archives::{Needed, expired, kept_only_by_tiers, kept_until, reasons};
 use super::{Owner, Purges};
 use crate::kinds::{KeepBackups, Time};
 use crate::store::fixtures::catalogued;
-use crate::store::{ArchiveFile, CatalogueEntry, Identity, Safety, SiteArchives, Tiers};
+use crate::store::{ArchiveFile, CatalogueEntry, Identity, Safety, SiteArchives};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -29,7 +29,7 @@ fn add(store: &mut SiteArchives, policy: KeepBackups, mut entry: CatalogueEntry)
     let entries = &mut store.listing.entries;
     if entry.can_have_tiers() {
         let previous = entries.iter().rfind(|it| it.passes_tiers_to(&entry));
-        entry.tiers = Tiers::assign(policy, entry.time, previous.map(|it| (it.time, &it.tiers)));
+        entry.tiers = entry.tiers_after(previous, policy);
     }
 
     let location = entry.location.clone();

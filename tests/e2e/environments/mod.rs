@@ -98,6 +98,9 @@ async fn the_plugin_uses_proxies_and_kubeconfigs_as_kubectl_does() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_with_a_private_ca_and_an_archived_entry_can_be_listed() {
     let store = Https::start(&["localhost"], |request| match request.lines().next().unwrap_or_default() {
+        line if line.contains("delimiter=") && !line.contains("prefix=sites%2Fa") => {
+            (200, "<ListBucketResult><CommonPrefixes><Prefix>sites/a/</Prefix></CommonPrefixes></ListBucketResult>".into())
+        }
         line if line.contains("list-type=2") => {
             let file = "<Key>sites/a/b.json</Key><Size>9</Size><LastModified>2026-01-01T00:00:00Z</LastModified>";
             (200, format!("<ListBucketResult><Contents>{file}</Contents></ListBucketResult>"))

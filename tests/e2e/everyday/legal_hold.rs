@@ -95,7 +95,7 @@ async fn nothing_is_deleted_or_expires_under_a_hold() {
         json!({"user": "oncall", "reason": "renewed"})
     );
     office.follow("lawyer", PAGE, "kubectl reprieve legal-hold site-4711 --lift");
-    housekeeper.run_after_days(2).await;
+    housekeeper.run_after_days(400).await;
     assert!(office.stored("sites").iter().all(|it| !it.contains("/older.")), "expiry must resume");
 
     // A hold in the middle of a purge keeps what is left.

@@ -7,6 +7,7 @@ mod erasure;
 mod health;
 mod large;
 mod legal_hold;
+mod long_history;
 mod on_change;
 mod release;
 mod repair;

@@ -73,7 +73,8 @@ async fn holds_the_backup_before_a_loss(fixture: &Fixture, expiry: &Housekeeper)
     fixture.restorer.expect_run(&["backup", "release", "night-4"], 1, &["night-4"]);
     fixture.restorer.expect_run(&["backup", "release", "good"], 0, &[]);
     fixture.until("site emptied", "LossDetected", "absent");
-    expiry.run_after_days(2).await;
+    // As the Site's first backup, it is also a monthly one.
+    expiry.run_after_days(400).await;
     assert!(!fixture.has_archive(&good));
 }
 
