@@ -196,7 +196,9 @@ groups:
       severity: warning
   - alert: ReprieveBackupsUnscheduled
     annotations:
-      description: These Sites are backed up only on request.
+      description: >-
+        These Sites are backed up only on request, or when their objects change if
+        their policy asks for that.
       runbook: docs/runbooks/backups-overdue.md
       runbook_url: docs/runbooks/backups-overdue.md
       summary: "{{ $value }} Sites have no valid backup schedule"

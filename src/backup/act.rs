@@ -182,7 +182,7 @@ async fn tiers(
         return Ok(Tiers::default());
     }
 
-    let mut earlier = store.site_catalogue(&entry.site.id).await?;
+    let mut earlier = store.site_catalogue(&entry.site.id).await?.only_stamped();
     let previous = earlier.newest(|it| it.passes_tiers_to(entry)).await?;
     Ok(entry.tiers_after(previous.as_ref(), policy))
 }

@@ -211,7 +211,7 @@ pub fn rules() -> Vec<Rule> {
             pending: "15m",
             severity: "warning",
             summary: "{{ $value }} Sites have no valid backup schedule",
-            description: "These Sites are backed up only on request.",
+            description: "These Sites are backed up only on request, or when their objects change if their policy asks for that.",
             runbook: "backups-overdue",
         },
         Rule {

@@ -166,7 +166,7 @@ pub struct BackupSchedule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: Option<String>,
-    /// If true, scheduled backups do not start. Defaults to false.
+    /// If true, neither scheduled backups nor backups on change start. Defaults to false.
     #[serde(default)]
     pub suspend: bool,
     /// The minimum time to keep each backup, in seconds, from one hour to ten years. The newest

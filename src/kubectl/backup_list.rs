@@ -125,6 +125,7 @@ async fn list_objects(session: &Session, id: Option<&str>) -> Result<Exit> {
         head.extend(["ENCRYPTED", "SIGNED", "DIGEST"]);
     }
     show!("{}", session.reader.table(&head, all.iter().map(row).collect()));
+    eprintln!("A tier or a hold can keep a backup longer. See `kubectl reprieve backup ls SITE`.");
     print_holds(session, id).await?;
     Ok(Exit::Success)
 }

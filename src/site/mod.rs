@@ -81,7 +81,7 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
         fleet: fleet.clone(),
         inventories: inventories.clone(),
         written: LastWritten::default(),
-        backup_lookup: BackupLookup::new(store),
+        backup_lookup: BackupLookup::new(store.clone()),
         failed_restores: FailedRestores::default(),
         hook_checker: HookChecker::default(),
     };
@@ -93,7 +93,8 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let crds = used_crds::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
     let monitor = protection::monitor::run(ctx.clone(), fleet.clone(), down.clone());
     let warn_mode = warn_mode::run(ctx.clone(), fleet.clone(), down.clone());
-    let on_change = on_change::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
+    let on_change =
+        on_change::run(ctx.clone(), store, fleet.clone(), inventories.clone(), down.clone());
     let counted = inventory::run(ctx, fleet, inventories, down);
     spawn_all([
         sites.boxed(),

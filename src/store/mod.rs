@@ -60,6 +60,7 @@ pub mod former_sites;
 pub mod layout;
 mod ownership;
 mod pages;
+pub mod pins;
 mod sign;
 pub mod survey;
 

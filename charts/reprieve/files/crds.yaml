@@ -90,7 +90,9 @@ spec:
                     minLength: 1
                     type: string
                   suspend:
-                    description: If true, scheduled backups do not start. Defaults to false.
+                    description: >-
+                      If true, neither scheduled backups nor backups on change start. Defaults to
+                      false.
                     nullable: true
                     type: boolean
                   timeZone:

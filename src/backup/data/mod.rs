@@ -25,7 +25,7 @@ use crate::hooks::dump::{Dump, Task};
 use crate::kinds::{
     Backup, BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
 };
-use crate::kinds::{Site, Time};
+use crate::kinds::{Site, Time, default_keep_seconds};
 use crate::store::{CataloguedData, CataloguedSnapshot, Mark, Repository, Store};
 
 #[derive(Clone, Copy)]
@@ -51,6 +51,8 @@ fn repository(facts: &Facts) -> Repository {
 
 fn need(facts: &Facts, site: &Site, now: Time) -> Need {
     let (backup, keep) = (&facts.backup, site.spec.backup.as_ref().map(|it| it.keep_seconds));
+    // The backups on change of a Site without a schedule share their generation too.
+    let keep = keep.or(backup.labels().get(names::LABEL_ON_CHANGE).map(|_| default_keep_seconds()));
     let group = backup.labels().get(names::LABEL_REQUEST_UID).cloned().or(backup.uid());
     Need::new(keep, backup.spec.keep_until_time, &group.unwrap_or_default(), now)
 }

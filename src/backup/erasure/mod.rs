@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use self::decide::Remains;
 use super::expiry;
-use super::lists::{PAGE, requests};
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::runtime::own_lists::{PAGE, requests};
 use crate::cluster::{
     Context, During, Error, EventRecord, ObjectVersion, Pages, Result, find_by_id, is_not_found,
     patch_status_if_unchanged,

@@ -7,10 +7,9 @@ use kube::{Api, ResourceExt};
 use serde_json::Value;
 
 use super::facts::{Kept, Needs};
-use crate::backup::lists::{backups, backups_of, open_requests, requests};
-use crate::backup::pins::Pins;
 use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::objects::disks::snapshots::Content;
+use crate::cluster::runtime::own_lists::{backups, backups_of, open_requests, requests};
 use crate::cluster::{Context, Error, Result, api_server_time, by_name, find_by_id};
 use crate::data::generations::is_given_up;
 use crate::kinds::{Backup, EntityPhase, Site, TargetKind, Time};
@@ -18,6 +17,7 @@ use crate::snapshots::cleanup;
 use crate::store::expiry::archives::{self, Needed};
 use crate::store::expiry::{Owner, Purges, live_site, read_site};
 use crate::store::history::ScheduledRecord;
+use crate::store::pins::Pins;
 use crate::store::{Generation, Store, emptied, layout};
 
 pub fn expiry_error(error: impl ToString) -> Error {

@@ -8,9 +8,9 @@ use kube::{Api, ResourceExt};
 
 use super::act::delete;
 use super::history_limit::over_limit;
-use crate::backup::lists::{open_requests, open_restores, requests};
 use crate::backup::retention::is_pending;
 use crate::cluster::objects::ended_backup::Ended;
+use crate::cluster::runtime::own_lists::{open_requests, open_restores, requests};
 use crate::cluster::{Context, During, Error, Result, Shutdown};
 use crate::kinds::{Backup, BackupPurpose};
 use crate::store::{Store, layout};

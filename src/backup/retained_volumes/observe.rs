@@ -11,12 +11,11 @@ use serde_json::{Value, json};
 use super::blockers::{by_metadata, own_blocker};
 use super::facts::{Facts, RetainedVolume, Used};
 use crate::backup::expiry;
-use crate::backup::lists::{PAGE, backups_for, requests};
-use crate::backup::pins::Pins;
 use crate::cluster::objects::disks::identity::Disks;
 use crate::cluster::objects::disks::snapshot_lists;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::hold_record::OriginalState;
+use crate::cluster::runtime::own_lists::{PAGE, backups_for, requests};
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Pages, ProbeTargets, Result, find_by_id, is_not_found,
     observe_guard,
@@ -24,6 +23,7 @@ use crate::cluster::{
 use crate::kinds::DeletionPolicy;
 use crate::kinds::{App, DeletionRequest, Site, TargetKind, names};
 use crate::store::expiry::archives::kept_only_by_tiers;
+use crate::store::pins::Pins;
 use crate::store::{Documents, Purge, Store, emptied, layout};
 
 fn release_error(error: impl ToString) -> Error {

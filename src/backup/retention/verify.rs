@@ -10,8 +10,8 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::backup::decide::reverified;
-use crate::backup::lists::{PAGE, backups_of};
 use crate::backup::snapshots::lifetime as snapshots;
+use crate::cluster::runtime::own_lists::{PAGE, backups_of};
 use crate::cluster::{Context, During, Error, Pages, Result, patch_site_status, write_status};
 use crate::kinds::{Backup, DataCopy, LastBackup, Reason, Site};
 use crate::snapshots::staging::Availability;

@@ -113,10 +113,11 @@ async fn check_site(ctx: &Context, name: &str, together: usize) -> Result<Option
         None => None,
     };
     let last = last_backup(ctx, &site, decision.due.is_some()).await?;
-    let busy = last.as_ref().is_some_and(|last| !last.has_ended());
+    let busy = last.as_ref().is_some_and(|last| !last.has_ended())
+        || ctx.backups.lock().is_saving_changes(name);
     let mut decision = with_last(with_clocks(decision, skew), &site, last.as_ref());
     if busy {
-        // Run one scheduled backup of a Site at a time.
+        // Run one automatic backup of a Site at a time, because their hooks must not overlap.
         decision.due = None;
     }
     if let Some((_, backup)) = &decision.due {

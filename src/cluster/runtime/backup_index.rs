@@ -7,7 +7,7 @@ use kube::core::DeserializeGuard;
 use kube::runtime::watcher::Event;
 
 use crate::cluster::objects::ended_backup::Ended;
-use crate::kinds::Backup;
+use crate::kinds::{Backup, names};
 
 #[derive(Default)]
 pub struct BackupIndex {
@@ -15,6 +15,8 @@ pub struct BackupIndex {
     ended: HashMap<String, Vec<Ended>>,
     /// The Site of each unfinished Backup.
     open: HashMap<String, String>,
+    /// Those of them that are backups on change.
+    on_change: HashSet<String>,
     grown: HashSet<String>,
     is_complete: bool,
 }
@@ -31,6 +33,10 @@ impl BackupIndex {
     /// Returns the Sites that have an unfinished Backup.
     pub fn busy_sites(&self) -> HashSet<&str> {
         self.open.values().map(String::as_str).collect()
+    }
+
+    pub fn is_saving_changes(&self, site: &str) -> bool {
+        self.on_change.iter().any(|backup| self.open.get(backup).is_some_and(|it| it == site))
     }
 
     /// Returns the Backups of each Site for which one has finished since the last call.
@@ -65,13 +71,19 @@ impl BackupIndex {
                 rows.reserve_exact(1);
                 rows.push(row);
             }
-            None => drop(self.open.insert(backup.name_any(), site)),
+            None => {
+                self.open.insert(backup.name_any(), site);
+                if backup.labels().contains_key(names::LABEL_ON_CHANGE) {
+                    self.on_change.insert(backup.name_any());
+                }
+            }
         }
     }
 
     fn remove(&mut self, backup: &Backup) {
         let name = backup.name_any();
         self.open.remove(&name);
+        self.on_change.remove(&name);
 
         let site = &backup.spec.site_ref.name;
         let Some(rows) = self.ended.get_mut(site) else { return };

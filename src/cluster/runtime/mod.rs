@@ -16,6 +16,7 @@ pub mod journal;
 pub mod leader_election;
 pub mod metric_set;
 pub mod metrics;
+pub mod own_lists;
 pub mod schedule;
 pub mod shutdown;
 pub mod tasks;

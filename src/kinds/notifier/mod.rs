@@ -218,7 +218,8 @@ events! {
     BackupsOverdue: Operators,
     /// Sites have no backup schedule. Sent again only if more Sites have none.
     BackupsUnscheduled: Operators,
-    /// A backup has lost much of what its predecessor contained. Sent again when that is resolved.
+    /// A backup has lost much of what its predecessor contained, or the circuit breaker has tripped.
+    /// Sent again when that is resolved.
     LossDetected: Operators,
     /// An App of the site is held and will be deleted.
     AppDeletionScheduled: Tenants,

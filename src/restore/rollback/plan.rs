@@ -55,7 +55,8 @@ pub fn requested(restore: &Restore, source: &Source) -> Vec<RollbackClaim> {
 pub fn check_site<'a>(facts: &'a Facts, name: &str, id: &str) -> Result<&'a Site, String> {
     let Some(site) = facts.site.as_ref().filter(|site| site.spec.id == id) else {
         return Err(format!(
-            "Site {name} with ID {id} does not exist; restore it with kubectl reprieve restore"
+            "Site {name} with ID {id} does not exist; restore it with {}",
+            crate::kinds::Command::Restore { id, at: None }
         ));
     };
     if let Some(deletion) = site.status.as_ref().and_then(|status| status.deletion.as_ref()) {

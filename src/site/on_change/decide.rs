@@ -14,6 +14,8 @@ use crate::kinds::{
 const MAX_PREFIX_LENGTH: usize = 200;
 /// A time that is further in the future was written while a clock was wrong.
 const MAX_AHEAD_SECONDS: i64 = 60;
+/// A scheduled backup that is this close saves the changes. Both at once would mix their hooks.
+const SLOT_MARGIN_SECONDS: i64 = 120;
 
 /// The digest of a Site's objects, all of which were read after `time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +63,8 @@ pub fn decide(facts: Facts<'_>, now: Time) -> Option<Decision> {
 
     // A partial backup has all objects, and repeating it would not repair its volume.
     let is_readable = |backup: &&Ended| backup.verified || backup.is_partial;
-    let archived = || own().filter(|backup| backup.digest.is_some());
+    // A restore passes over safety backups.
+    let archived = || own().filter(|backup| backup.digest.is_some() && !backup.is_safety);
     let is_saved =
         |scan: &Scan| archived().filter(is_readable).any(|it| it.digest == Some(scan.digest));
     let matched = scan.filter(is_saved).or(facts.matched.filter(is_saved));
@@ -79,9 +82,9 @@ pub fn decide(facts: Facts<'_>, now: Time) -> Option<Decision> {
     let restored = site.status.as_ref().and_then(|status| status.last_restore.as_ref());
     let restored = restored.map(|it| it.verified_time).filter(is_plausible);
     let last_attempt = own().filter_map(|backup| backup.created).max();
-    let interval_end = last_attempt.or(restored).unwrap_or(created).plus_seconds(interval_seconds);
-    let is_suspended = site.spec.backup.as_ref().is_some_and(|backup| backup.suspend);
-    let is_due = has_changed && interval_end <= now && !is_suspended && !facts.has_open_backup;
+    let interval_end = last_attempt.max(restored).unwrap_or(created).plus_seconds(interval_seconds);
+    let is_due =
+        has_changed && interval_end <= now && !facts.has_open_backup && !must_wait(site, now);
 
     Some(Decision {
         matched,
@@ -89,6 +92,17 @@ pub fn decide(facts: Facts<'_>, now: Time) -> Option<Decision> {
         is_overdue: now.seconds_since(saved_time) > 2 * interval_seconds,
         due_since: is_due.then_some(interval_end),
     })
+}
+
+fn must_wait(site: &Site, now: Time) -> bool {
+    let Some(status) = &site.status else { return true };
+    let is_suspended = site.spec.backup.as_ref().is_some_and(|backup| backup.suspend);
+    let is_slot_near = status
+        .next_backup_time
+        .is_some_and(|slot| slot.seconds_since(now).abs() <= SLOT_MARGIN_SECONDS);
+    // The restore that supplies the missing data needs the previous backup to stay the newest.
+    let lacks_data = !status.missing_volumes.is_empty();
+    is_suspended || is_slot_near || lacks_data
 }
 
 /// Returns the Backup that is due. Its name does not depend on `now`, so a retry creates no duplicate.

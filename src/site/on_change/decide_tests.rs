@@ -45,6 +45,7 @@ fn facts<'a>(site: &'a Site, backups: &'a [Ended], scan: Option<Scan>) -> Facts<
 fn only_a_readable_backup_with_the_same_digest_saves_a_site() {
     let damaged = Ended { verified: false, ..saved(20, 1) };
     let partial = Ended { is_partial: true, ..damaged.clone() };
+    let safety = Ended { is_safety: true, ..saved(20, 2) };
     let failed = Ended { verified: false, digest: None, ..saved(150, 0) };
     for (case, backups, scan, is_due, saved_at) in [
         ("unchanged", vec![saved(10, 1)], scan(195, 1), false, 195),
@@ -55,6 +56,7 @@ fn only_a_readable_backup_with_the_same_digest_saves_a_site() {
         ("scanned before the backup", vec![saved(10, 1)], scan(5, 2), false, 10),
         ("no backup", vec![], None, true, 0),
         ("damaged", vec![damaged], scan(195, 1), true, 0),
+        ("only in a safety backup", vec![saved(10, 1), safety], scan(195, 2), true, 10),
         ("partial", vec![partial], scan(195, 1), false, 195),
         ("failed recently", vec![saved(10, 1), failed], scan(195, 2), false, 10),
         ("of an earlier Site", vec![saved(-10, 1)], scan(195, 1), true, 0),
@@ -74,6 +76,17 @@ fn a_new_busy_suspended_or_held_site_gets_no_backup() {
     assert_eq!(due(facts(&site, &[], None), 59), Some(false));
     assert_eq!(due(facts(&site, &[], None), 60), Some(true));
     assert_eq!(due(Facts { has_open_backup: true, ..facts(&site, &[], None) }, 60), Some(false));
+
+    site.status.as_mut().unwrap().next_backup_time = Some(minute(90));
+    let around_slot = [87, 88, 92, 93].map(|now| due(facts(&site, &[], None), now));
+    assert_eq!(around_slot, [true, false, false, true].map(Some));
+
+    let mut without_data = site.clone();
+    let missing =
+        serde_json::from_value(json!([{"claim": "acme/db", "volume": "pv", "source": "Unknown"}]))
+            .unwrap();
+    without_data.status.as_mut().unwrap().missing_volumes = missing;
+    assert_eq!(due(facts(&without_data, &[], None), 60), Some(false));
 
     site.spec.backup.as_mut().unwrap().suspend = true;
     assert_eq!(due(facts(&site, &[], None), 60), Some(false));

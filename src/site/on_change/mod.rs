@@ -17,6 +17,8 @@ use crate::cluster::{
     Context, Error, EventRecord, Loop, Result, Shutdown, clock_skew, create_if_absent, repeat,
 };
 use crate::kinds::{Reason, Time};
+use crate::store::pins::Pins;
+use crate::store::{Store, layout};
 
 const TICK: Duration = Duration::from_secs(5);
 /// Each pass starts at most this many backups, which spreads those after a rollout to the whole fleet.
@@ -49,6 +51,7 @@ struct Scans {
 
 struct OnChange {
     ctx: Context,
+    store: Store,
     fleet: Fleet,
     inventories: Inventories,
     scans: HashMap<String, Scans>,
@@ -56,9 +59,16 @@ struct OnChange {
     last_warning: Time,
 }
 
-pub(super) async fn run(ctx: Context, fleet: Fleet, inventories: Inventories, down: Shutdown) {
+pub(super) async fn run(
+    ctx: Context,
+    store: Store,
+    fleet: Fleet,
+    inventories: Inventories,
+    down: Shutdown,
+) {
     let state = OnChange {
         ctx: ctx.clone(),
+        store,
         fleet,
         inventories,
         scans: HashMap::new(),
@@ -165,19 +175,32 @@ impl OnChange {
         ctx.failures().retain(Self::NAME, |name, _| due.iter().any(|(site, _)| *site == name));
         let refused = ctx.failures().attempts(Self::NAME);
         due.sort_by_key(|(name, _)| refused.get(*name));
-        due.truncate(MAX_STARTS);
+        if due.is_empty() {
+            return Ok(());
+        }
 
         // A wrong clock would give the Backups a wrong `keepUntilTime`.
-        if !due.is_empty() && clock_skew(ctx.now(), ctx.recent_api_time().await?).is_some() {
+        if clock_skew(ctx.now(), ctx.recent_api_time().await?).is_some() {
             let cause = "the clocks of the operator and the API server differ; synchronize them";
             return Err(Error::other("back up changed Sites", cause));
         }
 
+        // An undo or a repair does not mark its Sites, and a backup would save them half restored.
+        let pins = Pins::read(ctx, &self.store).await?;
+        let mut started = 0;
         for (name, since) in due {
             let Some(site) = self.fleet.site(name) else { continue };
+            if pins.on(&layout::site_directory(&site.spec.id)).is_some() {
+                continue;
+            }
+
             let backup = decide::backup(&site, since, ctx.now());
             let created = create_if_absent(&Api::all(ctx.client.clone()), &backup).await;
             ctx.failures().record(Self::NAME, name, created.as_ref().err());
+            started += 1;
+            if started == MAX_STARTS {
+                break;
+            }
         }
         Ok(())
     }

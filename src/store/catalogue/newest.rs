@@ -33,6 +33,12 @@ impl SiteCatalogue {
         Self { store: store.clone(), unread, read: Listing::default() }
     }
 
+    /// Leaves out the entries of releases before 0.5.0, all of which would have to be read.
+    pub fn only_stamped(mut self) -> Self {
+        self.unread.retain(|file| file.stamp.is_some());
+        self
+    }
+
     /// Returns the newest readable backup that is `wanted`.
     pub async fn newest(
         &mut self,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use kube::{Api, ResourceExt};
 use serde::Deserialize;
 
-use super::lists::open_restores;
+use crate::cluster::runtime::own_lists::open_restores;
 use crate::cluster::{Context, During, Result, by_name};
 use crate::kinds::{Backup, DeletionRequest, Restore};
 use crate::store::{Identity, Store, layout};

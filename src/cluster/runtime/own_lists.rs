@@ -4,7 +4,11 @@
 use kube::Api;
 use kube::core::DeserializeGuard;
 
-use crate::cluster::{Context, During, Error, Pages, Result, escape_selector_value};
+use super::context::Context;
+use crate::cluster::client::error::{During, Error, Result};
+use crate::cluster::client::id_lookup::escape_selector_value;
+use crate::cluster::client::list::Pages;
+
 use crate::kinds::{Backup, DeletionRequest, Restore, names};
 
 pub const PAGE: u32 = 200;
