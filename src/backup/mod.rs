@@ -30,6 +30,7 @@ mod schedule;
 mod snapshots;
 mod store_watch;
 mod unchanged;
+mod wakeups;
 mod watch;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ use self::batch::Batches;
 use self::decision::{Decision, Next};
 use self::facts::Facts;
 use self::runner::Runner;
+use self::wakeups::Wakeups;
 use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_status};
 use crate::data::{Movers, cleanup};
 use crate::kinds::Backup;
@@ -72,7 +74,12 @@ pub async fn run(
     down: Shutdown,
 ) {
     ctx.concurrency = ctx.concurrency.min(MAX_CONCURRENT_BACKUPS);
-    let controller = watch::start(&ctx);
+    let (queue, woken) = futures::channel::mpsc::unbounded();
+    let controller = watch::start(&ctx).reconcile_on(woken);
+    let wakeups =
+        Wakeups { ctx: ctx.clone(), movers: movers.clone(), open: controller.store(), queue };
+    let wakeups = wakeups.run(down.clone());
+
     let batches = Arc::new(Batches::of(controller.store()));
     let runner = Arc::new(Runner::new(ctx.clone(), store.clone(), max_snapshots, movers));
     let trimmed = expiry::trim::run(ctx.clone(), store.clone(), down.clone());
@@ -81,7 +88,14 @@ pub async fn run(
     let backups = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {
         reconcile(runner.clone(), batches.clone(), backup)
     });
-    spawn_all([backups.boxed(), scheduled.boxed(), swept.boxed(), trimmed.boxed()]).await;
+    spawn_all([
+        backups.boxed(),
+        scheduled.boxed(),
+        swept.boxed(),
+        trimmed.boxed(),
+        wakeups.boxed(),
+    ])
+    .await;
 }
 
 async fn reconcile(

@@ -5,6 +5,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use tokio::process::Command;
+use tokio::sync::Semaphore;
 
 use super::mover::PARTS;
 use super::movers::{Movers, random_hex};
@@ -18,6 +19,9 @@ const DAY: i64 = 86_400;
 /// A first copy that keeps timing out is continued for this long.
 const MAX_INTERRUPTED_SECONDS: i64 = 7 * DAY;
 const NAME_TIME: &str = "%Y%m%dt%H%M%Sz";
+
+/// Limits concurrent runs of `restic init`, each of which takes about 65 MiB of the operator's memory limit.
+static INITIALIZING: Semaphore = Semaphore::const_new(3);
 
 /// Whether a generation may be deleted once no backup refers to it. An interrupted one is deleted long
 /// after the last backup could have selected it.
@@ -122,10 +126,14 @@ impl Movers {
     /// Lets restic create an empty repository in a temporary directory, and returns its files. No mover
     /// therefore needs the right to write a repository's configuration or keys.
     async fn initialize(&self, name: &str, password: &str) -> io::Result<Vec<(String, Bytes)>> {
-        let (restic, directory) = (self.restic.lock().await, std::env::temp_dir().join(name));
-        let mut init = Command::new(&*restic);
+        let _permit = INITIALIZING.acquire().await;
+        let directory = std::env::temp_dir().join(name);
+        let mut init = Command::new(&*self.restic);
         init.args(["init", "--no-cache", "--repo"]).arg(&directory).kill_on_drop(true);
-        let output = init.env_clear().env("RESTIC_PASSWORD", password).output().await?;
+        // The limit makes restic free the memory of one key derivation before it starts the next.
+        init.env_clear().env("RESTIC_PASSWORD", password).env("GOMEMLIMIT", "32MiB");
+
+        let output = init.output().await?;
         let files = match output.status.success() {
             true => read_repository(&directory),
             false => {

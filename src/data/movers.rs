@@ -52,8 +52,8 @@ pub struct Movers {
     pub(super) ctx: Context,
     pub(super) store: Store,
     pub(super) settings: Arc<MoverSettings>,
-    /// The restic program with which the operator creates repositories, one at a time.
-    pub(super) restic: Arc<Mutex<PathBuf>>,
+    /// The restic program with which the operator creates repositories.
+    pub(super) restic: Arc<PathBuf>,
     limit: usize,
     state: Arc<Mutex<State>>,
     pub volumes: VolumeIndex,
@@ -113,7 +113,7 @@ impl Movers {
         limit: u16,
         restic: PathBuf,
     ) -> Self {
-        let (settings, restic) = (Arc::new(settings), Arc::new(Mutex::new(restic)));
+        let (settings, restic) = (Arc::new(settings), Arc::new(restic));
         Self {
             ctx,
             store,
@@ -154,6 +154,11 @@ impl Movers {
     /// Lists the Jobs unless that was done a moment ago, and updates the metrics.
     pub(super) async fn refresh(&self) -> Result<()> {
         self.current().await.map(drop)
+    }
+
+    /// Makes the next caller list the Jobs, because one has ended.
+    pub async fn forget_list(&self) {
+        self.state.lock().await.listed = None;
     }
 
     async fn current(&self) -> Result<MutexGuard<'_, State>> {

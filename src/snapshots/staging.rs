@@ -1,14 +1,18 @@
 //! Makes a catalogued snapshot usable in this cluster, and checks that the storage system still has
 //! it.
 
-use std::time::{Duration, Instant};
+use std::pin::pin;
+use std::time::Duration;
 
-use kube::Client;
+use futures::TryStreamExt;
+use kube::api::{DynamicObject, WatchEvent, WatchParams};
+use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::api;
 use super::objects::{Owner, error_of, is_missing_in_storage};
 use crate::cluster::Result;
+use crate::cluster::objects::disks::snapshot_lists::{content_kind, snapshot_kind};
 use crate::cluster::objects::disks::snapshots::API_VERSION;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::untyped;
@@ -16,7 +20,6 @@ use crate::store::CataloguedSnapshot;
 
 /// How long one call waits for the snapshot controller and the driver, which usually answer at once.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Availability {
@@ -68,7 +71,8 @@ pub async fn look_up(
         return Ok(Availability::Missing(why));
     }
     let CataloguedSnapshot { handle, driver, .. } = snapshot;
-    let content = answer(|| api::content(client, &name)).await?;
+    let contents = Api::all_with(client.clone(), &content_kind().resource);
+    let content = answer(&contents, api::content(client, &name).await?).await;
     Ok(if content["status"]["readyToUse"] == true {
         Availability::Ready
     } else if is_missing_in_storage(&content) {
@@ -99,7 +103,8 @@ pub async fn stage(
         let spec = json!({ "source": { "volumeSnapshotContentName": name } });
         untyped::create(client, &owner.snapshot(&snapshot.claim, &spec)).await?;
     }
-    let live = answer(|| api::snapshot(client, namespace, &name)).await?;
+    let snapshots = Api::namespaced_with(client.clone(), namespace, &snapshot_kind().resource);
+    let live = answer(&snapshots, api::snapshot(client, namespace, &name).await?).await;
     if live["status"]["readyToUse"] == true && live["metadata"]["deletionTimestamp"].is_null() {
         return Ok(Availability::Ready);
     }
@@ -108,17 +113,32 @@ pub async fn stage(
     Ok(Availability::Unknown(format!("waiting for VolumeSnapshot {namespace}/{name}: {why}")))
 }
 
-/// Reads an object until it is ready or has an error, for a short time.
-async fn answer<F: Future<Output = Result<Option<Value>>>>(read: impl Fn() -> F) -> Result<Value> {
-    let deadline = Instant::now() + ANSWER_TIMEOUT;
-    loop {
-        let live = read().await?.unwrap_or_default();
-        if live["status"]["readyToUse"] == true
-            || error_of(&live).is_some()
-            || Instant::now() > deadline
-        {
-            return Ok(live);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+/// Watches an object until it is ready or has an error, for a short time. Returns its last state.
+async fn answer(api: &Api<DynamicObject>, live: Option<Value>) -> Value {
+    let has_answer =
+        |live: &Value| live["status"]["readyToUse"] == true || error_of(live).is_some();
+    let mut live = live.unwrap_or_default();
+    if live.is_null() || has_answer(&live) {
+        return live;
     }
+
+    let [name, version] = ["name", "resourceVersion"]
+        .map(|it| live["metadata"][it].as_str().unwrap_or_default().to_owned());
+    let params =
+        WatchParams::default().fields(&format!("metadata.name={name}")).disable_bookmarks();
+    let watch = async {
+        let mut events = pin!(api.watch(&params, &version).await?);
+        while !has_answer(&live)
+            && let Some(WatchEvent::Modified(new)) = events.try_next().await?
+        {
+            live = json!(new);
+        }
+        kube::Result::<()>::Ok(())
+    };
+
+    // Without an answer, the caller asks again later.
+    if let Ok(Err(error)) = tokio::time::timeout(ANSWER_TIMEOUT, watch).await {
+        tracing::debug!(%error, "cannot watch {name}");
+    }
+    live
 }

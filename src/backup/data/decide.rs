@@ -13,8 +13,8 @@ use crate::kinds::{
     Reason, Time,
 };
 
-/// A poll reads the Backup and its Site, and shares one list of the movers with all others.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Progress wakes a Backup. This check finds timeouts and problems, and keeps its place in the queue.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub fn data_of(facts: &Facts) -> Option<&BackupData> {
     facts.backup.status.as_ref()?.data.as_ref()
@@ -76,8 +76,8 @@ pub fn with_data(facts: &Facts, data: BackupData, now: Time) -> BackupStatus {
     BackupStatus { data: Some(data), site, ..pending(facts, &message, now) }
 }
 
-fn wait(status: BackupStatus, interval: Duration) -> Decision {
-    Decision { status, site_update: None, events: vec![], next: Next::Wait(interval) }
+fn wait(status: BackupStatus) -> Decision {
+    Decision { status, site_update: None, events: vec![], next: Next::Wait(CHECK_INTERVAL) }
 }
 
 /// Delays the start of a Backup, so that its snapshots do not wait for a mover.
@@ -86,11 +86,11 @@ pub fn queued(facts: &Facts, limit: usize, now: Time) -> Decision {
         "waiting for other backups and restores, because the limit is {}",
         counted(limit, "mover")
     );
-    wait(pending(facts, &message, now), 5 * POLL_INTERVAL)
+    wait(pending(facts, &message, now))
 }
 
 pub fn waiting(facts: &Facts, now: Time) -> Decision {
-    wait(with_data(facts, data_of(facts).cloned().unwrap_or_default(), now), POLL_INTERVAL)
+    wait(with_data(facts, data_of(facts).cloned().unwrap_or_default(), now))
 }
 
 /// Fails the Backup if one of its copies has failed.

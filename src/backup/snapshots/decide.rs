@@ -18,6 +18,9 @@ use crate::kinds::{
 };
 use crate::snapshots::objects::error_of;
 
+/// Progress wakes a Backup. This check finds timeouts and missed events.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     pub snapshot: Option<Value>,
@@ -204,7 +207,12 @@ pub fn with_snapshots(facts: &Facts, snapshots: Vec<SnapshotStatus>, now: Time) 
 }
 
 pub fn waiting(facts: &Facts, now: Time) -> Decision {
-    let next = poll(snapshots(facts).iter().filter_map(|it| it.start_time).max(), now);
+    // A hook may have locked a database, so do not rely on the snapshot controller's events then.
+    let has_hooks = facts.backup.status.as_ref().is_some_and(|status| !status.hooks.is_empty());
+    let next = match has_hooks {
+        true => poll(snapshots(facts).iter().filter_map(|it| it.start_time).max(), now),
+        false => Next::Wait(CHECK_INTERVAL),
+    };
     let status = with_snapshots(facts, snapshots(facts).to_vec(), now);
     Decision { status, site_update: None, events: vec![], next }
 }
