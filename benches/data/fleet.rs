@@ -184,7 +184,8 @@ pub async fn compare(args: &Args) -> Result<()> {
     let programs = (!args.alone).then(velero::build).transpose()?;
     let options = Options::new(&args.operator);
     let sandbox = Sandbox::start_with_real_node(options, RealNode::default()).await?;
-    sandbox.install_chart(&["--set=data.enabled=true"]).await?;
+    let more = args.set.as_ref().map(|values| format!(",{values}")).unwrap_or_default();
+    sandbox.install_chart(&[&format!("--set=data.enabled=true{more}")]).await?;
     let client = sandbox.admin();
     let mut fleet = Fleet {
         sandbox,

@@ -35,6 +35,9 @@ struct Args {
     /// The binary that runs as the fleet's operator, gateway and movers.
     #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
     operator: PathBuf,
+    /// More chart values for the fleet, separated by commas.
+    #[arg(long, value_name = "NAME=VALUE")]
+    set: Option<String>,
     /// Measure the fleet without Velero.
     #[arg(long)]
     alone: bool,
