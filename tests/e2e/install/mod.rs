@@ -4,6 +4,7 @@
 mod adopt;
 mod init;
 mod upgrade;
+mod upgraded_accident;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,6 +9,7 @@ use reprieve::sandbox::binaries::cache_folder;
 use reprieve::sandbox::{Sandbox, free_address};
 use serde_json::{Value, json};
 
+use super::upgraded_accident::Accident;
 use super::{Pod, REPRIEVE};
 use crate::support::user::{SITE, USERS, User, condition, expect_condition, request, sample};
 use crate::tools::{cargo, run_checked};
@@ -16,6 +17,8 @@ use crate::tools::{cargo, run_checked};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 const RELEASES: [&str; 5] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df1"];
+
+const FIRST_WITH_RECYCLE_BIN: &str = RELEASES[4];
 
 /// The releases share most dependencies, so they take turns in one target directory.
 static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -61,7 +64,7 @@ fn start(sandbox: &Sandbox, binary: &Path, account: &Path) -> Pod {
 }
 
 /// Returns the PVC `data` for this Site and a static volume with the reclaim policy `Delete`.
-fn volume_and_claim(site: &str) -> Value {
+pub(super) fn volume_and_claim(site: &str) -> Value {
     let name = format!("disk-{site}");
     let shared_spec = json!({ "accessModes": ["ReadWriteOnce"], "storageClassName": "manual" });
     let (mut volume, mut claim) = (shared_spec.clone(), shared_spec);
@@ -147,6 +150,7 @@ async fn upgrade_from(commit: &str) {
     });
     request_deletion("open", 3, 10);
     let held = admin.get("site held");
+    let accident = (commit == FIRST_WITH_RECYCLE_BIN).then(|| Accident::cause(&sandbox));
     drop(operator);
 
     // Upgrade. This version must read the state that the release stored.
@@ -155,6 +159,10 @@ async fn upgrade_from(commit: &str) {
     admin.apply(&manifests).expect_ok();
     let _operator = Pod::start(&sandbox);
     sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+    if let Some(accident) = accident {
+        accident.recover(&sandbox);
+    }
+
     let upgraded = admin.get("site held");
     assert_eq!(upgraded["metadata"]["uid"], held["metadata"]["uid"]);
     assert_eq!(upgraded["status"]["state"], "PendingDeletion", "{upgraded}");
