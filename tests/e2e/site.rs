@@ -295,6 +295,10 @@ fn requests(fixture: &Fixture) -> Vec<String> {
 }
 
 fn sends_no_requests_when_idle(fixture: &Fixture) {
+    // The journal's position and discovery, and the store watch's search for a Backup. None is per Site.
+    const BACKGROUND: [&str; 4] =
+        ["/configmaps/reprieve-journal", "\"/api\"", "\"/apis\"", "/backups?&limit=50\""];
+
     // Retry until the work from earlier steps, such as the inventory and discovery, has finished.
     let started = Instant::now();
     let mut before = requests(fixture);
@@ -309,6 +313,7 @@ fn sends_no_requests_when_idle(fixture: &Fixture) {
                 && !r.contains("coordination.k8s.io")
                 && !r.contains("authorization.k8s.io")
                 && !r.contains("/version")
+                && BACKGROUND.iter().all(|path| !r.contains(path))
         };
         let unexpected: Vec<&String> = new.iter().filter(is_from_controller).collect();
         // A Site that waits for a user is reconciled every minute, but from the cache.
