@@ -258,7 +258,7 @@ fn windows_and_overrides(alice: &User, bob: &User) {
     // A cancelled request cannot be approved.
     let digest = live["status"]["plan"]["digest"].as_str().expect("a digest");
     let output = bob.annotate("why", &format!("approval.reprieve.dev/bob={digest} bob"));
-    output.expect_error(&["(Cancelled)", "kubectl create"]);
+    output.expect_error(&["(Cancelled)", "a new request"]);
 }
 
 /// IDs must match exactly on both lookup paths: one query per ID for a few IDs, and a full list for
