@@ -19,6 +19,7 @@ use super::cluster::Sandbox;
 use super::components::ADMIN;
 use super::kubeconfig::Credential;
 use super::manifests::documents;
+use super::wait::wait_until;
 use crate::cli::install;
 use crate::guard;
 use crate::kinds::DeletionPolicy;
@@ -27,6 +28,7 @@ use crate::kinds::names::DEFAULT_POLICY;
 use crate::kinds::names::{
     ANNOTATION_REQUESTED_BY, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER,
 };
+use crate::site::journal;
 
 const POLICY: &str = include_str!("../../deploy/sandbox/policy.yaml");
 const TEN_YEARS: i64 = 315_360_000;
@@ -162,6 +164,17 @@ impl Sandbox {
             .patch(DEFAULT_POLICY, &PatchParams::default(), &patch)
             .await;
         patched.map(drop).context("cannot turn on the recycle bin")
+    }
+
+    /// Waits until a running operator records deletions, which begins some seconds after it is ready. Without a backup, an
+    /// undo fails for a Site that is older than that.
+    pub async fn wait_for_journal(&self) -> Result<()> {
+        let is_recording = || async {
+            let coverage = journal::saved::load(&self.admin).await.unwrap_or_default();
+            coverage.policies.contains_key(DEFAULT_POLICY)
+                && coverage.kinds.values().all(|watch| watch.is_unused || !watch.version.is_empty())
+        };
+        wait_until("the recycle bin to record deletions", &mut [], is_recording).await
     }
 
     /// Writes a kubeconfig with a ten-year token for an existing ServiceAccount.

@@ -274,6 +274,9 @@ fn up(Up { name: Name { name }, bare, nodes, real_node, storage }: &Up) -> Resul
             step.done("the operator is ready");
             Some(operator)
         };
+        if !*bare {
+            sandbox.wait_for_journal().await?;
+        }
         let (dir, kubectl) = (sandbox.dir().to_owned(), sandbox.kubectl());
         sandbox.detach(operator)?;
         anyhow::Ok((dir, kubectl))

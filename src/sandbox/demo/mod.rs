@@ -168,6 +168,7 @@ async fn set_up(sandbox: &Sandbox) -> Result<Operator> {
     sandbox.turn_on_recycle_bin().await?;
     let step = Progress::Visible.step("starting the operator");
     let operator = sandbox.start_operator(&[]).await?;
+    sandbox.wait_for_journal().await?;
     step.done("the operator is ready");
     Ok(operator)
 }

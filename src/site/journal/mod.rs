@@ -8,7 +8,7 @@ mod kinds;
 pub mod metrics;
 mod queue;
 mod recorder;
-mod saved;
+pub(crate) mod saved;
 mod watch;
 mod writer;
 

@@ -81,7 +81,7 @@ async fn dry_run_reports_the_plan_and_refusals() {
     }
     admin.kubectl("wait --for=condition=Ready app shop -n acme --timeout=60s").expect_ok();
     admin.wait_until("site acme", "the inventory", |site| {
-        site["status"]["inventory"]["apps"] == 1 && site["status"]["inventory"]["objects"] != 0
+        site["status"]["inventory"]["appsReady"] == 1
     });
     let backup = json!({
         "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "acme-now"},

@@ -63,6 +63,7 @@ impl Office {
         let operator = sandbox.start_operator(&[SIGNING_KEY]).await.expect("start the operator");
         let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
         PEOPLE.iter().for_each(|(name, role)| grant(&sandbox, name, role));
+        sandbox.wait_for_journal().await.expect("the journal starts");
         Some(Self(TestCluster {
             admin: User::admin(&sandbox),
             alice,

@@ -36,8 +36,6 @@ impl Office {
     /// Creates Sites that have a database and no backup of it. Their IDs start at `site-1`.
     pub(super) async fn with_databases(sites: &[&str]) -> Option<Self> {
         let office = Self::start().await?;
-        office.wait_for_journal("Secret");
-
         for (site, number) in sites.iter().zip(1..) {
             let spec = format!("{{id: site-{number}, tenant: {{name: {site}}}}}");
             office.admin.set_up(&format!("{{apiVersion: reprieve.dev/v1alpha1, kind: Site, metadata: {{name: {site}}}, spec: {spec}}}"));
