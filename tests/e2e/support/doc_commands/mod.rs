@@ -144,11 +144,14 @@ impl Shell {
         let failures = fs::read_to_string(&failed).unwrap_or_default();
         let _ = fs::remove_file(&failed);
         let page = blocks.first().map_or("", |block| &block.page);
+        // CI shows only the start of a failure, and the cause is at the end of the output.
+        let stdout = text(&output.stdout);
+        let lines: Vec<&str> = stdout.lines().collect();
+        let end = lines[lines.len().saturating_sub(6)..].join("\n");
         assert!(
             output.status.success() && failures.is_empty(),
-            "{page}: {}; failed: {failures}\n{}\n{}",
+            "{page}: {}; failed: {failures}{end}\n\nThe whole output:\n{stdout}\n{}",
             output.status,
-            text(&output.stdout),
             text(&output.stderr)
         );
     }
