@@ -3,14 +3,13 @@
 use kube::ResourceExt;
 
 use crate::cluster::objects::activity::not_active;
+use crate::cluster::objects::scheduled_backup;
 use crate::cluster::runtime::schedule::{Schedule, hash};
 use crate::kinds::{
-    Backup, BackupPurpose, BackupSchedule, BackupSpec, ConditionStatus, ConditionType, Conditions,
-    LastBackup, Reason, Site, SiteRef, Time, names,
+    Backup, BackupSchedule, ConditionStatus, ConditionType, Conditions, LastBackup, Reason, Site,
+    Time, names,
 };
 
-/// Maximum length of the Site's name within a Backup's name.
-const MAX_PREFIX_LENGTH: usize = 200;
 /// Sites with the same schedule start in this many groups. Each group shares one metadata list of
 /// the cluster.
 const GROUPS: i64 = 5;
@@ -71,7 +70,7 @@ pub fn decide(site: &Site, now: Time) -> Decision {
         return not_due(ConditionStatus::False, Reason::EntityNotActive, message, None);
     }
     Decision {
-        due: Some((slot, backup(site, spec, slot, now))),
+        due: Some((slot, scheduled_backup::new(site, &name(site, slot), now))),
         condition: Some((
             ConditionStatus::True,
             Reason::Scheduled,
@@ -164,26 +163,9 @@ pub fn has_succeeded_since(site: &Site, slot: Time) -> bool {
 
 /// Returns the name of a slot's Backup. The name is deterministic, so a retry creates no duplicate.
 pub fn name(site: &Site, slot: Time) -> String {
-    let mut prefix: String = site.name_any();
-    prefix.truncate(MAX_PREFIX_LENGTH);
     let uid = site.uid().unwrap_or_default();
     let time = slot.utc().format("%Y%m%dt%H%M");
-    format!("{prefix}-{time}-{:06x}", hash(&uid) & 0xff_ffff)
-}
-
-fn backup(site: &Site, spec: &BackupSchedule, slot: Time, now: Time) -> Backup {
-    Backup::new(
-        &name(site, slot),
-        BackupSpec {
-            site_ref: SiteRef {
-                name: site.name_any(),
-                uid: site.uid(),
-                id: Some(site.spec.id.clone()),
-            },
-            purpose: BackupPurpose::Scheduled,
-            keep_until_time: Some(now.plus_seconds(spec.keep_seconds)),
-        },
-    )
+    scheduled_backup::name(site, &format!("{time}-{:06x}", hash(&uid) & 0xff_ffff))
 }
 
 /// Parses the schedule and adds the Site's jitter, so that a fleet does not start all at once.

@@ -25,6 +25,7 @@ pub mod pages;
 pub mod readiness;
 pub mod references;
 pub mod routine;
+pub mod scheduled_backup;
 pub mod site_objects;
 pub mod third_party;
 pub mod transient;

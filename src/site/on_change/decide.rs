@@ -5,13 +5,10 @@ use kube::ResourceExt;
 use crate::cluster::objects::activity::not_active;
 use crate::cluster::objects::digest::ShortDigest;
 use crate::cluster::objects::ended_backup::Ended;
+use crate::cluster::objects::scheduled_backup;
 use crate::cluster::runtime::schedule::hash;
-use crate::kinds::{
-    Backup, BackupPurpose, BackupSpec, Site, SiteRef, Time, check, default_keep_seconds, names,
-};
+use crate::kinds::{Backup, Site, Time, check, names};
 
-/// Maximum length of the Site's name within a Backup's name.
-const MAX_PREFIX_LENGTH: usize = 200;
 /// A time that is further in the future was written while a clock was wrong.
 const MAX_AHEAD_SECONDS: i64 = 60;
 /// A scheduled backup that is this close saves the changes. Both at once would mix their hooks.
@@ -107,22 +104,11 @@ fn must_wait(site: &Site, now: Time) -> bool {
 
 /// Returns the Backup that is due. Its name does not depend on `now`, so a retry creates no duplicate.
 pub fn backup(site: &Site, due_since: Time, now: Time) -> Backup {
-    let mut prefix = site.name_any();
-    prefix.truncate(MAX_PREFIX_LENGTH);
-    let prefix = prefix.trim_end_matches('.');
     let token = hash(&format!("{} {due_since}", site.uid().unwrap_or_default())) & 0xff_ffff_ffff;
 
-    let keep = site.spec.backup.as_ref().map_or_else(default_keep_seconds, |it| it.keep_seconds);
-    let spec = BackupSpec {
-        site_ref: SiteRef {
-            name: site.name_any(),
-            uid: site.uid(),
-            id: Some(site.spec.id.clone()),
-        },
-        purpose: BackupPurpose::Scheduled,
-        keep_until_time: Some(now.plus_seconds(keep)),
-    };
-    let mut backup = Backup::new(&format!("{prefix}-changed-{token:010x}"), spec);
+    let name = scheduled_backup::name(site, &format!("changed-{token:010x}"));
+
+    let mut backup = scheduled_backup::new(site, &name, now);
     backup.labels_mut().insert(names::LABEL_ON_CHANGE.to_owned(), "true".to_owned());
     backup
 }

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::cluster::objects::digest::digest_of;
+use crate::kinds::BackupPurpose;
 use crate::kinds::SiteState;
 
 fn minute(number: i64) -> Time {
