@@ -1,5 +1,6 @@
 //! Measures how many Sites a script damages before the freeze, and what the protection costs.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -42,9 +43,9 @@ async fn arm(client: &Client) -> Result<()> {
     Ok(())
 }
 
-pub async fn stop_scripts(sites: usize, rounds: usize) -> Result<()> {
+pub async fn stop_scripts(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
     ensure!(sites >= TARGETS, "--sites must be at least {TARGETS}");
-    let (sandbox, _operator) = &start(sites, FEW_OBJECTS).await?;
+    let (sandbox, _operator) = &start(binary, sites, FEW_OBJECTS).await?;
     let client = &sandbox.admin();
     let volumes = (0..TARGETS).map(|site| ("/api/v1/persistentvolumes".to_owned(), volume(site)));
     let all = volumes.chain((0..TARGETS).flat_map(|site| objects(site).split_off(FEW_OBJECTS)));
@@ -126,8 +127,8 @@ async fn damaged(client: &Client) -> Result<usize> {
         .count())
 }
 
-pub async fn overhead() -> Result<()> {
-    let (sandbox, _operator) = &start(1, super::common::fleet::OBJECTS).await?;
+pub async fn overhead(binary: &Path) -> Result<()> {
+    let (sandbox, _operator) = &start(binary, 1, super::common::fleet::OBJECTS).await?;
     arm(&sandbox.admin()).await?;
     latency(&sandbox.admin()).await?;
     idle_cost(sandbox).await

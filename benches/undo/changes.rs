@@ -1,5 +1,6 @@
 //! Rolls a new password and a new image out to every Site, with and without `recycleBin.changes`.
 
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
@@ -18,8 +19,8 @@ const SETTLE: Duration = Duration::from_secs(3);
 const SECRETS: &str = "/api/v1/secrets?fieldSelector=metadata.name%3Dsecret-0";
 const DEPLOYMENTS: &str = "/apis/apps/v1/deployments?fieldSelector=metadata.name%3Dweb-0";
 
-pub async fn rollouts(sites: usize, rounds: usize) -> Result<()> {
-    let (sandbox, operator) = &start(sites, OBJECTS).await?;
+pub async fn rollouts(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
+    let (sandbox, operator) = &start(binary, sites, OBJECTS).await?;
     let client = &sandbox.admin();
 
     let mut ratios = vec![];

@@ -1,5 +1,6 @@
 //! Compares an undo with a restore of the same objects, and measures the journal's delay and memory.
 
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
@@ -40,6 +41,9 @@ struct Args {
     /// Instead, measure what the recording of a rollout costs, and undo it.
     #[arg(long, conflicts_with_all = ["breaker", "overhead"])]
     changes: bool,
+    /// Operator binary, to measure another build.
+    #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
+    operator: PathBuf,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -49,25 +53,25 @@ struct Args {
 async fn main() -> Result<()> {
     let args = Args::parse();
     if args.breaker {
-        return breaker::stop_scripts(args.sites, args.rounds).await;
+        return breaker::stop_scripts(&args.operator, args.sites, args.rounds).await;
     }
     if args.changes {
-        return changes::rollouts(args.sites, args.rounds).await;
+        return changes::rollouts(&args.operator, args.sites, args.rounds).await;
     }
     if args.overhead {
-        return breaker::overhead().await;
+        return breaker::overhead(&args.operator).await;
     }
     if args.rounds > 0 {
-        speed(args.sites, args.rounds).await?;
+        speed(&args.operator, args.sites, args.rounds).await?;
     }
     if args.megabytes > 0 {
-        memory(args.megabytes).await?;
+        memory(&args.operator, args.megabytes).await?;
     }
     Ok(())
 }
 
-async fn start(sites: usize, objects: usize) -> Result<(Sandbox, Operator)> {
-    let sandbox = Sandbox::start(Options::new(env!("CARGO_BIN_EXE_reprieve"))).await?;
+async fn start(binary: &Path, sites: usize, objects: usize) -> Result<(Sandbox, Operator)> {
+    let sandbox = Sandbox::start(Options::new(binary)).await?;
     sandbox.install().await?;
     sandbox.turn_on_recycle_bin().await?;
     create_fleet(&sandbox.admin(), sites, objects, None).await?;
@@ -77,8 +81,8 @@ async fn start(sites: usize, objects: usize) -> Result<(Sandbox, Operator)> {
     Ok((sandbox, operator))
 }
 
-async fn speed(sites: usize, rounds: usize) -> Result<()> {
-    let (sandbox, _operator) = start(sites, common::fleet::OBJECTS).await?;
+async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
+    let (sandbox, _operator) = start(binary, sites, common::fleet::OBJECTS).await?;
     let client = &sandbox.admin();
     in_parallel(
         (0..sites).map(|site| post(client, "/api/v1/persistentvolumes".to_owned(), volume(site))),
@@ -118,9 +122,9 @@ async fn speed(sites: usize, rounds: usize) -> Result<()> {
     Ok(())
 }
 
-async fn memory(megabytes: usize) -> Result<()> {
+async fn memory(binary: &Path, megabytes: usize) -> Result<()> {
     const SITES: usize = 16;
-    let (sandbox, operator) = start(SITES, 2).await?;
+    let (sandbox, operator) = start(binary, SITES, 2).await?;
     let (client, peak) = (&sandbox.admin(), || operator.process().peak_memory() >> 20);
     let secrets = (0..megabytes * 2).map(|n| create_secret(client, name(n % SITES), n, 500_000));
     stream::iter(secrets).buffer_unordered(SCRIPTS).try_collect::<()>().await?;
