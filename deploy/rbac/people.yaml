@@ -259,8 +259,9 @@ kind: ClusterRole
 metadata:
   annotations:
     kubernetes.io/description: >-
-      Restore Sites and Apps, cancel restores, run drills, create backups, release
-      held backups and cancel DeletionRequests.
+      Restore Sites, Apps and volumes from the recycle bin, undo deletions and
+      changes, cancel restores, run drills, create backups, release held backups and cancel
+      DeletionRequests.
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-restorer
@@ -584,8 +585,9 @@ kind: ClusterRole
 metadata:
   annotations:
     kubernetes.io/description: >-
-      Manage Notifiers and DeletionPolicies, including weakening a policy. Delete
-      completed DeletionRequests. Grants the upgrade verb for the Reprieve CRDs.
+      Manage Notifiers and DeletionPolicies, including weakening a policy and lifting
+      a freeze. Delete completed DeletionRequests. Grants the upgrade verb for the
+      Reprieve CRDs.
   labels:
     app.kubernetes.io/part-of: reprieve
   name: reprieve-policy-admin

@@ -41,8 +41,8 @@ pub fn user_roles() -> Vec<ClusterRole> {
         ),
         role(
             "reprieve-restorer",
-            "Restore Sites and Apps, cancel restores, run drills, create backups, release held \
-             backups and cancel DeletionRequests.",
+            "Restore Sites, Apps and volumes from the recycle bin, undo deletions and changes, cancel \
+             restores, run drills, create backups, release held backups and cancel DeletionRequests.",
             &[
                 ("deletionrequests", &["patch"]),
                 ("backups", &["create", "patch"]),
@@ -104,8 +104,8 @@ fn policy_admin() -> ClusterRole {
     let verbs = &["create", "patch", "update", "delete", names::VERB_WEAKEN];
     let mut role = role(
         "reprieve-policy-admin",
-        "Manage Notifiers and DeletionPolicies, including weakening a policy. Delete completed \
-         DeletionRequests. Grants the upgrade verb for the Reprieve CRDs.",
+        "Manage Notifiers and DeletionPolicies, including weakening a policy and lifting a freeze. \
+         Delete completed DeletionRequests. Grants the upgrade verb for the Reprieve CRDs.",
         &[
             ("deletionpolicies", verbs),
             ("notifiers", &["create", "patch", "update", "delete"]),
