@@ -4,12 +4,15 @@ use std::time::{Duration, Instant};
 
 use reprieve::kinds::names::OPERATOR_USER;
 use reprieve::sandbox::audit::AuditLog;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Office;
+use crate::support::checks::{elements, text};
 use crate::support::user::metric;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
+const EVERY_MINUTE: &str =
+    r#"patch dpol default --type=merge -p {"spec":{"backupOnChange":{"intervalSeconds":60}}}"#;
 
 #[track_caller]
 fn wait_for_unsaved(office: &Office, sites: f64) {
@@ -48,9 +51,7 @@ async fn only_changed_sites_are_backed_up_and_a_blind_operator_says_so() {
     office.run("oncall", "backup --all", 0, &[]);
 
     let mut audit = AuditLog::open_at_end(&office.sandbox.audit_log()).unwrap();
-    let patch =
-        r#"patch dpol default --type=merge -p {"spec":{"backupOnChange":{"intervalSeconds":60}}}"#;
-    office.user("owner").kubectl(patch).expect_ok();
+    office.user("owner").kubectl(EVERY_MINUTE).expect_ok();
     admin.kubectl("delete pods --all -n quiet").expect_ok();
     for site in ["edited", "suspended"] {
         admin
@@ -89,4 +90,64 @@ async fn only_changed_sites_are_backed_up_and_a_blind_operator_says_so() {
         .kubectl(r#"patch site suspended --type=merge -p {"spec":{"backup":{"suspend":false}}}"#)
         .expect_ok();
     wait_for_unsaved(&office, 0.0);
+}
+
+/// Returns the names of the Backups that the operator has created for a Site.
+fn automatic_backups(office: &Office, site: &str) -> Vec<String> {
+    let all = office.admin.get("backups");
+    elements(&all["items"])
+        .iter()
+        .filter(|it| it["spec"]["siteRef"]["name"] == site && it["spec"]["purpose"] == "Scheduled")
+        .map(|it| text(&it["metadata"]["name"]).to_owned())
+        .collect()
+}
+
+#[track_caller]
+fn wait_for_backups(office: &Office, site: &str, count: usize) {
+    let started = Instant::now();
+    while automatic_backups(office, site).len() < count {
+        assert!(started.elapsed() < TIMEOUT, "expected {count} automatic Backups of {site}");
+        std::thread::sleep(Duration::from_secs(1));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all restore"]
+async fn a_backup_on_change_waits_for_a_restore_and_delays_a_scheduled_backup() {
+    let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    let patch_acme = |spec: Value| {
+        let patch = json!({"spec": spec}).to_string();
+        office.admin.run(&["patch", "site", "acme", "--type=merge", "-p", &patch], "").expect_ok();
+    };
+    office.run("oncall", "backup --all", 0, &[]);
+
+    // Without a node, neither the Restore nor the hook can finish.
+    office.kubectl("cordon -l kubernetes.io/hostname");
+    office.kubectl("delete sts db -n acme --cascade=foreground");
+    office.run(
+        "oncall",
+        "restore site site-1 --object statefulset/db --name slow --no-wait",
+        0,
+        &[],
+    );
+    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]});
+    let hook = json!({"name": "dump", "timeoutSeconds": 600, "template": {"spec": {"template": {"spec": pod}}}});
+    patch_acme(json!({"hooks": {"beforeBackup": [hook]}}));
+
+    office.kubectl("create configmap new -n bolt");
+    office.kubectl(EVERY_MINUTE);
+    wait_for_backups(&office, "bolt", 1);
+    std::thread::sleep(Duration::from_secs(15));
+    assert_eq!(automatic_backups(&office, "acme"), [""; 0], "the Restore is still open");
+
+    office.run("oncall", "cancel restore/slow", 0, &[]);
+    wait_for_backups(&office, "acme", 1);
+    let on_change = automatic_backups(&office, "acme");
+    patch_acme(json!({"backup": {"schedule": "* * * * *"}}));
+    std::thread::sleep(Duration::from_secs(75));
+    assert_eq!(automatic_backups(&office, "acme"), on_change, "the first hook is still running");
+
+    office.kubectl(r#"patch dpol default --type=merge -p {"spec":{"backupOnChange":null}}"#);
+    office.kubectl("uncordon -l kubernetes.io/hostname");
+    wait_for_backups(&office, "acme", 2);
 }
