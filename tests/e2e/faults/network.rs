@@ -1,13 +1,15 @@
 //! Tests a stale leader, lossy watches, clock skew, dropped creates, and components that are
 //! unreachable, killed, paused or full. Deletions must stop, and restores must resume.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use k8s_openapi::api::core::v1::Namespace;
 use reprieve::kinds::{Backup, DeletionRequest, Restore, Site, names};
 use reprieve::sandbox::Program;
-use reprieve::sandbox::proxy::{Fault, Rule, Verb};
+use reprieve::sandbox::proxy::{Call, Fault, Rule, Verb};
 use serde_json::json;
 
 use super::cluster::{FaultCluster, WAIT_TIMEOUT};
@@ -73,17 +75,33 @@ async fn lossy_watches(cluster: &FaultCluster) {
             cluster.proxy.add(Rule::new(Fault::GoneAfter(2)).verb(Verb::Watch));
             cluster.proxy.reset_all();
             tokio::time::sleep(Duration::from_secs(3)).await;
-            // A client can only learn that it missed events from a 410 Gone.
-            cluster.proxy.clear();
-            cluster.proxy.add(Rule::new(Fault::GoneAfter(0)).verb(Verb::Watch).times(30));
+            expire_watches(cluster).await;
             etcd.compact().await;
-            cluster.proxy.reset_all();
             tokio::time::sleep(Duration::from_secs(3)).await;
-            cluster.proxy.clear();
         }
     };
     tokio::join!(sites, disturbed);
     cluster.wait_until_no_backoff().await;
+}
+
+/// Answers 410 Gone to every watch that resumes from a version up to the present one. A client has no
+/// other way to learn that it has missed events.
+async fn expire_watches(cluster: &FaultCluster) {
+    let last_expired = Arc::new(AtomicU64::new(u64::MAX));
+    let limit = last_expired.clone();
+    let is_expired = move |call: &Call| {
+        let version = call.uri.split(['?', '&']).find_map(|it| it.strip_prefix("resourceVersion="));
+        let version: Option<u64> = version.and_then(|it| it.parse().ok());
+        version.is_some_and(|it| it <= limit.load(Ordering::SeqCst))
+    };
+    cluster.proxy.clear();
+    cluster.proxy.add(Rule::new(Fault::GoneAfter(0)).verb(Verb::Watch).when(is_expired));
+    cluster.proxy.reset_all();
+
+    let namespaces = kube::Api::<Namespace>::all(cluster.admin.clone());
+    let list = namespaces.list(&Default::default()).await.expect("list the namespaces");
+    let version = list.metadata.resource_version.expect("a version");
+    last_expired.store(version.parse().expect("a number"), Ordering::SeqCst);
 }
 
 /// Pauses the leader while its first DELETE is in flight. Another operator takes over, and the
