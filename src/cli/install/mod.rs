@@ -1,7 +1,7 @@
 //! Generates the installation manifests: for `reprieve manifests`, for kustomize and for the Helm
 //! chart.
 
-pub(in crate::cli) mod workload;
+pub(crate) mod workload;
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -14,6 +14,9 @@ const STORE_SECRET: &str = "reprieve-store";
 /// The Secret with the archive keys, mounted as files.
 const KEYS_SECRET: &str = "reprieve-keys";
 const KEYS: &str = "/etc/reprieve/keys";
+/// Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
+pub const MMAP_THRESHOLD_VARIABLE: &str = "MALLOC_MMAP_THRESHOLD_";
+pub const MMAP_THRESHOLD: &str = "1048576";
 /// The image's user and group ID.
 pub const USER: i64 = 65532;
 /// The port for metrics and probes.
@@ -42,8 +45,7 @@ pub fn workload(image: &str) -> Vec<Value> {
         ],
         "env": [
             { "name": "POD_NAME", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } },
-            // Without a fixed threshold, glibc keeps freed large blocks in the arena of each thread.
-            { "name": "MALLOC_MMAP_THRESHOLD_", "value": "1048576" },
+            { "name": MMAP_THRESHOLD_VARIABLE, "value": MMAP_THRESHOLD },
         ],
         "ports": [{ "name": "metrics", "containerPort": PORT }],
         "startupProbe": startup,

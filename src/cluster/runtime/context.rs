@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use chrono::{TimeDelta, Utc};
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference};
-use kube::runtime::events::{Event, EventType, Recorder, Reporter};
+use kube::runtime::events::{Event, EventType};
 use kube::{Api, Client, Resource};
 use tokio::sync::{Mutex, Notify, OnceCell, watch};
 
@@ -23,7 +23,7 @@ use crate::cluster::runtime::event_record::EventRecord;
 use crate::cluster::runtime::guard_state::Guard;
 use crate::cluster::runtime::history::History;
 use crate::cluster::runtime::metrics::{Metrics, WarningLabels};
-use crate::cluster::runtime::schedule::hash;
+use crate::cluster::runtime::recorders::Recorders;
 use crate::guard::Mode;
 use crate::kinds::Time;
 
@@ -35,10 +35,6 @@ const REDISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long callers share one reading of the API server's clock.
 const API_TIME_MAX_AGE: Duration = Duration::from_secs(1);
-
-/// Objects are spread over this many event recorders. A recorder scans its recent events for each
-/// new one, so a single recorder would take quadratic time in a large fleet.
-const RECORDERS: usize = 64;
 
 /// The clients, metrics and event recorders that reconcilers share.
 #[derive(Clone)]
@@ -67,7 +63,7 @@ pub struct Context {
     /// The last lookup of the deletions behind a trip.
     pub accident: Arc<parking_lot::Mutex<Option<Accident>>>,
     pub concurrency: u16,
-    recorders: Arc<[Recorder]>,
+    recorders: Arc<Recorders>,
     kinds: Arc<Mutex<Option<Discovered>>>,
     api_time: Arc<Mutex<Option<(Instant, Time)>>>,
     cluster_id: Arc<OnceCell<String>>,
@@ -85,12 +81,7 @@ impl Context {
     /// Creates a context with these metrics and this number of concurrent reconciles per
     /// controller.
     pub fn with(client: Client, metrics: Arc<Metrics>, concurrency: u16) -> Self {
-        let reporter = Reporter {
-            controller: "reprieve".to_owned(),
-            instance: std::env::var("POD_NAME").ok(),
-        };
-        let recorders =
-            (0..RECORDERS).map(|_| Recorder::new(client.clone(), reporter.clone())).collect();
+        let recorders = Arc::new(Recorders::new(client.clone()));
         Self {
             bulk: client.clone(),
             once: client.clone(),
@@ -220,8 +211,9 @@ impl Context {
             ),
             secondary: None,
         };
-        let index = hash(reference.name.as_deref().unwrap_or_default()) as usize % RECORDERS;
-        if let Err(error) = self.recorders[index].publish(&event, reference).await {
+        let name = reference.name.as_deref().unwrap_or_default();
+        let recorder = self.recorders.for_event(event.type_, name);
+        if let Err(error) = recorder.publish(&event, reference).await {
             tracing::warn!(%error, "cannot write an event");
         }
     }

@@ -17,6 +17,7 @@ pub mod leader_election;
 pub mod metric_set;
 pub mod metrics;
 pub mod own_lists;
+mod recorders;
 pub mod schedule;
 pub mod shutdown;
 pub mod tasks;

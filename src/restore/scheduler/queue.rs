@@ -90,7 +90,7 @@ mod tests {
             }
             if name.starts_with("unread") {
                 site.attempt.created =
-                    Some(Created { at: Some(Instant::now()), ..Created::default() });
+                    Some(Box::new(Created { at: Some(Instant::now()), ..Created::default() }));
             }
             ((*name).to_owned(), site)
         };

@@ -120,7 +120,7 @@ impl RestoreContext {
             let seen = verify::find_existing(&writer, plan).await?;
             let created =
                 create::create(self, &writer, job, plan, Some(&seen), done, false).await?;
-            progress.created = Some(created);
+            progress.created = Some(Box::new(created));
         }
         let created = progress.created.get_or_insert_default();
         finish_two_phase(self, &writer, job, plan, created, progress.wait_expired).await?;

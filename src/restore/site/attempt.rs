@@ -74,14 +74,15 @@ impl From<CollectError> for Interrupted {
     }
 }
 
-/// The state of a site between attempts. It is only a cache, and can be rebuilt.
+/// The state of a site between attempts. It is only a cache, and can be rebuilt. Every site of a
+/// Restore has one, so the large parts that only a running site needs are boxed.
 #[derive(Clone, Debug, Default)]
 pub struct AttemptProgress {
     /// The index of the verified archive.
     pub index: Option<Arc<Index>>,
-    pub created: Option<Created>,
+    pub created: Option<Box<Created>>,
     /// The last read-back, kept while some objects are not ready.
-    pub read_back: Option<ReadBack>,
+    pub read_back: Option<Box<ReadBack>>,
     pub started: Option<Instant>,
     /// The stage durations, once the site is verified.
     pub durations: Option<Sample>,
@@ -119,7 +120,7 @@ impl AttemptProgress {
         let took = self.durations.map(|took| took.verify).unwrap_or_default();
         let (refused, starting, at) = (vec![], BTreeMap::new(), Instant::now());
         self.read_back =
-            Some(ReadBack { verified, notices, refused, starting, at, duration: took });
+            Some(Box::new(ReadBack { verified, notices, refused, starting, at, duration: took }));
     }
 
     pub fn measure_hooks(&mut self) {

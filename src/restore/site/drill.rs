@@ -97,7 +97,7 @@ impl RestoreContext {
             let created = create::create(self, &writer, job, plan, Some(&seen), done, false).await;
             // Also after a failure, because a user may keep the namespaces and start Pods in them.
             self.isolate(plan).await?;
-            progress.created = Some(created?);
+            progress.created = Some(Box::new(created?));
             self.stages.set(&job.name, SiteStage::Verifying);
         }
         let verifying = Instant::now();

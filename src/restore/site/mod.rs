@@ -177,7 +177,7 @@ impl RestoreContext {
             adopted::adopt(self, &writer, job, plan, &states).await?;
             let stage = Creation { context: self, writer: &writer, job, site: &live, done };
             let outcome = Box::pin(stage.run(plan, progress, prepared.fresh)).await?;
-            progress.created = Some(outcome);
+            progress.created = Some(Box::new(outcome));
             self.stages.set(&job.name, SiteStage::Verifying);
         }
         let mut outcome = progress.created.take().unwrap_or_default();

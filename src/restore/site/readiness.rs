@@ -149,7 +149,7 @@ pub async fn check_restored(
         for (key, _) in custom {
             current.starting.entry(key.clone()).or_default();
         }
-        progress.read_back = Some(current);
+        progress.read_back = Some(Box::new(current));
     }
     let verified = current.ready()?;
     progress.measure(verified.objects, took, true);

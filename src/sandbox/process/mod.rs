@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::cli::install::workload::{MMAP_THRESHOLD, MMAP_THRESHOLD_VARIABLE};
+
 /// The environment variable that tags a process as part of a sandbox. Its value is the sandbox
 /// directory.
 ///
@@ -53,6 +55,8 @@ impl Spec {
             // thousands of sites approach the limit.
             .env("GOGC", "400")
             .env("GOMEMLIMIT", std::env::var_os("GOMEMLIMIT").unwrap_or("4GiB".into()))
+            // The operator then needs the same memory as in its Deployment.
+            .env(MMAP_THRESHOLD_VARIABLE, MMAP_THRESHOLD)
             .current_dir(sandbox)
             .stdin(Stdio::null())
             .stdout(output.try_clone().context("cannot duplicate the log file handle")?)

@@ -146,7 +146,7 @@ async fn reuses_a_recent_read_back() {
             duration: Duration::ZERO,
         };
         let mut progress =
-            AttemptProgress { read_back: Some(read_back), ..AttemptProgress::default() };
+            AttemptProgress { read_back: Some(Box::new(read_back)), ..AttemptProgress::default() };
         let created = Created::default();
         let is_back =
             check_restored(&context, &writer, &job, &mut plan, &created, &mut progress).await;
@@ -169,7 +169,7 @@ fn measures_hooks_only_for_measured_sites() {
     progress.measure_hooks();
     assert_eq!(progress.durations, None);
     progress.started = ago(20);
-    progress.created = Some(Created { at: ago(10), ..Created::default() });
+    progress.created = Some(Box::new(Created { at: ago(10), ..Created::default() }));
     progress.measure(3, Duration::ZERO, true);
     assert_eq!(
         progress.durations.map(|took| took.hooks),
