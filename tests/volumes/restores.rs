@@ -9,7 +9,9 @@ use reprieve::hold::gate::Action;
 use reprieve::hold::volumes::{edit_for, hand_back};
 use reprieve::kinds::{BackupPurpose, ClaimResult, Reason, names};
 use reprieve::restore::volume::claim::{Binding, Provided};
-use reprieve::restore::volume::decide::{choose, left_behind, needs_answer, passed_over, predict};
+use reprieve::restore::volume::decide::{
+    choose, left_behind, needs_answer, passed_over, predict, reinstated,
+};
 use reprieve::restore::volume::facts::{
     Answer, Facts, LiveClaim, Operation, Recorded, Source, Unusable, Wanted,
 };
@@ -97,6 +99,9 @@ impl Cluster {
             match binding {
                 Ok(binding) => {
                     self.mark_replaced(passed_over(&facts, &chosen.source));
+                    if let Some(volume) = reinstated(&facts, &chosen.source) {
+                        self.store.replaced.remove(volume);
+                    }
                     return Ok(Provided { binding, result: chosen.result });
                 }
                 Err(why) if chosen.source == Source::Reattach => {
@@ -254,6 +259,9 @@ impl Cluster {
         let result = self.create_provided(provided, manifest, None);
         let all: Vec<_> = self.volumes.values().map(Volume::of).collect();
         self.mark_replaced(left_behind(&all, SITE_ID, self.bound().as_ref()).cloned().collect());
+        if let Some(in_use) = self.bound() {
+            self.store.replaced.remove(&in_use);
+        }
         let replaced = [volume, kept].into_iter().flatten().collect::<Vec<_>>().join(",");
         self.claim.as_mut().expect("a PVC")["metadata"]["annotations"]
             [names::ANNOTATION_REPLACES_VOLUME] = json!(replaced);

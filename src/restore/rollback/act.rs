@@ -66,6 +66,7 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
         (Effect::RecordReplaced(volumes), Some(site)) => {
             let (all, mut volumes) =
                 (context.volumes.get(client, &context.uid).await?, volumes.clone());
+            let mut in_use = vec![];
             for (claim, live) in &facts.claims {
                 let used = live["spec"]["volumeName"].as_str().map(str::to_owned);
                 let left = left_behind(all.of(Some(claim)), &site.spec.id, used.as_ref());
@@ -75,20 +76,20 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
                     .collect();
                 context.provider_of(&site.spec.id, vec![]).mark_replaced(&left).await?;
                 volumes.extend(left.into_iter().map(|it| it.name));
-            }
-            if volumes.is_empty() {
-                return Ok(());
+                in_use.extend(used);
             }
             let recorded = async {
-                let Some(default) = default_location(&context.store, &site.spec.id).await? else {
-                    return Ok(());
-                };
-                context.store.record_replaced(&default, &volumes, ctx.now()).await
+                if !volumes.is_empty()
+                    && let Some(default) = default_location(&context.store, &site.spec.id).await?
+                {
+                    context.store.record_replaced(&default, &volumes, ctx.now()).await?;
+                }
+                context.store.withdraw_replaced(&site.spec.id, &in_use).await
             };
             // The workloads must start even while the store is unavailable.
             if let Err(error) = recorded.await {
                 let note = format!(
-                    "cannot record the replaced volumes, so a new cluster might attach them: {error}"
+                    "cannot record the replaced volumes, so a new cluster might choose older data: {error}"
                 );
                 ctx.record_event(
                     &facts.restore,

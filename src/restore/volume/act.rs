@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::claim::{Binding, Provided};
-use super::decide::{Chosen, choose, needs_answer, passed_over};
+use super::decide::{Chosen, choose, needs_answer, passed_over, reinstated};
 use super::facts::{Answer, Facts, Source, Stop, Unusable};
 use super::provider::{Provider, readable};
 use super::wording::with_lost_files;
@@ -49,6 +49,9 @@ impl Provider<'_> {
                     let passed = passed_over(&facts, &chosen.source);
                     self.mark_replaced(&passed).await?;
                     self.record_replaced(passed.into_iter().map(|it| it.name).collect()).await?;
+                    if let Some(volume) = reinstated(&facts, &chosen.source) {
+                        self.withdraw_replaced(volume).await?;
+                    }
                     self.take_over(&facts, &provided.binding).await?;
                     return Ok(provided);
                 }
@@ -113,6 +116,21 @@ impl Provider<'_> {
                     "cannot record a replaced volume, so a new cluster might attach it: {why}"
                 );
             }
+        }
+        Ok(())
+    }
+
+    async fn withdraw_replaced(&self, volume: &str) -> Result<(), Stop> {
+        if self.store.check_writable().is_err() {
+            return Ok(());
+        }
+
+        let _recording = self.recording.lock().await;
+        let withdrawn = self.store.withdraw_replaced(self.site_id, &[volume.to_owned()]).await;
+        if let Err(why) = readable(withdrawn)? {
+            tracing::warn!(
+                "cannot record that {volume} is in use again, so a new cluster might not attach it: {why}"
+            );
         }
         Ok(())
     }

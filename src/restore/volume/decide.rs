@@ -147,6 +147,14 @@ pub fn passed_over(facts: &Facts, source: &Source) -> Vec<Volume> {
     own_passed_over(facts, source).into_iter().chain(others.cloned()).collect()
 }
 
+/// Returns the volume that a restore uses on the user's demand, even if it was replaced before.
+pub fn reinstated<'a>(facts: &'a Facts, source: &Source) -> Option<&'a String> {
+    let is_demanded =
+        facts.wanted.operation == Operation::Restore && facts.options.from == DataSource::Volume;
+    let is_own = matches!(source, Source::Original | Source::Reattach);
+    facts.wanted.volume.as_ref().filter(|_| is_demanded && is_own)
+}
+
 /// Selects from the volumes that name one PVC those that are left behind when it gets the volume `used`.
 pub fn left_behind<'a>(
     all: &'a [Volume],

@@ -100,14 +100,33 @@ impl Store {
 
     /// Returns when a rollback or restore last replaced this volume of the site with this ID.
     pub async fn replaced_at(&self, id: &str, volume: &str) -> Result<Option<Time>, StoreError> {
-        let mut last = None;
-        for file in self.list(&mirrored(&layout::site_directory(id))).await? {
-            if file.location.as_ref().ends_with(REPLACED) {
-                let record = self.document::<Replaced>(file.location.as_ref()).await?;
-                last = last.max(record.and_then(|it| it.volumes.get(volume).copied()));
+        let records = self.replaced_records(id).await?;
+        Ok(records.values().filter_map(|it| it.volumes.get(volume).copied()).max())
+    }
+
+    /// Removes volumes that are in use again from the records of the site with this ID.
+    pub async fn withdraw_replaced(&self, id: &str, volumes: &[String]) -> Result<(), StoreError> {
+        for (path, mut record) in self.replaced_records(id).await? {
+            if volumes.iter().any(|volume| record.volumes.contains_key(volume)) {
+                record.volumes.retain(|volume, _| !volumes.contains(volume));
+                self.overwrite_document(&path, &record).await?;
             }
         }
-        Ok(last)
+        Ok(())
+    }
+
+    /// Returns the records by their paths.
+    async fn replaced_records(&self, id: &str) -> Result<BTreeMap<String, Replaced>, StoreError> {
+        let mut records = BTreeMap::new();
+        for file in self.list(&mirrored(&layout::site_directory(id))).await? {
+            let path = file.location.to_string();
+            if path.ends_with(REPLACED)
+                && let Some(record) = self.document(&path).await?
+            {
+                records.insert(path, record);
+            }
+        }
+        Ok(records)
     }
 
     pub async fn release(&self, archive: &str) -> Result<(), StoreError> {

@@ -8,6 +8,12 @@ use crate::support::checks::text;
 use crate::support::install::policy_without_bin;
 use crate::support::user::{condition, expect_condition, steps};
 
+/// Whether the bucket tells a new cluster not to attach this volume.
+async fn is_recorded_as_replaced(stage: &Stage, volume: &str) -> bool {
+    let replaced = stage.store().await.replaced_at("site-acme", volume).await;
+    replaced.expect("read the records").is_some()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all snapshots"]
 async fn rows_come_back_after_drop_table() {
@@ -107,8 +113,11 @@ async fn rows_come_back_after_drop_table() {
         .and_then(|rest| rest.split_whitespace().next())
         .expect("a name");
     let rolled_back = acme.volume();
+    assert!(is_recorded_as_replaced(&stage, &damaged.0).await);
     restorer.expect_run(&["rollback", "--undo", name, "--yes"], 0, &["RolledBack", &rolled_back.0]);
     assert_eq!(acme.volume(), damaged);
+    assert!(is_recorded_as_replaced(&stage, &rolled_back.0).await);
+    assert!(!is_recorded_as_replaced(&stage, &damaged.0).await, "it is in use again");
     acme.sql("alter table newer rename to orders").expect_ok();
     acme.expect_rows(&(&before_backup | &after_backup), &after_rollback);
     assert!(stage.stored("volumes").contains(&rolled_back.1));

@@ -14,6 +14,7 @@ mod storage;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use reprieve::store::{Options, Store};
 use serde_json::{Value, json};
 
 use super::stage::{Stage, eventually};
@@ -30,6 +31,15 @@ impl Stage {
     /// Returns the directory with the files of the backup store.
     pub fn bucket(&self) -> PathBuf {
         self.sandbox.storage_dir().expect("a real node").join("s3/backups/reprieve")
+    }
+
+    /// Opens that directory with the operator's keys.
+    pub async fn store(&self) -> Store {
+        let mut options = Options::new(&format!("file://{}", self.bucket().display()));
+        let keys = self.sandbox.storage_dir().expect("a real node").join("keys");
+        options.keys.sign_with(&keys.join("signing.pem")).expect("the signing key");
+        options.encryption.load_identities(&keys.join("identity.txt")).expect("the identity");
+        Store::open_with(options).await.expect("open the store")
     }
 
     /// Waits until nothing is left of any mover or snapshot, and every volume in the storage system is a

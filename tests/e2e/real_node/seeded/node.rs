@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use reprieve::cluster::Context;
 use reprieve::kinds::{ClaimResult, DataSource};
-use reprieve::store::{CatalogueEntry, Options, Store};
+use reprieve::store::{CatalogueEntry, Store};
 use serde_json::{Value, json};
 
 use super::disks;
@@ -142,13 +142,8 @@ impl Node {
         eprintln!("    {}", condition(&self.stage().ended_backup(&name), "Succeeded"));
     }
 
-    /// Opens the directory behind the node's S3 server.
     fn store(&self) -> Store {
-        let mut options = Options::new(&format!("file://{}", self.stage().bucket().display()));
-        let keys = self.storage.path().join("keys");
-        options.keys.sign_with(&keys.join("signing.pem")).expect("the signing key");
-        options.encryption.load_identities(&keys.join("identity.txt")).expect("the identity");
-        wait(Store::open_with(options)).expect("open the store")
+        wait(self.stage().store())
     }
 
     fn entries(&self) -> Vec<CatalogueEntry> {
