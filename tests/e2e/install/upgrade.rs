@@ -115,7 +115,9 @@ async fn upgrade_from(commit: &str) {
     let admin = User::admin(&sandbox);
     let install = |dir: &str| {
         let dir = source.join(dir);
-        admin.kubectl(&format!("apply --server-side -f {}", dir.display())).expect_ok();
+        let apply = format!("apply --server-side -f {}", dir.display());
+        // A mutating policy refuses a new kind until the API server has published its schema.
+        admin.wait_until("namespace default", &apply, |_| admin.kubectl(&apply).ok);
     };
     ["crds", "deploy/rbac", "deploy/flow"].into_iter().for_each(install);
     // Get the token first, because the guard denies token requests for the operator.
