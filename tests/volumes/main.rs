@@ -15,7 +15,7 @@ const STEPS: u32 = 16;
 #[test]
 fn no_sequence_returns_the_wrong_bytes_or_destroys_the_last_copy() {
     let count =
-        if std::env::var("REPRIEVE_TEST_ALL").is_ok_and(|it| it == "1") { 20_000 } else { 3000 };
+        if std::env::var("REPRIEVE_TEST_ALL").is_ok_and(|it| it == "1") { 20_000 } else { 4000 };
     let seeds = match std::env::var("REPRIEVE_TEST_SEED") {
         Ok(seed) => vec![seed.parse().expect("REPRIEVE_TEST_SEED is a whole number")],
         Err(_) => (0..count).collect(),
