@@ -31,6 +31,14 @@ pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreF
     failure(&site.name, None, Reason::JournalGap, why)
 }
 
+pub fn too_many(site: &Identity, limit: usize, unread_since: Time) -> RestoreFailure {
+    let why = format!(
+        "one undo reads only about {limit} deletions of a Site. For the rest, run the undo again with \
+         `--since={unread_since}`"
+    );
+    failure(&site.name, None, Reason::JournalGap, why)
+}
+
 /// No backup can say which objects were changed in a gap.
 pub fn unrecorded_changes(site: &Identity, gap: &Gap) -> RestoreFailure {
     let Gap { from, to, cause, kind, .. } = gap;

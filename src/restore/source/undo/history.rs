@@ -87,3 +87,21 @@ pub(super) async fn deleted_before(
     deleted.retain(|it| it.seen < since);
     Ok((deleted, invalid))
 }
+
+/// Removes the backups' versions of the objects whose deletion is in `files`. Returns the errors of
+/// the files that are invalid.
+pub(super) async fn remove_outdated(
+    store: &Store,
+    site: &Identity,
+    files: &[bin::BinFile],
+    versions: &mut Vec<Version>,
+) -> Result<Vec<StoreError>, StoreError> {
+    let saved = versions.iter().filter(|it| it.origin == Origin::Backup);
+    let keys: HashSet<&ObjectKey> = saved.map(|it| &it.key).collect();
+    let (deleted, invalid) =
+        read(store, site, files, |_| !keys.is_empty(), |key| keys.contains(key)).await?;
+
+    let uids: HashSet<&String> = deleted.iter().map(|it| &it.instance.uid).collect();
+    versions.retain(|it| it.origin != Origin::Backup || !uids.contains(&it.instance.uid));
+    Ok(invalid)
+}

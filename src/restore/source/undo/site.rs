@@ -25,7 +25,7 @@ use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error
 use crate::store::bin::{BinFile, JOURNAL};
 use crate::store::{CatalogueEntry, Expected, Identity, StoreError, layout};
 
-/// Later deletions in one Site count as a gap, which bounds the memory.
+/// Later deletions in one Site are left for another undo, which bounds the memory.
 const MAX_DELETIONS: usize = 20_000;
 /// The list of bursts reads only so many of a Site's newest files.
 const MAX_LISTED_FILES: usize = 1000;
@@ -44,6 +44,8 @@ pub struct SiteUndo<'a> {
     gaps: Vec<Gap>,
     archives: Archives,
     change_files: Vec<BinFile>,
+    /// The files of the journal beyond [`MAX_DELETIONS`].
+    unread: Vec<BinFile>,
     backups: Vec<CatalogueEntry>,
     /// The time of the oldest backup that was read for the gaps.
     backed_up: Option<Time>,
@@ -106,6 +108,7 @@ impl<'a> SiteUndo<'a> {
             lost_namespaces: undo.namespaces.lost_by(&site),
             archives: Archives::new(undo.source.changes && !undo.source.list_bursts),
             change_files: vec![],
+            unread: vec![],
             backups: vec![],
             backed_up: None,
             earlier: vec![],
@@ -123,6 +126,7 @@ impl<'a> SiteUndo<'a> {
         let (files, foreign) = self.list_journal().await?;
         self.read_journal(&files).await?;
         self.read_backups(&files).await?;
+        self.leave_unread().await?;
         // An undo of named objects asks for no others.
         if undo.include.is_empty() {
             self.check_coverage(foreign).await?;
@@ -200,6 +204,10 @@ impl<'a> SiteUndo<'a> {
             self.since = unread.time;
         }
         self.read_journal(&files).await?;
+        if let Some(first) = self.unread.first().filter(|it| it.time <= until) {
+            let cause = "the Site has too many; to list later ones, raise sinceTime";
+            self.gaps.push(Gap::new(first.time, until, cause));
+        }
 
         let observed = self.observe().await.map_err(unavailable)?;
         let site = Arc::new(self.identity.clone());
@@ -272,12 +280,10 @@ impl<'a> SiteUndo<'a> {
     async fn read_journal(&mut self, files: &[BinFile]) -> Result<(), SourceError> {
         let namespaces = self.site.namespace_names();
         let is_own = |key: &ObjectKey| is_inside(&namespaces, key);
-        for file in &files[files.partition_point(|it| it.time < self.since)..] {
+        let files = &files[files.partition_point(|it| it.time < self.since)..];
+        for (index, file) in files.iter().enumerate() {
             if self.archives.versions.len() > MAX_DELETIONS {
-                let cause = format!(
-                    "one undo reads only {MAX_DELETIONS} deletions of a Site; undo again from that time"
-                );
-                self.gaps.push(Gap::new(file.time, self.now, cause));
+                self.unread = files[index..].to_vec();
                 break;
             }
             let expected = Expected { site: self.identity.clone(), digest: None };
@@ -346,6 +352,22 @@ impl<'a> SiteUndo<'a> {
         errors.iter().chain(&invalid).try_for_each(|error| self.record(error))
     }
 
+    /// Leaves the unread deletions to the next undo. That one overwrites nothing, so their objects
+    /// must not come back from an older backup now.
+    async fn leave_unread(&mut self) -> Result<(), SourceError> {
+        let Some(first) = self.unread.first() else { return Ok(()) };
+        if self.undo.source.until_time.is_none_or(|until| first.time <= until) {
+            self.failures.push(failures::too_many(&self.identity, MAX_DELETIONS, first.time));
+        }
+
+        let versions = &mut self.archives.versions;
+        let invalid =
+            history::remove_outdated(self.undo.store, &self.identity, &self.unread, versions)
+                .await
+                .map_err(|it| store_error(&it))?;
+        invalid.iter().try_for_each(|error| self.record(error))
+    }
+
     /// Fails the Site if it may have lost something that this undo cannot bring back.
     async fn check_coverage(&mut self, mut foreign: Vec<BinFile>) -> Result<(), SourceError> {
         let is_uncovered =
@@ -401,6 +423,7 @@ impl<'a> SiteUndo<'a> {
                     .excluded_by(&self.site.spec.policy_ref.name)
                     .contains(&key.qualified_kind())
                 && !is_app(key)
+                && self.unread.is_empty()
                 && !self.gaps.iter().any(|it| it.concerns(key))
         };
         let gone_owners = observe::gone_owners(ctx, versions, would_be_recorded).await?;

@@ -14,6 +14,7 @@ mod lost_namespace;
 mod recreated;
 mod restarts;
 mod routine;
+mod too_many;
 mod versions;
 mod warn_mode;
 
