@@ -126,7 +126,12 @@ impl Fleet {
     /// Deletes the workloads and their volumes, runs a restore, and returns its seconds.
     pub async fn lose_and_restore(&self, restore: impl Future<Output = Result<()>>) -> Result<f64> {
         for namespace in &self.namespaces {
-            self.kubectl(&format!("delete deployment/files pvc/files -n {namespace} --wait=false"));
+            self.kubectl(&format!("delete deployment files -n {namespace}"));
+        }
+        for namespace in &self.namespaces {
+            // The operator retains the volume of a PVC that is deleted while a Pod uses it.
+            self.kubectl(&format!("delete pods --all -n {namespace}"));
+            self.kubectl(&format!("delete pvc files -n {namespace} --wait=false"));
         }
         let started = Instant::now();
         while fs::read_dir(self.volumes()?)?.count() > 0 {
