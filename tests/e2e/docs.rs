@@ -86,7 +86,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
         "kubectl reprieve doctor",
         "fails without keys; see plugin.rs",
     ),
-    ("docs/disaster-recovery.md", "kubectl create namespace ", "needs a new cluster and Helm"),
+    ("docs/disaster-recovery.md", "kubectl reprieve init ", "needs a new cluster and Helm"),
     ("docs/archive-format.md", "ARCHIVE=", "needs age; tests/golden.rs reads archives"),
     ("docs/repair.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
     ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
