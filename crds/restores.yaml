@@ -215,7 +215,8 @@ spec:
                 description: |-
                   Allows restoring Sites that a DeletionRequest has purged when the source refers to their
                   backups or IDs instead of that request. This is opt-in so that an old Restore manifest in
-                  Git cannot undo a purge. Defaults to false.
+                  Git cannot undo a purge. It also lets an existing Site get the backups and volumes of an earlier
+                  Site with its ID, which may be another tenant's. Defaults to false.
                 nullable: true
                 type: boolean
               onConflict:

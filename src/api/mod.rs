@@ -19,6 +19,7 @@ pub use self::frozen::restore::{
     DryRunReport, ReportedBackup, Restore, RestoreData, RestoreSource, RestoreSpec, RestoreStatus,
     RollbackStatus, RollbackVolume,
 };
+pub use self::frozen::site::{Site, SiteStatus};
 // `words` is the released name of this module.
 pub use crate::kinds::format as words;
 pub use crate::kinds::released::{
@@ -42,8 +43,8 @@ pub use crate::kinds::{
     ReportOptions, ReportType, ReportedObject, RequestAction, RequestState, RestoreDrill,
     RestoreDrillSpec, RestoreDrillStatus, RestoreFailure, RestoreHooks, RestoreIds, RestoreStore,
     RestoredVolume, Retention, RetentionWindow, Rollback, RollbackClaim, RollbackStage, Rolling,
-    Site, SiteCounts, SiteData, SiteDrill, SiteRef, SiteRestore, SiteSpec, SiteState, SiteStatus,
-    Slack, SnapshotState, SnapshotStatus, StageEstimate, StatusRule, StoredVolume, Target,
-    TargetKind, Tenant, Time, UnexpectedDelete, Unreachable, VerifiedSite, VolumeProtection,
-    VolumeSource, Wave, Waves, WithoutSnapshot, crds, format, names,
+    SiteCounts, SiteData, SiteDrill, SiteRef, SiteRestore, SiteSpec, SiteState, Slack,
+    SnapshotState, SnapshotStatus, StageEstimate, StatusRule, StoredVolume, Target, TargetKind,
+    Tenant, Time, UnexpectedDelete, Unreachable, VerifiedSite, VolumeProtection, VolumeSource,
+    Wave, Waves, WithoutSnapshot, crds, format, names,
 };

@@ -148,6 +148,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
         namespaces: facts.owned.clone(),
         recorded: status.map(|status| status.namespaces.clone()).unwrap_or_default(),
         predecessor: facts.last.as_ref().and_then(|last| last.status.as_ref()?.location.clone()),
+        history: status.and_then(|status| status.history.clone()).unwrap_or_default(),
         last_restore: status.and_then(|status| status.last_restore.clone()).map(Box::new),
         claim_rules: live.spec.claims.clone(),
         keep_backups: facts.keep_backups,

@@ -33,6 +33,7 @@ pub struct Job {
     /// The location of the previous backup, if the cluster knows it.
     pub predecessor: Option<String>,
     pub last_restore: Option<Box<LastRestore>>,
+    pub history: crate::kinds::SiteHistory,
     pub claim_rules: Vec<ClaimRule>,
     pub keep_backups: KeepBackups,
     /// Whether the backup takes snapshots or copies data.

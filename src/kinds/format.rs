@@ -55,6 +55,14 @@ pub(crate) fn shell_word(text: &str) -> String {
     }
 }
 
+/// Marks an argument of the plugin as an ID.
+pub(crate) const ID_PREFIX: &str = "id/";
+
+/// Names a Site in a printed command. A bare ID could be the name of another Site.
+pub(crate) fn site_argument(id: &str) -> String {
+    shell_word(&format!("{ID_PREFIX}{id}"))
+}
+
 /// Makes user-supplied text safe to embed in a message, and truncates it to `limit` characters.
 /// Text that could be misread is quoted and escaped, for example if it contains line breaks,
 /// control characters, bidirectional marks or commas.

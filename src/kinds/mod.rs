@@ -18,6 +18,7 @@ pub(crate) mod crds;
 mod data;
 mod deletion;
 pub mod format;
+mod history;
 mod hook;
 pub(crate) mod legal_hold;
 pub mod names;
@@ -57,6 +58,7 @@ pub use deletion::request::{
     Approval, Cancellation, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Erased,
     Override, Progress, Rejection, RequestState, RetentionWindow, Target, Wave,
 };
+pub use history::{Period, SiteHistory};
 pub use hook::{
     AfterRestoreHook, Hook, HookMetadata, HookState, HookStatus, HookTemplate, Hooks, OnHookError,
     RestoreHooks,

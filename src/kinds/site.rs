@@ -9,6 +9,7 @@ use super::condition::Condition;
 use super::nullable;
 
 use super::data::StoredVolume;
+use super::history::SiteHistory;
 use super::hook::{Hooks, RestoreHooks};
 use super::legal_hold::{LegalHold, LegalHoldStatus};
 use super::names;
@@ -308,6 +309,9 @@ pub struct SiteStatus {
     /// annotation to a later loss, remove it and set it again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub started_empty: bool,
+    /// The part of the ID's past that is the Site's own. It matters only if the ID was used before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<SiteHistory>,
 }
 
 /// A one-word summary of the state of a Site.
@@ -507,6 +511,23 @@ impl SiteRestore {
 }
 
 impl Site {
+    /// Returns the history in the Site's status.
+    pub fn history(&self) -> &SiteHistory {
+        self.status.as_ref().and_then(|it| it.history.as_ref()).unwrap_or(SiteHistory::UNBROKEN)
+    }
+
+    /// Describes a held backup. That of an earlier Site with the ID gets no command to restore it.
+    pub fn describe_held(&self, held: &HeldBackup) -> String {
+        match self.history().owns(held.time) {
+            true => held.describe(&self.spec.id),
+            false => format!(
+                "the backup {0} of an earlier Site with this ID does not expire. To let it expire: \
+                 kubectl reprieve backup release {0}",
+                held.name
+            ),
+        }
+    }
+
     /// Returns the Site's hooks.
     pub fn hooks(&self) -> Hooks {
         self.spec.hooks.clone().unwrap_or_default()

@@ -66,7 +66,7 @@ async fn print_holds(session: &Session, id: Option<&str>) -> Result<()> {
     };
     for site in session.list(has_holds).await? {
         for held in site.status.iter().flat_map(|status| &status.held_backups) {
-            say!("Held: {}", held.describe(&site.spec.id));
+            say!("Held: {}", site.describe_held(held));
         }
     }
     Ok(())

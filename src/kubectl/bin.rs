@@ -93,10 +93,14 @@ pub async fn list(session: &Session) -> Result<Vec<Kept>> {
 /// Returns a Site, unless it is gone, and its volumes.
 async fn of_site(session: &Session, text: &str) -> Result<(Option<Site>, Vec<Kept>)> {
     let (site, mut all) = (kinds::site(session, text).await?, list(session).await?);
+    let word = kinds::bare(text);
     all.retain(|it| match &site {
         Some(site) => it.is_of(&site.name_any(), &site.spec.id),
-        None => it.site == text || it.is_of(text, text),
+        None => it.site == word || it.is_of(word, word),
     });
+    if let Some(site) = &site {
+        all.iter_mut().for_each(|it| it.check_history(site.history()));
+    }
     if site.is_none() && all.is_empty() {
         kinds::existing_site(session, text).await?;
     }
@@ -152,13 +156,14 @@ async fn restore(
     selection: &Selection,
     review: &rollback::Review,
 ) -> Result<Exit> {
-    let (site, own) = of_site(session, &selection.site).await?;
+    let (site, mut own) = of_site(session, &selection.site).await?;
     let Some(site) = site else {
         bail!(
             "Site {} does not exist. Restore it with `kubectl reprieve restore site`, which also binds its volumes",
             selection.site
         );
     };
+    own.retain(|it| !it.is_foreign);
     let mut chosen = selection.resolve(session, &own).await?;
     if let Some(Kept { volume, .. }) = chosen.iter().find(|it| !it.is_restorable) {
         bail!(
@@ -173,7 +178,7 @@ async fn restore(
     }
     if chosen.is_empty() {
         bail!(
-            "Site {0} has no deleted PVC in the recycle bin. To list replaced volumes, run `kubectl reprieve bin ls {0}`",
+            "Site {0} has no deleted PVC in the recycle bin. To list replaced volumes, run `kubectl reprieve bin ls site/{0}`",
             site.name_any()
         );
     }
@@ -184,7 +189,9 @@ async fn restore(
 }
 
 async fn empty(session: &Session, selection: &Selection, yes: bool) -> Result<Exit> {
-    let (site, own) = of_site(session, &selection.site).await?;
+    let (site, mut own) = of_site(session, &selection.site).await?;
+    // The name of a PVC never selects the volume of an earlier Site.
+    own.retain(|it| !it.is_foreign || selection.volume.contains(&it.volume));
     let policy = site.as_ref().map_or(names::DEFAULT_POLICY, |it| &it.spec.policy_ref.name);
     require::<DeletionPolicy>(&session.client, names::VERB_WEAKEN, policy, "reprieve-policy-admin")
         .await?;

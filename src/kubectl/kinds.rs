@@ -1,11 +1,14 @@
 //! Understands the `KIND/NAME` arguments of kubectl.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
-use kube::Resource;
 use kube::api::{Api, ApiResource};
+use kube::{Resource, ResourceExt};
 
 use super::session::{Session, with_advice, with_operation};
 use crate::cluster::find_by_id;
+use crate::kinds::format::{ID_PREFIX, quoted, site_argument};
 use crate::kinds::{
     App, Backup, DeletionPolicy, DeletionRequest, Notifier, Restore, RestoreDrill, Site, TargetKind,
 };
@@ -48,38 +51,75 @@ pub fn name<K: Resource<DynamicType = ()>>(text: &str) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// Returns the ID of `site/NAME` or `app/NAMESPACE/NAME`. Any other text is an ID already. So is such a
-/// text if an entity has it as its ID, or if no object has that name.
-pub async fn id(session: &Session, kind: TargetKind, text: &str) -> Result<String> {
-    let name = if kind == TargetKind::Site { named::<Site>(text) } else { named::<App>(text) };
-    let Some(name) = name else { return Ok(text.to_owned()) };
-    if !with_advice(find_by_id(&session.client, text).await)?.is_empty() {
-        return Ok(text.to_owned());
-    }
-    let found = match (kind, name.split_once('/')) {
-        (TargetKind::Site, None) => {
-            session.all::<Site>().get_opt(name).await.map(|it| it.map(|it| it.spec.id))
-        }
-        (TargetKind::App, Some((namespace, name))) => {
-            let apps: Api<App> = Api::namespaced(session.client.clone(), namespace);
-            apps.get_opt(name).await.map(|it| it.map(|it| it.spec.id))
-        }
-        _ => Ok(None),
-    };
-    Ok(with_operation(found, &format!("read {text}"))?.unwrap_or_else(|| text.to_owned()))
+/// Removes `id/` or `site/` from an argument that matches no existing Site.
+pub fn bare(text: &str) -> &str {
+    text.strip_prefix(ID_PREFIX).or(named::<Site>(text)).unwrap_or(text)
 }
 
-/// Finds a Site by its ID, or else by its name. Commands that delete accept no bare name.
-pub async fn site(session: &Session, text: &str) -> Result<Option<Site>> {
-    let holders = with_advice(find_by_id(&session.client, text).await)?;
-    let holder = holders.into_iter().find(|holder| holder.kind == TargetKind::Site);
-    let name = holder.map_or_else(|| named::<Site>(text).unwrap_or(text).to_owned(), |it| it.name);
+/// Returns the ID of `id/ID`, `site/NAME` or `app/NAMESPACE/NAME`. Any other text is an ID already. So
+/// is such a text if an entity has it as its ID, or if no object has that name.
+pub async fn id(session: &Session, kind: TargetKind, text: &str) -> Result<String> {
+    let is_bare = !text.contains('/');
+    let found = match kind {
+        // Most IDs are no name, and a lookup by ID is slow in a large fleet.
+        TargetKind::Site if is_bare && site_named(session, text).await?.is_none() => None,
+        TargetKind::Site => site(session, text).await?.filter(|_| !is_bare).map(|it| it.spec.id),
+        TargetKind::App if is_bare => None,
+        TargetKind::App => app_id(session, text).await?,
+    };
+    Ok(found.unwrap_or_else(|| text.strip_prefix(ID_PREFIX).unwrap_or(text).to_owned()))
+}
+
+async fn app_id(session: &Session, text: &str) -> Result<Option<String>> {
+    if !with_advice(find_by_id(&session.client, text).await)?.is_empty() {
+        return Ok(Some(text.to_owned()));
+    }
+    let Some((namespace, name)) = named::<App>(text).and_then(|it| it.split_once('/')) else {
+        return Ok(None);
+    };
+
+    let apps: Api<App> = Api::namespaced(session.client.clone(), namespace);
+    Ok(with_operation(apps.get_opt(name).await, &format!("read {text}"))?.map(|it| it.spec.id))
+}
+
+async fn site_named(session: &Session, name: &str) -> Result<Option<Site>> {
     if name.is_empty()
         || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
     {
         return Ok(None);
     }
-    with_operation(session.all::<Site>().get_opt(&name).await, "read the Site")
+    with_operation(session.all::<Site>().get_opt(name).await, "read the Site")
+}
+
+/// Finds a Site by its ID or its name, and refuses a word that matches two Sites. Commands that delete
+/// accept no bare name.
+pub async fn site(session: &Session, text: &str) -> Result<Option<Site>> {
+    let mut names = BTreeSet::from([named::<Site>(text).unwrap_or(text).to_owned()]);
+    for id in [text].into_iter().chain(text.strip_prefix(ID_PREFIX)) {
+        let holders = with_advice(find_by_id(&session.client, id).await)?;
+        names.extend(holders.into_iter().find(|it| it.kind == TargetKind::Site).map(|it| it.name));
+    }
+
+    let mut sites = vec![];
+    for name in &names {
+        sites.extend(site_named(session, name).await?);
+    }
+    if sites.len() < 2 {
+        return Ok(sites.pop());
+    }
+
+    let choices = sites.iter().map(|site| {
+        let tenant = quoted(&site.spec.tenant.name, 60);
+        format!(
+            "\n  site/{} or {} (tenant {tenant})",
+            site.name_any(),
+            site_argument(&site.spec.id)
+        )
+    });
+    anyhow::bail!(
+        "{text:?} matches two Sites. Say which one you mean:{}",
+        String::from_iter(choices)
+    )
 }
 
 /// Like [`site`], but fails if there is none.
@@ -94,7 +134,7 @@ pub async fn existing_site(session: &Session, text: &str) -> Result<Site> {
 
 /// Returns the ID of an existing Site. Otherwise the operator looks for the text in the backup store.
 pub async fn site_id(session: &Session, text: &str) -> Result<String> {
-    let text_alone = || named::<Site>(text).unwrap_or(text).to_owned();
+    let text_alone = || bare(text).to_owned();
     Ok(site(session, text).await?.map_or_else(text_alone, |site| site.spec.id))
 }
 

@@ -50,8 +50,11 @@ pub async fn legal_hold(session: &Session, args: &Args) -> Result<Exit> {
     };
     let site = kinds::site(session, text).await?;
     let Some(change) = change else {
-        let others: Vec<_> =
-            without_site(session).await.into_iter().filter(|it| it.id == *text).collect();
+        let others: Vec<_> = without_site(session)
+            .await
+            .into_iter()
+            .filter(|it| it.id == kinds::bare(text))
+            .collect();
         let site = if site.is_none() && others.is_empty() {
             Some(kinds::existing_site(session, text).await?)
         } else {
@@ -69,7 +72,7 @@ pub async fn legal_hold(session: &Session, args: &Args) -> Result<Exit> {
     .await?;
     match site {
         Some(site) => follow(session, &write(session, site, &change).await?).await,
-        None => order(session, text, change).await,
+        None => order(session, kinds::bare(text), change).await,
     }
 }
 

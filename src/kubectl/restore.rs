@@ -81,7 +81,7 @@ pub struct Args {
     /// command never asks.
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
-    /// Also restore Sites that a DeletionRequest has purged.
+    /// Also use backups from before a purge, a release or an empty start. They may be another tenant's.
     #[arg(long)]
     include_purged: bool,
     /// Restore even if the data of a PVC is lost. A damaged copy gives its intact files, and a PVC without

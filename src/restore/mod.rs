@@ -199,8 +199,9 @@ impl Reconciler {
             contents: Contents::default(),
             began: restore.status.as_ref().and_then(|status| status.start_time),
             selection: selection(&restore.spec),
-            include_purged: restore.spec.include_purged
-                || restore.spec.source.deletion_request_ref.is_some(),
+            include_purged: restore.spec.include_purged,
+            is_dry_run: restore.spec.dry_run,
+            names_request: restore.spec.source.deletion_request_ref.is_some(),
             whole_store: restore.spec.source.store.is_some(),
             revert: restore.spec.revert,
             restart: restore.spec.restart,

@@ -13,7 +13,7 @@ use super::objects::outcome::is_transient;
 use super::site::context::RestoreContext;
 use super::source::Facts;
 use super::source::selection::SourceError;
-use super::source::single::{self, Source};
+use super::source::single::Source;
 use super::verdict::{Asked, Claim, Got, Outcome, Verdict, verdict};
 use super::volume::decide::predict;
 use super::volume::facts::{self as volume, Operation, Stop, Wanted};
@@ -82,7 +82,7 @@ pub async fn preview(
 }
 
 async fn source(context: &RestoreContext, facts: &Facts) -> Result<Source, Stop> {
-    single::read(&context.store, facts).await.map_err(|error| match error {
+    context.own_backup(facts).await.map_err(|error| match error {
         SourceError::Waiting(_, why) => Stop::Wait(Reason::StoreUnavailable, why),
         SourceError::Refused(_, why) => refuse(why),
     })

@@ -9,7 +9,7 @@ use kube::{Resource, ResourceExt};
 use serde_json::json;
 
 use super::decision::{Decision, Effect, restore_command};
-use super::facts::{Facts, NamespaceFacts, PurgeFacts, StoreLookup};
+use super::facts::{Facts, NamespaceFacts, StoreLookup};
 use crate::cluster::EventRecord;
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, Reason, Site, SiteState, SiteStatus, Time, names,
@@ -76,20 +76,20 @@ impl StoreLookup {
                     site.spec.id
                 ),
             )),
-            Self::Backups { name: old, backup, time, objects, purge } => {
-                let purged = purge.as_ref().map_or_else(String::new, |purge| {
-                    format!("; DeletionRequest {} purged the Site", purge.request)
-                });
-                let by_id = json!({ "sites": { "ids": [site.spec.id] } });
-                // The command must name the purge, so that a purged Site is never restored by
-                // accident.
-                let restore = match purge {
-                    None => json!({ "source": by_id }),
-                    Some(PurgeFacts { request, is_sole_purge: true }) => {
-                        json!({ "source": { "deletionRequestRef": { "name": request } } })
-                    }
-                    Some(_) => json!({ "source": by_id, "includePurged": true }),
-                };
+            // Only a person knows whether this is the same tenant, so no restore is offered.
+            Self::Ended { request } => {
+                let purged =
+                    request.as_ref().map(|it| format!(", which DeletionRequest {it} purged"));
+                let message = format!(
+                    "the Site is not set up because the backups of ID {:?} belong to an earlier Site{}. \
+                     If that Site should come back, see docs/restore.md#reused-ids. To {start_empty}",
+                    site.spec.id,
+                    purged.unwrap_or_default()
+                );
+                Some((Reason::AwaitingRestore, message))
+            }
+            Self::Backups { name: old, backup, time, objects } => {
+                let restore = json!({ "source": { "sites": { "ids": [site.spec.id] } } });
                 let renamed = if *old == name {
                     String::new()
                 } else {
@@ -103,7 +103,7 @@ impl StoreLookup {
                     format!(
                         "the Site is not set up because the backup store has backups of ID {:?}; \
                          the newest is Backup {backup} from {time} with {objects} \
-                         objects{renamed}{purged}. To restore it: {}; to {start_empty}",
+                         objects{renamed}. To restore it: {}; to {start_empty}",
                         site.spec.id,
                         restore_command(&name, &restore)
                     ),

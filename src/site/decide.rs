@@ -10,10 +10,10 @@ use super::awaiting_restore::{await_restore, has_start_empty_annotation};
 use super::decision::{Decision, Effect, Problem, WAIT_INTERVAL, duplicate_id, why_paused};
 use super::facts::TerminatingClaim;
 use super::facts::{Count, Facts, NamespaceFacts};
-use super::hook_validation;
 use super::lost_namespace::{accepts_loss, lost};
 use super::protection::decide as protection;
 use super::watch::rows::{Account, NamespaceRow};
+use super::{history, hook_validation};
 use crate::cluster::EventRecord;
 use crate::hold::volumes::describe_terminating;
 use crate::kinds::format::counted;
@@ -45,6 +45,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         let status = facts.site.status.clone().unwrap_or_default();
         return Decision { effects: vec![], status, events: vec![], requeue: Some(WAIT_INTERVAL) };
     }
+    status.history = facts.history.clone().or(status.history);
     // Starting empty accepts the loss of the missing volumes too.
     if has_start_empty_annotation(&facts.site)
         && !status.started_empty
@@ -108,6 +109,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
     }
 
     status.namespaces = facts.namespaces.iter().filter_map(|n| record(facts, n)).collect();
+    history::start_if_empty(facts, &mut status, now);
     let (state, ready, reason, message) = match problems.first() {
         Some(first) => {
             let all: Vec<&str> = problems.iter().map(|p| p.message.as_str()).collect();
@@ -154,7 +156,8 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         }
     };
     events.extend(overdue);
-    events.extend(protection::volumes_in_bin(&facts.site, &facts.binned, &mut status, now));
+    let binned = history::own_volumes(facts, &status);
+    events.extend(protection::volumes_in_bin(&facts.site, &binned, &mut status, now));
     events.extend(check_contacts(&facts.site, &mut status.conditions, now));
     let changed = old_reason.as_deref() != Some(reason.as_str());
     // Emit no event when a new or restored Site becomes ready. One event for each Site in a fleet
@@ -179,6 +182,7 @@ pub fn decide(facts: &Facts, now: Time) -> Decision {
         .chain(hook_requeue)
         .chain(restoring)
         .chain(deadline)
+        .chain(history::retry(facts, &status))
         .min();
     Decision { effects, status, events, requeue }
 }

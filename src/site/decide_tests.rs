@@ -8,7 +8,7 @@ use super::*;
 use crate::cluster::EntityRef;
 use crate::cluster::objects::hold_record::merge;
 use crate::kinds::{Site, TargetKind};
-use crate::site::facts::{HookCheck, PurgeFacts, StoreLookup};
+use crate::site::facts::{HookCheck, StoreLookup};
 
 pub(in crate::site) fn site(extra: Value) -> Site {
     let mut site = json!({
@@ -60,6 +60,7 @@ pub(in crate::site) fn facts(site: Site, namespace: NamespaceFacts) -> Facts {
         retirement_seconds: None,
         role_exists: true,
         loss: None,
+        history: None,
         store_lookup: StoreLookup::Skipped,
         hooks: HookCheck::NotDue,
         count: Count::Unchanged,
@@ -273,7 +274,6 @@ fn does_not_set_up_a_new_site_that_may_have_backups() {
         backup: "nightly".into(),
         time: at(0),
         objects: 7,
-        purge: None,
     };
     let unclear = || StoreLookup::Unreadable("the entry is not signed".into());
     let unanswered = || StoreLookup::Unavailable("no route".into());
@@ -310,28 +310,15 @@ fn does_not_set_up_a_new_site_that_may_have_backups() {
 }
 
 #[test]
-fn the_restore_command_for_a_purged_site_names_the_purge() {
-    let ready_for = |purge: Option<PurgeFacts>| {
-        let mut facts = facts(site(json!({})), absent());
-        let (name, backup, time, objects) = ("acme".into(), "nightly".into(), at(0), 7);
-        facts.store_lookup = StoreLookup::Backups { name, backup, time, objects, purge };
-        message(&decide(&facts, at(0))).to_owned()
-    };
-    let purged = |of_this_alone| {
-        Some(PurgeFacts { request: "leaving".into(), is_sole_purge: of_this_alone })
-    };
-    let by_id = r#""spec":{"source":{"sites":{"ids":["site-1"]}}}}"#;
-    for (purge, command) in [
-        (None, by_id),
-        (purged(true), r#""spec":{"source":{"deletionRequestRef":{"name":"leaving"}}}}"#),
-        // A Restore from the request would restore its other Sites too.
-        (purged(false), r#""spec":{"includePurged":true,"source":{"sites":{"ids":["site-1"]}}}}"#),
-    ] {
-        let was_purged = purge.is_some();
-        let text = ready_for(purge);
-        assert!(text.contains(command), "{text}");
-        assert_eq!(text.contains("DeletionRequest leaving"), was_purged, "{text}");
-    }
+fn a_site_with_a_purged_id_is_not_offered_a_restore() {
+    let mut facts = facts(site(json!({})), absent());
+    facts.store_lookup = StoreLookup::Ended { request: Some("leaving".into()) };
+
+    let decision = decide(&facts, at(0));
+    assert_eq!(decision.status.state, Some(SiteState::AwaitingRestore));
+    assert!(
+        message(&decision).contains("leaving") && !message(&decision).contains("kubectl create")
+    );
 }
 
 #[test]

@@ -23,6 +23,8 @@ pub struct Facts {
     /// Set if the Site has lost a namespace.
     pub loss: Option<Loss>,
     pub store_lookup: StoreLookup,
+    /// The Site's history according to the ledger, if that was read.
+    pub history: Option<crate::kinds::SiteHistory>,
     pub hooks: HookCheck,
     pub count: Count,
     pub repaired: Vec<String>,
@@ -96,20 +98,16 @@ pub enum StoreLookup {
         backup: String,
         time: Time,
         objects: u64,
-        purge: Option<PurgeFacts>,
+    },
+    /// The ID has backups only from histories that have ended.
+    Ended {
+        /// The DeletionRequest that purged the last Site, if one did.
+        request: Option<String>,
     },
     /// A catalogue entry exists but is unreadable. Contains the error.
     Unreadable(String),
     /// The store is unavailable. Contains the error.
     Unavailable(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PurgeFacts {
-    /// The DeletionRequest that purged the Site.
-    pub request: String,
-    /// Whether that request still exists and purged nothing else.
-    pub is_sole_purge: bool,
 }
 
 /// The result of a dry run of a Site's hooks.

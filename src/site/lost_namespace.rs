@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::awaiting_restore::starts_empty;
 use super::decision::{Problem, restore_command};
 use super::facts::{Facts, FailedRestore, NamespaceFacts, StoreLookup};
+use crate::kinds::format::site_argument;
 use crate::kinds::{NamespaceRef, Reason, Site, names};
 
 /// Returns whether the loss is accepted, so that the namespace is set up like that of a new Site.
@@ -40,7 +41,7 @@ fn recovery(facts: &Facts) -> Recovery {
     let Some(loss) = &facts.loss else { return newest() };
     match (&loss.backup, &loss.store) {
         (Some(backup), _) => Recovery::Source(json!({ "backupRefs": [{ "name": backup }] })),
-        (None, StoreLookup::NoBackups) => Recovery::None,
+        (None, StoreLookup::NoBackups | StoreLookup::Ended { .. }) => Recovery::None,
         (None, StoreLookup::Unreadable(why) | StoreLookup::Unavailable(why)) => {
             Recovery::Unknown(why.clone())
         }
@@ -77,8 +78,10 @@ pub fn lost(facts: &Facts, namespace: &NamespaceFacts, before: &NamespaceRef) ->
                 names::ANNOTATION_ADOPT
             ));
             format!(
-                "{deleted}, and was replaced by another namespace, which Reprieve does not modify \
-                 (delete it if it does not belong to the Site)"
+                "{deleted}, and was replaced by another namespace, which Reprieve does not modify. \
+                 If it belongs to another tenant, release this Site with `kubectl reprieve release \
+                 site {} --reason=replaced`. Continue only if it belongs to the same tenant",
+                site_argument(&facts.site.spec.id)
             )
         }
     };
@@ -98,15 +101,9 @@ pub fn lost(facts: &Facts, namespace: &NamespaceFacts, before: &NamespaceRef) ->
     };
     let advice = match recovery_plan {
         Recovery::Source(source) => {
-            let command = with_adoption(restore_command(&site, &json!({ "source": source })));
-            // The message already explains a conflict with the replacement namespace, and its fix.
-            // The object's format must match the Restore's `status.failures`.
-            let conflicting = Some(format!("v1 Namespace {name}"));
-            let is_explained = namespace.live.as_ref().is_some_and(|live| live.site.is_none());
+            // The Restore checks whose namespace it is before it asks for the opt-in.
+            let command = restore_command(&site, &json!({ "source": source }));
             let first = match failed {
-                Some(failed) if is_explained && failed.object == conflicting => {
-                    format!("Restore {} did not modify it; ", failed.name)
-                }
                 Some(failed) => describe_failure(failed),
                 None => when.to_owned(),
             };

@@ -66,13 +66,8 @@ fn never_recreates_a_lost_namespace_automatically() {
 
 #[test]
 fn falls_back_to_the_store_without_a_backup_object() {
-    let backups = StoreLookup::Backups {
-        name: "acme".into(),
-        backup: "b0".into(),
-        time: at(0),
-        objects: 3,
-        purge: None,
-    };
+    let backups =
+        StoreLookup::Backups { name: "acme".into(), backup: "b0".into(), time: at(0), objects: 3 };
     let opted_in = || another(json!({ "reprieve.dev/adopt": "acme" }));
     let unanswered = StoreLookup::Unavailable("no route".into());
     for (store, expected) in
@@ -166,8 +161,7 @@ fn includes_the_last_restore_failure_in_the_message() {
     }
     let message = message_for(created_by_restore(), "conflict");
     assert!(message.contains("Restore back"), "{message}");
-    // A conflict with the replacement namespace is reported with the adopt command instead.
+    // No command both opts a replacement in and fills it, because it may be another tenant's.
     let message = message_for(another(json!({})), "AlreadyExists");
-    assert!(message.contains("Restore back"), "{message}");
-    assert!(message.contains(ADOPT) && !message.contains("AlreadyExists"), "{message}");
+    assert!(message.contains("release site id/") && !message.contains("&& echo"), "{message}");
 }

@@ -15,6 +15,7 @@ mod decide;
 mod decision;
 mod facts;
 mod failed_restores;
+mod history;
 mod hook_validation;
 mod inventory;
 pub(crate) mod journal;
@@ -138,7 +139,7 @@ impl Reconciler {
         let (fleet, inventories) = (&self.fleet, &self.inventories);
         let mut facts =
             observe::observe(ctx, fleet, inventories, &self.failed_restores, site).await?;
-        if !self.backup_lookup.fill_facts(ctx, &mut facts).await {
+        if !self.backup_lookup.fill_facts(&mut facts).await {
             return Ok(Action::requeue(LOOKUP_RETRY_DELAY));
         }
         if why_paused(&facts.site).is_none() {

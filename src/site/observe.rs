@@ -42,7 +42,7 @@ pub async fn observe(
     }
     facts.terminating = super::terminating::observe(ctx, fleet, &facts).await?;
     if lost {
-        let backup = newest_backup(ctx, &facts.site.spec.id).await?;
+        let backup = newest_backup(ctx, &facts.site).await?;
         let (failed, restoring) = failed_restores.last(ctx, &facts.site).await?;
         facts.loss = Some(Loss { backup, store: StoreLookup::Skipped, failed, restoring });
     }
@@ -73,6 +73,7 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
         retirement_seconds: rows.bin_seconds(policy).filter(|_| ctx.guard_mode == Mode::Warn),
         role_exists: rows.roles.get(names::APP_ACCOUNT).is_some(),
         loss: None,
+        history: None,
         store_lookup: StoreLookup::Skipped,
         hooks: HookCheck::NotDue,
         count,
@@ -87,7 +88,7 @@ fn gather(fleet: &Fleet, inventories: &Inventories, site: Site, ctx: &Context) -
         binned: namespaces
             .iter()
             .filter(|it| it.live.as_ref().is_some_and(|live| !live.terminating))
-            .flat_map(|it| rows.bin_volumes(&it.name, &site.spec.id))
+            .flat_map(|it| rows.bin_volumes(&it.name, &site))
             .filter(|it| it.released.is_some())
             .cloned()
             .collect(),
@@ -110,14 +111,22 @@ pub async fn read_namespace(ctx: &Context, name: &str) -> Result<Option<Namespac
     Ok(live.map(|live| NamespaceRow::of(&live.metadata)))
 }
 
-async fn newest_backup(ctx: &Context, id: &str) -> Result<Option<String>> {
+async fn newest_backup(ctx: &Context, site: &Site) -> Result<Option<String>> {
+    let id = &site.spec.id;
     let api: Api<Backup> = Api::all(ctx.client.clone());
     let selector =
         ListParams::default().fields(&format!("status.site.id={}", escape_selector_value(id)));
     let all = api.list(&selector).await.during("list the Site's Backups")?;
+    // The lookup in the store decides on the backups of earlier Site objects.
+    let is_own = |backup: &Backup| {
+        backup.status.as_ref().is_some_and(|status| {
+            status.site.as_ref().is_some_and(|of| of.uid == site.metadata.uid)
+                && status.completion_time.is_some_and(|time| site.history().owns(time))
+        })
+    };
     let newest =
-        all.into_iter().filter(|it| it.is_verified() && !it.is_safety()).max_by_key(|backup| {
-            (backup.status.as_ref().and_then(|s| s.completion_time), backup.name_any())
-        });
+        all.into_iter().filter(|it| it.is_verified() && !it.is_safety() && is_own(it)).max_by_key(
+            |backup| (backup.status.as_ref().and_then(|s| s.completion_time), backup.name_any()),
+        );
     Ok(newest.map(|backup| backup.name_any()))
 }

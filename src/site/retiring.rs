@@ -25,7 +25,7 @@ pub fn set_condition(facts: &Facts, status: &mut SiteStatus, now: Time) -> Optio
     let message = |since: Time| {
         format!(
             "its namespaces were deleted, so the Site retires at {}; to get them back, run `kubectl \
-             reprieve undo --site {}`, with --until if that was over a day ago",
+             reprieve undo --site site/{}`, with --until if that was over a day ago",
             since.plus_seconds(window),
             facts.site.name_any(),
         )

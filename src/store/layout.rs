@@ -140,6 +140,7 @@ pub fn of_purge(directory: &str, id: &str, uid: &str) -> String {
     format!("{directory}/{}/{}.json", segment(id), segment(uid))
 }
 
+pub const HISTORIES: &str = "ledger/histories";
 pub const RELEASED_NAMESPACES: &str = "ledger/released-namespaces";
 pub const SCHEDULED: &str = "ledger/scheduled";
 pub const ENDED_REQUESTS: &str = "ledger/requests";

@@ -817,6 +817,38 @@ spec:
                   - time
                   type: object
                 type: array
+              history:
+                description: >-
+                  The part of the ID's past that is the Site's own. It matters only if the ID was
+                  used before.
+                nullable: true
+                properties:
+                  foreignPeriods:
+                    default: []
+                    description: |-
+                      The periods in which the ID may have belonged to another tenant, oldest first. The Site does
+                      not get the backups, deleted objects and volumes of these periods.
+                    items:
+                      description: A period of time.
+                      properties:
+                        endTime:
+                          description: The first second after the period. If unset, the period has no end.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        startTime:
+                          description: The first second of the period. If unset, the period has no start.
+                          format: date-time
+                          nullable: true
+                          type: string
+                      type: object
+                    type: array
+                  unrecordedStartTime:
+                    description: When the Site started empty. Set only until the backup store has recorded that.
+                    format: date-time
+                    nullable: true
+                    type: string
+                type: object
               inventory:
                 description: The number of Apps and objects in the Site.
                 nullable: true
@@ -5002,7 +5034,8 @@ spec:
                 description: |-
                   Allows restoring Sites that a DeletionRequest has purged when the source refers to their
                   backups or IDs instead of that request. This is opt-in so that an old Restore manifest in
-                  Git cannot undo a purge. Defaults to false.
+                  Git cannot undo a purge. It also lets an existing Site get the backups and volumes of an earlier
+                  Site with its ID, which may be another tenant's. Defaults to false.
                 nullable: true
                 type: boolean
               onConflict:

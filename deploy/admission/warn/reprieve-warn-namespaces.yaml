@@ -27,7 +27,7 @@ spec:
   validations:
   - expression: variables.isOperator || variables.site == ''
     message: the namespace belongs to a Site
-    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.site + '. If the recycle bin is on, you can get it back until its window ends. For the command: kubectl reprieve undo --site ' + variables.site"
+    messageExpression: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.site + '. If the recycle bin is on, you can get it back until its window ends. For the command: kubectl reprieve undo --site site/' + variables.site"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'

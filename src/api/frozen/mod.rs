@@ -105,3 +105,4 @@ macro_rules! frozen_kind {
 pub mod conditions;
 pub mod deletion;
 pub mod restore;
+pub mod site;

@@ -28,11 +28,11 @@ pub struct Remains {
     pub labelled: HashMap<String, Vec<ObjectKey>>,
 }
 
-/// Whether `earlier` released the tenant of `purge` from another ID.
+/// Whether `earlier` ended a Site with another ID that may have had the tenant of `purge`.
 pub fn is_earlier_id(earlier: &Purge, purge: &Purge) -> bool {
     let shares_namespace =
         earlier.details.namespaces.iter().any(|it| purge.details.namespaces.contains(it));
-    earlier.details.released
+    earlier.kind == purge.kind
         && earlier.id != purge.id
         && earlier.time <= purge.time
         && (shares_namespace || earlier.name == purge.name)

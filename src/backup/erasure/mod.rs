@@ -19,7 +19,7 @@ use crate::cluster::{
     Context, During, Error, EventRecord, ObjectVersion, Pages, Result, find_by_id, is_not_found,
     patch_status_if_unchanged,
 };
-use crate::kinds::format::counted;
+use crate::kinds::format::{counted, site_argument};
 use crate::kinds::{DeletionRequest, Erased, Reason, TargetKind, Time, names};
 use crate::store::erasure::{Erasure, FORMAT, PurgedSite};
 use crate::store::{Purge, Store, StoreError, emptied, layout};
@@ -78,15 +78,35 @@ async fn in_store(
     purges: &[Purge],
 ) -> Result<Vec<String>, StoreError> {
     let mut all = Vec::from_iter(site.earlier.describe());
-    for Purge { id, uid, .. } in purges.iter().filter(|it| decide::is_earlier_id(it, &site.purge)) {
-        let backups = store.backups_of(id).await?.iter().filter(|it| it.site.uid == *uid).count();
-        if backups > 0 {
-            let backups = counted(backups, "backup");
-            all.push(format!(
-                "{backups} under the earlier ID {id}; to erase: kubectl reprieve erase site {id}"
-            ));
+    let earlier: Vec<_> =
+        purges.iter().filter(|it| decide::is_earlier_id(it, &site.purge)).collect();
+    let mut directories =
+        BTreeSet::from_iter(store.directories_that_released(&site.purge.details.namespaces).await?);
+    directories.extend(earlier.iter().map(|it| layout::site_directory(&it.id)));
+    directories.remove(&layout::site_directory(&site.purge.id));
+
+    for directory in directories {
+        let backups = store.listing(&directory).await?.entries;
+        let journal = store.bin_files(&directory).await?.len();
+        if backups.is_empty() && journal == 0 {
+            continue;
         }
+
+        let ended = earlier.iter().find(|it| layout::site_directory(&it.id) == directory);
+        let id = ended.map(|it| &it.id).or(backups.first().map(|it| &it.site.id));
+        let mut line = format!(
+            "{} under the earlier ID {}, and {} of its journal",
+            counted(backups.len(), "backup"),
+            id.unwrap_or(&directory),
+            counted(journal, "file")
+        );
+        if let Some(released) = ended.filter(|it| it.details.released) {
+            line +=
+                &format!("; to erase: kubectl reprieve erase site {}", site_argument(&released.id));
+        }
+        all.push(line);
     }
+
     for it in store.left_snapshots(&site.purge.id).await? {
         all.push(format!(
             "the snapshot {} of the driver {}, if it still exists",

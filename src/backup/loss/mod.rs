@@ -98,10 +98,8 @@ pub async fn compare(
         return Ok((summary, None));
     }
     let Some(last) = predecessor(store, job).await? else { return Ok((summary, None)) };
-    // A hold would keep data that is meant to be erased.
-    if last.site.uid != entry.site.uid
-        && store.effective_purge(&last.site.id, &last.site.uid).await?.is_some()
-    {
+    // The backup of another history is no loss, and a hold would keep data that is meant to be erased.
+    if !is_own(store, job, &last).await? {
         return Ok((summary, None));
     }
     let mut before = summary_of(store, &last, entry).await?;
@@ -164,11 +162,22 @@ pub async fn is_worse_than_default(
     let Some((default, summary)) = default.as_ref().zip(entry.summary.as_ref()) else {
         return Ok(false);
     };
+    if !is_own(store, job, default).await? {
+        return Ok(false);
+    }
     let new = New { entry, summary, claims: &tally.claims, rules: &job.claim_rules };
     Ok(decide::has_other_damage(
         new,
         Past { entry: default, summary: &summary_of(store, default, entry).await? },
     ))
+}
+
+/// Whether an earlier backup is from the Site's history. The Site's status covers its own lifetime.
+async fn is_own(store: &Store, job: &Job, earlier: &CatalogueEntry) -> Result<bool, StoreError> {
+    let site = &job.header.site;
+    Ok(job.history.owns(earlier.time)
+        && (earlier.site.uid == site.uid
+            || store.lineage(&site.id, None).await?.current().owns(earlier.time)))
 }
 
 /// Turns permanent damage into `None`. A damaged predecessor must not stop new backups.

@@ -127,13 +127,16 @@ pub async fn site(ctx: &Context, store: &Store, id: &str) -> Result<()> {
 async fn correct_last_backup(ctx: &Context, mut backups: Vec<Backup>) -> Result<()> {
     backups.retain(|backup| backup.safety_of().is_none());
     let Some(newest) = backups.last() else { return Ok(()) };
-    let name = &newest.spec.site_ref.name;
+    let name = &newest.spec.site_ref.name.clone();
     let sites: Api<Site> = Api::all(ctx.client.clone());
     let site = sites.get_opt(name).await.during(format!("read Site {name}"))?;
     let id = archive_of(newest).map(|(_, expected)| expected.site.id);
     let Some(site) = site.filter(|site| id.is_none_or(|id| id == site.spec.id)) else {
         return Ok(());
     };
+    backups.retain(|it| {
+        it.status.iter().filter_map(|it| it.completion_time).all(|time| site.history().owns(time))
+    });
     let current = site.status.as_ref().and_then(|status| status.last_backup.as_ref());
     // The last backup was taken just now, or exists only in the store.
     if current.is_some_and(|current| backups.iter().all(|it| it.name_any() != current.name)) {

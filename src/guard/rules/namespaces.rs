@@ -46,7 +46,7 @@ pub(super) fn warn_namespaces() -> GuardPolicy {
             message: "the namespace belongs to a Site",
             explain: "'namespace ' + oldObject.metadata.name + ' belongs to Site ' + variables.site + \
                  '. If the recycle bin is on, you can get it back until its window ends. For the \
-                 command: kubectl reprieve undo --site ' + variables.site",
+                 command: kubectl reprieve undo --site site/' + variables.site",
         }],
     }
     .build_warning()

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::kinds::format::shell_word;
+use crate::kinds::format::site_argument;
 use crate::kinds::time::Time;
 
 /// The start of every command.
@@ -47,7 +47,7 @@ impl fmt::Display for Command<'_> {
             Self::FromBin { id, volumes } => ("bin restore", id, None, &volumes[..], ""),
             Self::Undo { restore } => return write!(f, "{PLUGIN} rollback --undo {restore}"),
         };
-        write!(f, "{PLUGIN} {verb} {}", shell_word(id))?;
+        write!(f, "{PLUGIN} {verb} {}", site_argument(id))?;
         at.iter().try_for_each(|at| write!(f, " --at {at}"))?;
         let option = if matches!(self, Self::FromBin { .. }) { "volume" } else { "claim" };
         names.iter().try_for_each(|name| write!(f, " --{option} {name}"))?;

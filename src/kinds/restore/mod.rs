@@ -184,7 +184,8 @@ pub struct RestoreSpec {
     pub report: Option<ReportOptions>,
     /// Allows restoring Sites that a DeletionRequest has purged when the source refers to their
     /// backups or IDs instead of that request. This is opt-in so that an old Restore manifest in
-    /// Git cannot undo a purge. Defaults to false.
+    /// Git cannot undo a purge. It also lets an existing Site get the backups and volumes of an earlier
+    /// Site with its ID, which may be another tenant's. Defaults to false.
     #[serde(
         default,
         deserialize_with = "nullable::or_default",

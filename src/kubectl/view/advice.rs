@@ -180,7 +180,7 @@ mod tests {
             (RestoreDrill::how_to_run("<name>"), "drill <name>"),
             (approve.to_owned(), "approve one"),
             (format!("{approve}  # or: kubectl reprieve approve one"), "approve one"),
-            (piped("Restore", by_id), "restore site 'a b' --include-purged"),
+            (piped("Restore", by_id), "restore site 'id/a b' --include-purged"),
             (piped("Restore", by_backup), "restore backup acme-1"),
         ] {
             let converted = with_flags(&format!("run: {message}; more"));

@@ -35,6 +35,9 @@ pub struct Kept {
     /// Whether it names a tenant's PVC to which it can return.
     #[serde(skip)]
     pub is_restorable: bool,
+    /// Whether it belongs to an earlier Site with the ID.
+    #[serde(skip)]
+    pub is_foreign: bool,
 }
 
 impl Kept {
@@ -50,6 +53,7 @@ impl Kept {
             original_policy: record.reclaim_policy,
             order: volume.empty_order(),
             is_restorable: volume.has_lost_claim(),
+            is_foreign: false,
             blocker: volume.blocker,
             claim: volume.claim.unwrap_or_default(),
             site_id: volume.site_id,
@@ -58,6 +62,13 @@ impl Kept {
             deleted_time: volume.unbound_since,
             replaced: volume.is_replaced,
         })
+    }
+
+    pub fn check_history(&mut self, history: &crate::kinds::SiteHistory) {
+        if self.deleted_time.is_some_and(|time| !history.owns(time)) {
+            self.is_foreign = true;
+            self.reason = "earlier Site";
+        }
     }
 
     /// The oldest records have no ID.

@@ -6,7 +6,7 @@ use super::advice::with_flags;
 use super::reader::Reader;
 use super::report;
 use crate::cli::text::printable;
-use crate::kinds::format::{counted, listed, shell_word};
+use crate::kinds::format::{counted, listed, shell_word, site_argument};
 use crate::kinds::{
     Burst, ObjectGroup, ObjectSelector, Restore, RestoreStatus, Time, UndoReport, UndoSource,
 };
@@ -84,8 +84,11 @@ pub fn reversal(restore: &Restore) -> Option<String> {
     let ended: BTreeSet<_> =
         status.verified_sites.iter().map(|it| &it.name).chain(failed).collect();
     let are_all = status.sites.as_ref().is_some_and(|it| it.total <= ended.len() as i64);
-    let sites = if are_all { ended } else { source.ids.iter().flatten().collect() };
-    command.extend(sites.iter().map(|site| format!(" --site={}", shell_word(site))));
+    match are_all {
+        true => command.extend(ended.iter().map(|name| format!(" --site=site/{name}"))),
+        false => command
+            .extend(source.ids.iter().flatten().map(|id| format!(" --site={}", site_argument(id)))),
+    }
     for (flag, selectors) in [("object", &restore.spec.include), ("exclude", &restore.spec.exclude)]
     {
         let objects = selectors.iter().flatten().filter_map(as_argument);

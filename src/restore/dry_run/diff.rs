@@ -156,8 +156,9 @@ fn choose(
             .or(time.map(|time| format!("at or before {time}")));
         let site = &all[0].site.name;
         let why = format!(
-            "Site {site} has no backup {}; to list them: kubectl reprieve backup ls {site}",
-            which.unwrap_or_default()
+            "Site {site} has no backup {}; to list them: kubectl reprieve backup ls {}",
+            which.unwrap_or_default(),
+            crate::kinds::format::site_argument(&all[0].site.id)
         );
         SourceError::Refused(Reason::NothingToRestore, why)
     })

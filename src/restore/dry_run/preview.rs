@@ -69,6 +69,9 @@ pub async fn site(
     if prepared.is_err() && (!is_intact || context.whole_store) {
         return prepared;
     }
+    if prepared.is_err() {
+        context.check_history(job, live.as_ref()).await?;
+    }
     let mut plan = context.plan(job).await?;
     let archived =
         plan.index.site.as_ref().and_then(|it| serde_json::from_value::<Site>(it.object()).ok());

@@ -16,7 +16,7 @@ fn id_without_backup(restore: &Restore) -> Option<&String> {
 }
 
 pub async fn read(context: &RestoreContext, from: &Facts) -> Result<Source, SourceError> {
-    let id = match single::read(&context.store, from).await {
+    let id = match context.own_backup(from).await {
         Ok(single::Source { entry, notices, volumes }) => {
             return Ok(Source { site: entry.site.clone(), entry: Some(entry), notices, volumes });
         }

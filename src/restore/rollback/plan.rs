@@ -203,6 +203,16 @@ fn plan_volume(
             .unwrap_or_default();
         return Err(format!("it does not exist{volume}; to bring it back, run `{restore}`"));
     };
+    if let Some(named) = data.volume.as_ref().filter(|_| wanted.volume.is_some())
+        && !named.is_of_history(site.history())
+        && !facts.restore.spec.include_purged
+    {
+        return Err(format!(
+            "the volume {} belongs to an earlier Site with this ID, and may be another tenant's. See \
+             docs/restore.md#reused-ids",
+            named.name
+        ));
+    }
     let live = facts.claims.get(claim);
     if let Some(finalizer) = manifest["metadata"]["finalizers"][0].as_str() {
         return Err(format!(

@@ -47,6 +47,7 @@ impl RestoreContext {
         app: &CataloguedApp,
     ) -> Result<Preparation, Interrupted> {
         let site = self.site_of(job, app).await?;
+        self.check_history(job, Some(&site)).await?;
         let prepared = |plan: &Plan| Prepared::new(site.spec.priority, self.created, plan);
         if let Some(live) = self.live_app(app).await? {
             if let Some(done) = &job.verified

@@ -52,8 +52,11 @@ pub struct RestoreContext {
     pub began: Option<Time>,
     /// The objects to restore from each backup.
     pub selection: Selection,
-    /// Whether to restore sites that a DeletionRequest purged.
+    /// Whether the Restore opts in to backups from a history that has ended.
     pub include_purged: bool,
+    /// Whether the source is a DeletionRequest, which brings back what it has purged.
+    pub names_request: bool,
+    pub is_dry_run: bool,
     /// Whether the source is the whole backup store. Such a Restore leaves intact sites unchanged.
     pub whole_store: bool,
     /// Whether the objects that the selection names are overwritten.
@@ -102,6 +105,10 @@ impl RestoreContext {
             released,
         )
         .await
+    }
+
+    pub async fn backup_time(&self, job: &Job) -> Result<Time, Interrupted> {
+        Ok(self.read(job, &[]).await?.backup().1)
     }
 
     /// Returns the namespaces to leave out of a Site's earlier backups.

@@ -9,6 +9,7 @@ pub mod crd_defaults;
 pub mod create;
 pub mod creation;
 pub mod drill;
+mod history;
 pub mod hooks;
 pub mod leftovers;
 pub mod mounts;

@@ -91,7 +91,7 @@ impl RestoreContext {
     /// includes purged sites.
     async fn check_not_purged(&self, job: &Job) -> Result<(), Interrupted> {
         let mut why = self.purged_since(&job.site.id).await?;
-        if why.is_none() && !self.include_purged && !self.whole_store {
+        if why.is_none() && !self.include_purged && !self.names_request && !self.whole_store {
             why = self.purged_on_purpose(job).await?;
         }
         why.map_or(Ok(()), |why| Err(Interrupted::failed(job, Reason::PurgedOnPurpose, why)))
@@ -105,6 +105,7 @@ impl RestoreContext {
     ) -> Result<Preparation, Interrupted> {
         // Check the live Site first, because a refusal does not depend on the archive.
         let mut intact = false;
+        let crossing;
         match &live {
             Some(live) => {
                 let recorded =
@@ -116,6 +117,7 @@ impl RestoreContext {
                 if let Some(prepared) = self.prepared_before(live) {
                     return Ok(Preparation::Ready(prepared));
                 }
+                crossing = self.check_history(job, Some(live)).await?;
                 if !namespaces::is_marked(live) {
                     intact = self.is_intact(job, live).await?;
                 }
@@ -130,6 +132,7 @@ impl RestoreContext {
                     return Err(Interrupted::failed(job, Reason::DuplicateId, why));
                 }
                 self.check_not_purged(job).await?;
+                crossing = self.check_history(job, None).await?;
             }
         }
         let mut plan = self.plan(job).await?;
@@ -171,6 +174,8 @@ impl RestoreContext {
                 self.check_backup_fits(job, &live, &plan).await?;
             }
             if self.marks(job) {
+                namespaces::adopted::check_tenant(self, job, &live).await?;
+                self.record_crossing(job, crossing).await?;
                 self.mark(&live, job, plan.total()).await?;
             }
             let prepared = Prepared::new(live.spec.priority, self.waits_since(&live), &plan);
@@ -187,6 +192,8 @@ impl RestoreContext {
             let why = format!("cannot parse the archived Site: {error}");
             Interrupted::failed(job, Reason::ArchiveInvalid, why)
         })?;
+        namespaces::adopted::check_tenant(self, job, &site).await?;
+        self.record_crossing(job, crossing).await?;
         let kinds = self.kinds().await?;
         let writer = self.writer(job, &kinds, "");
         match writer.create_root(&desired).await {

@@ -123,7 +123,10 @@ impl RestoreContext {
                     let result = existing(self, job, name, live);
                     if is_compared && entries.is_none() {
                         let all = self.store.backups_of(&job.site.id).await;
-                        entries = Some(all.map_err(|error| Interrupted::unreadable(job, &error))?);
+                        let mut all = all.map_err(|error| Interrupted::unreadable(job, &error))?;
+                        let history = provider.history().await?;
+                        all.retain(|it| history.owns(it.time));
+                        entries = Some(all);
                     }
                     let why = entries
                         .as_ref()
@@ -158,8 +161,11 @@ impl RestoreContext {
             .await
             .map_err(unreadable)?
             .holds;
+        let history = self.provider(job).history().await?;
         let is_fuller = |it: &&Hold| {
-            it.backup.time < entry.time && it.backup.reason == Reason::VolumeLost.as_str()
+            history.owns(it.backup.time)
+                && it.backup.time < entry.time
+                && it.backup.reason == Reason::VolumeLost.as_str()
         };
         if let Some(hold) = holds.iter().rfind(is_fuller).filter(|_| self.options.wants_latest) {
             return Ok(format!("; {}", hold.backup.describe(&job.site.id)));

@@ -94,7 +94,7 @@ impl RestoreContext {
             if !self.options.is_undo && missing == 0 && !self.has_created(writer, plan).await? {
                 let why = format!(
                     "the named objects match backup {}; choose an earlier one with atTime (see \
-                     kubectl reprieve backup ls {})",
+                     kubectl reprieve backup ls site/{})",
                     job.backup.name, job.name
                 );
                 let notices = vec![failure(&job.name, None, Reason::NothingToRestore, why)];

@@ -20,7 +20,7 @@ use crate::cluster::{
 };
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, PlanBackup, RESTORE_STOPPED, Reason,
-    RestoreFailure, Site, SiteRestore, SiteState, Time, VerifiedSite, names,
+    RestoreFailure, Site, SiteHistory, SiteRestore, SiteState, Time, VerifiedSite, names,
 };
 use crate::restore::archive::index::Index;
 use crate::restore::estimate::SiteEstimate;
@@ -180,12 +180,24 @@ impl RestoreContext {
 
     /// Records in the ledger that a purged Site was restored. Otherwise a restore of the whole
     /// store would skip it until it has a new backup.
-    async fn record_in_ledger(&self, job: &Job) {
-        if !self.marks(job)
-            || self.store.purges_of(&job.site.id).await.is_ok_and(|purged| purged.good.is_empty())
-        {
-            return;
+    ///
+    /// Returns the Site's history, if its ID has had several.
+    async fn record_in_ledger(&self, job: &Job) -> Option<SiteHistory> {
+        if !self.marks(job) || self.options.is_undo {
+            return None;
         }
+        let lineage = self.store.lineage(&job.site.id, None).await.ok();
+        let is_of_purged = lineage.as_ref().is_none_or(|lineage| {
+            let history = lineage.current();
+            lineage.purges.iter().any(|it| it.uid == job.site.uid || history.owns(it.time))
+        });
+        if is_of_purged {
+            self.record_restored(job).await;
+        }
+        lineage.filter(|it| !it.is_unbroken()).map(|it| it.current())
+    }
+
+    async fn record_restored(&self, job: &Job) {
         // Use the API server's time if the clocks differ, because a future timestamp would override
         // every purge until then. An unreadable clock is reported elsewhere.
         let now = self.cluster.now();
@@ -217,8 +229,8 @@ impl RestoreContext {
         let written = match &attempt {
             Err(Interrupted::Waiting(..)) => return attempt,
             Ok(verified) => {
-                self.record_in_ledger(job).await;
-                self.release(job, verified, index).await
+                let history = self.record_in_ledger(job).await;
+                self.release(job, verified, index, history).await
             }
             Err(Interrupted::Failed(failures)) => {
                 if failures.iter().any(|it| it.reason == Reason::ArchiveInvalid.as_str()) {
@@ -237,6 +249,7 @@ impl RestoreContext {
         job: &Job,
         verified: &VerifiedSite,
         index: Option<&Index>,
+        history: Option<SiteHistory>,
     ) -> kube::Result<()> {
         match &job.scope {
             JobScope::Site => {}
@@ -257,6 +270,9 @@ impl RestoreContext {
                 "verifiedTime": self.cluster.now(),
             });
             let mut status = json!({ "namespaces": namespaces, "restore": null, "lastRestore": last, "missingVolumes": null });
+            if let Some(history) = history {
+                status["history"] = json!(history);
+            }
             // The archive of an undo is no backup, and has only a part of the Site.
             let index = index.filter(|_| !self.options.is_undo);
             if let Some(before) = live.status.as_ref().filter(|_| self.options.is_undo) {

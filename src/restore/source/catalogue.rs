@@ -4,22 +4,25 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use kube::ResourceExt;
+use futures::{StreamExt, TryStreamExt, stream};
+use kube::{Api, ResourceExt};
 
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
 use super::{fuller, undo};
-use crate::cluster::{Context, lookup};
+use crate::cluster::{Context, describe, lookup};
 use crate::kinds::{
-    DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, TargetKind, Time,
+    DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, Site, TargetKind, Time,
 };
 use crate::restore::job::Earlier;
 use crate::restore::job::Overwrites;
-use crate::store::{CatalogueEntry, CataloguedApp, Identity, Restored, Store, StoreError};
+use crate::store::lineage::Lineage;
+use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Restored, Store, StoreError};
 
 /// The maximum age of the discovery results that are used to report missing kinds.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
 /// How many seconds a user's clock may be ahead of the API server's.
 const MAX_CLOCK_SKEW: i64 = 60;
+const MAX_IN_FLIGHT: usize = 16;
 
 /// Returns the backups chosen from the catalogue, or `None` if the source does not use the
 /// catalogue.
@@ -97,8 +100,9 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         let known = |id: &&String| listing.entries.iter().any(|e| e.site.id == **id);
         let unknown: Vec<String> = ids.iter().filter(|id| !known(id)).cloned().collect();
         let actual = describe_ids(ctx, store, &unknown, TargetKind::App).await?;
+        let lineages = keep_own(ctx, store, restore, &mut listing).await?;
         let mut choice = selection::sites(ids, *at_time, &listing, &actual);
-        fuller::improve_choice(ctx, store, restore, &listing, &mut choice).await?;
+        fuller::improve_choice(ctx, store, restore, &listing, &lineages, &mut choice).await?;
         choice
     } else if let Some(RestoreIds { ids, at_time }) = &source.apps {
         let actual = describe_live_ids(ctx, ids, TargetKind::Site).await?;
@@ -141,6 +145,33 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         kinds.find(version, kind).is_some() || kinds.is_stale(version)
     });
     Ok(choice)
+}
+
+/// Removes the backups of ended histories from the IDs that have others, unless the Restore opts in.
+/// Returns the histories of each ID.
+async fn keep_own(
+    ctx: &Context,
+    store: &Store,
+    restore: &Restore,
+    listing: &mut Listing,
+) -> Result<HashMap<String, Lineage>, SourceError> {
+    let names: HashMap<_, _> =
+        listing.entries.iter().map(|it| (it.site.id.clone(), it.site.name.clone())).collect();
+    let reads = stream::iter(names).map(|(id, name)| async move {
+        let site = Api::<Site>::all(ctx.bulk.clone()).get_opt(&name).await;
+        let site = site.map_err(|it| SourceError::Waiting(Reason::Progressing, describe(&it)))?;
+        let lineage = store.lineage(&id, site.as_ref()).await.map_err(|it| store_error(&it))?;
+        Ok((id, lineage))
+    });
+    let lineages: HashMap<_, _> = reads.buffer_unordered(MAX_IN_FLIGHT).try_collect().await?;
+
+    if !restore.spec.include_purged {
+        let is_own = |entry: &CatalogueEntry| lineages[&entry.site.id].current().owns(entry.time);
+        let with_own: BTreeSet<_> =
+            listing.entries.iter().filter(|it| is_own(it)).map(|it| it.site.id.clone()).collect();
+        listing.entries.retain(|it| is_own(it) || !with_own.contains(&it.site.id));
+    }
+    Ok(lineages)
 }
 
 fn has_app(entry: &CatalogueEntry, ids: &[String]) -> bool {

@@ -1,6 +1,8 @@
 //! Finds older backups that have objects which the newest one lacks, and either uses or reports
 //! them.
 
+use std::collections::HashMap;
+
 use kube::Api;
 
 use super::selection::{Choice, Chosen, SourceError, id_failure, store_error};
@@ -8,6 +10,7 @@ use crate::cluster::{Context, describe};
 use crate::kinds::{Command, ObjectSelector, Reason, Restore, RestoreFailure, Site, Time};
 use crate::restore::archive::plan::matches;
 use crate::restore::job::Earlier;
+use crate::store::lineage::Lineage;
 use crate::store::{CatalogueEntry, Expected, Hold, Listing, Store, StoreError, layout};
 
 /// Improves the choice for a Restore by site IDs. `listing` has all backups of these sites.
@@ -16,14 +19,16 @@ pub async fn improve_choice(
     store: &Store,
     restore: &Restore,
     listing: &Listing,
+    lineages: &HashMap<String, Lineage>,
     choice: &mut Choice,
 ) -> Result<(), SourceError> {
     let has_time = restore.spec.source.sites.as_ref().is_some_and(|sites| sites.at_time.is_some());
     let holds =
         store.extra_retention(layout::SITES).await.map_err(|error| store_error(&error))?.holds;
     for chosen in &mut choice.chosen {
-        let is_candidate =
-            |it: &&CatalogueEntry| it.site.id == chosen.site.id && it.time <= chosen.time;
+        let history = lineages[&chosen.site.id].of(chosen.time);
+        let is_own = |it: &CatalogueEntry| it.site.id == chosen.site.id && history.owns(it.time);
+        let is_candidate = |it: &&CatalogueEntry| is_own(it) && it.time <= chosen.time;
         let is_regular =
             |it: &&CatalogueEntry| it.safety.is_none() || it.location == chosen.backup.location;
         let newest_first: Vec<&CatalogueEntry> =
@@ -31,11 +36,8 @@ pub async fn improve_choice(
         if let Some(include) = &restore.spec.include {
             if !has_time {
                 // An object may have existed only while the Site was being repaired.
-                let safety = listing
-                    .entries
-                    .iter()
-                    .rev()
-                    .filter(|it| it.site.id == chosen.site.id && !is_regular(it));
+                let safety =
+                    listing.entries.iter().rev().filter(|it| is_own(it) && !is_regular(it));
                 let all: Vec<_> = newest_first.iter().copied().chain(safety).collect();
                 find_objects(store, include, &all, chosen)
                     .await
@@ -64,7 +66,8 @@ pub async fn improve_choice(
         let counted = counted.map(|it| {
             notice(chosen, &it.backup, it.time, &format!("it has {} objects", it.objects))
         });
-        choice.notices.extend(held_notice(&holds, chosen).or(counted));
+        let held = held_notice(store, &holds, chosen).await.map_err(|it| store_error(&it))?;
+        choice.notices.extend(held.or(counted));
     }
     Ok(())
 }
@@ -72,7 +75,9 @@ pub async fn improve_choice(
 /// Reports the held backups that a Restore of the whole store does not use.
 pub async fn report_held_backups(store: &Store, choice: &mut Choice) -> Result<(), StoreError> {
     let holds = store.extra_retention(layout::SITES).await?.holds;
-    choice.notices.extend(choice.chosen.iter().filter_map(|chosen| held_notice(&holds, chosen)));
+    for chosen in &choice.chosen {
+        choice.notices.extend(held_notice(store, &holds, chosen).await?);
+    }
     Ok(())
 }
 
@@ -81,20 +86,29 @@ fn is_unused(chosen: &Chosen, location: &str) -> bool {
     used.into_iter().all(|backup| backup.location != location)
 }
 
-fn held_notice(holds: &[Hold], chosen: &Chosen) -> Option<RestoreFailure> {
-    let held = holds.iter().rfind(|hold| {
-        hold.site_id == chosen.site.id
+async fn held_notice(
+    store: &Store,
+    holds: &[Hold],
+    chosen: &Chosen,
+) -> Result<Option<RestoreFailure>, StoreError> {
+    let site = &chosen.site;
+    let hold = holds.iter().rfind(|hold| {
+        hold.site_id == site.id
             && hold.backup.time <= chosen.time
             && is_unused(chosen, &hold.location)
     });
-    let (held, site) = (&held?.backup, &chosen.site);
+    let Some(Hold { backup: held, .. }) = hold else { return Ok(None) };
+    if !store.lineage(&site.id, None).await?.of(chosen.time).owns(held.time) {
+        return Ok(None);
+    }
+
     let message = format!(
         "this Restore uses backup {}. The older backup {} is more complete: {}",
         chosen.backup.name,
         held.name,
         held.describe(&site.id)
     );
-    Some(id_failure(&site.name, &site.id, Reason::FullerBackup, message))
+    Ok(Some(id_failure(&site.name, &site.id, Reason::FullerBackup, message)))
 }
 
 fn notice(chosen: &Chosen, fuller: &str, time: Time, why: &str) -> RestoreFailure {
@@ -180,11 +194,7 @@ async fn find_objects(
     let mut found: Vec<&CatalogueEntry> = vec![];
     let mut last_digest = None;
     for entry in newest_first {
-        // The data of a purged Site must not leak into a new Site with its ID.
-        let is_former = entry.site.uid != chosen.site.uid;
-        if open.is_empty()
-            || is_former && store.effective_purge(&entry.site.id, &entry.site.uid).await?.is_some()
-        {
+        if open.is_empty() {
             break;
         }
         if last_digest.replace(&entry.digest) == Some(&entry.digest) {

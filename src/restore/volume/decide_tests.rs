@@ -355,7 +355,7 @@ fn the_last_volume_wins_only_if_it_continues_the_data() {
             (&chosen.source, passed_over(&facts, &chosen.source).len()),
             (&Source::Snapshot, 2)
         );
-        assert!(chosen.result.message.contains("bin restore site --volume later"), "{chosen:?}");
+        assert!(chosen.result.message.contains("bin restore id/site --volume later"), "{chosen:?}");
     }
 }
 

@@ -9,7 +9,7 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::data::supply::{Supply, matches};
 use crate::data::volumes;
 use crate::hold::volumes::bound_to;
-use crate::kinds::Time;
+use crate::kinds::{SiteHistory, Time};
 use crate::snapshots::api;
 use crate::snapshots::objects::{class_of, provision_from};
 use crate::store::catalogue::sets::Mixed;
@@ -78,6 +78,11 @@ impl Provider<'_> {
             |it: &&Volume| Some(&it.name) != facts.wanted.volume.as_ref() && !it.is_temporary;
         facts.cluster.others =
             all.of(Some(&facts.wanted.target)).iter().filter(is_other).cloned().collect();
+        // The recycle bin works without a backup, and without the store.
+        if !facts.cluster.others.is_empty() && self.locations.iter().any(|it| !it.is_empty()) {
+            let history = self.history().await?;
+            facts.cluster.others.retain(|it| it.is_of_history(&history));
+        }
         // Most restores end here, and need nothing else.
         if choose(&facts).is_ok_and(|it| it.source == Source::Original) && !facts.backup.has_data()
         {
@@ -108,10 +113,18 @@ impl Provider<'_> {
         Ok(facts)
     }
 
+    /// Returns the history to which the backup belongs.
+    pub async fn history(&self) -> Result<SiteHistory, Stop> {
+        let lineage = readable(self.store.lineage(self.site_id, None).await)?.unwrap_or_default();
+        let entries = self.entries().await?.as_deref().unwrap_or_default();
+        Ok(entries.first().map_or_else(|| lineage.current(), |entry| lineage.of(entry.time)))
+    }
+
     /// Finds the newest backup with other data of the PVC. Copies in one generation share their files, so
     /// they do not count if this backup's copy is damaged.
     pub(super) async fn other_backup(&self, facts: &Facts) -> Result<Option<(String, Time)>, Stop> {
         let (claim, backup) = (&facts.wanted.claim, &facts.backup);
+        let history = self.history().await?;
         let has_other = |entry: &CatalogueEntry| {
             let is_other = |generation: &String| {
                 backup.copy.as_ref().is_none_or(|it| it.generation != *generation)
@@ -119,6 +132,7 @@ impl Provider<'_> {
             let is_new =
                 |handle: &String| backup.snapshot.as_ref().is_none_or(|it| it.handle != *handle);
             entry.backup != backup.name
+                && history.owns(entry.time)
                 && entry.safety != Some(Safety::Volumes)
                 && entry.mixed(claim) == Mixed::default()
                 && (backup.mixed != Mixed::default() && entry.has_data_of(claim)

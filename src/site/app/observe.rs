@@ -45,12 +45,11 @@ pub async fn observe(context: &AppContext, app: App) -> Result<Facts> {
         (row, rows.holders(&app.spec.id), rows.account(&namespace), awaiting)
     };
     let site = row.as_ref().and_then(|row| context.fleet.site(row.site.as_ref()?));
-    let (rows, id) = (context.fleet.rows(), site.as_ref().map_or("", |it| &it.spec.id));
-    let bin_claims = rows
-        .bin_volumes(&namespace, id)
-        .filter_map(|it| Some(split_claim(it.claim.as_ref()?).1.to_owned()))
-        .collect();
-    let owners = rows.bin_volumes(&namespace, id).filter_map(|volume| volume.owner.as_ref());
+    let rows = context.fleet.rows();
+    let binned = || site.iter().flat_map(|site| rows.bin_volumes(&namespace, site));
+    let bin_claims =
+        binned().filter_map(|it| Some(split_claim(it.claim.as_ref()?).1.to_owned())).collect();
+    let owners = binned().filter_map(|volume| volume.owner.as_ref());
     let bin_owners = owners.map(|owner| owner.key.clone()).collect();
     Ok(Facts {
         app,

@@ -83,7 +83,7 @@ pub fn in_force(site: &Site, done: &Preserved) -> (Reason, String) {
             Some(it) if it.has_ended() => (
                 Reason::BackupFailed,
                 format!(
-                    "Backup {} has failed; fix the cause, then run `kubectl reprieve backup {}`",
+                    "Backup {} has failed; fix the cause, then run `kubectl reprieve backup site/{}`",
                     it.name_any(),
                     site.name_any()
                 ),

@@ -118,7 +118,7 @@ impl Holds {
             Some(HoldRecord { keep_until: Some(until), time, .. }) => {
                 let text = format!(
                     "spec.legalHold was removed without a lift, so backups and volumes stay until {until}; place the hold \
-                     again, or confirm with `kubectl reprieve legal-hold {} --lift`",
+                     again, or confirm with `kubectl reprieve legal-hold site/{} --lift`",
                     site.name_any()
                 );
                 // A confirmation names the record by the time of this condition.

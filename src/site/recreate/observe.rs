@@ -113,6 +113,7 @@ pub fn live_of(kind: TargetKind, live: &DynamicObject) -> Live {
             "lastRestore",
             "missingVolumes",
             "heldBackups",
+            "history",
         ]
         .as_slice(),
         TargetKind::App => ["objects"].as_slice(),

@@ -9,7 +9,7 @@ use super::table::{Change, Table};
 use crate::cluster::EntityRef;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
-use crate::kinds::DeletionPolicySpec;
+use crate::kinds::{DeletionPolicySpec, Site};
 
 #[derive(Debug, Default)]
 pub struct Rows {
@@ -203,7 +203,7 @@ impl Rows {
     pub fn bin_volumes<'a>(
         &'a self,
         namespace: &str,
-        site_id: &'a str,
+        site: &'a Site,
     ) -> impl Iterator<Item = &'a Volume> {
         let all = self
             .bin_volumes
@@ -211,7 +211,9 @@ impl Rows {
             .into_iter()
             .flatten()
             .filter_map(|name| self.volumes.get(name));
-        all.filter(|it| it.may_be_kept_for(site_id) && !it.is_replaced)
+        all.filter(|it| {
+            it.may_be_kept_for(&site.spec.id) && it.is_of_history(site.history()) && !it.is_replaced
+        })
     }
 
     pub fn policy_changed(&self, policy: &str) -> Requeue {

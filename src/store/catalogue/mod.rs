@@ -87,7 +87,7 @@ impl Store {
         Ok(Listing::of(entries, refused))
     }
 
-    pub(in crate::store) async fn listing(&self, directory: &str) -> Result<Listing, StoreError> {
+    pub async fn listing(&self, directory: &str) -> Result<Listing, StoreError> {
         let mut entries = vec![];
         let refused = self.each_entry(directory, &mut |entry| entries.push(entry)).await?;
         Ok(Listing::of(entries, refused))

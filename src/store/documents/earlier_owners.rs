@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::ledger::Purge;
-use crate::kinds::Time;
 use crate::kinds::format::counted;
+use crate::kinds::{SiteHistory, Time};
 use crate::store::catalogue::entry::CatalogueEntry;
 use crate::store::layout::{ARCHIVE_SUFFIX, DATA, DATA_KEYS, SITES};
 
@@ -37,20 +37,23 @@ impl EarlierOwners {
     /// `purges` and `entries` are all those of the ID, each entry with the name of its tenant. `files` have their time.
     pub fn of(
         last: &Purge,
+        history: &SiteHistory,
         purges: &[Purge],
         entries: &[(&CatalogueEntry, Option<String>)],
         files: &[(String, Time)],
     ) -> Self {
         // A restore gives a Site a new UID, but keeps its name and its tenant.
-        let is_same = |name: &str, tenant: &Option<String>| {
+        // In another history, the tenant must say more than the reused name does.
+        let is_same = |name: &str, tenant: &Option<String>, time: Time| {
             name == last.name
+                && (history.owns(time) || tenant.as_ref().is_some_and(|it| it != name))
                 && tenant.as_ref().zip(last.details.tenant.as_ref()).is_none_or(|(a, b)| a == b)
         };
         let backed_up =
             entries.iter().map(|(it, tenant)| (&it.site.uid, &it.site.name, tenant, it.time));
         let known = backed_up
             .chain(purges.iter().map(|it| (&it.uid, &it.name, &it.details.tenant, it.time)));
-        let same = known.clone().filter(|(_, name, tenant, _)| is_same(name, tenant));
+        let same = known.clone().filter(|(_, name, tenant, time)| is_same(name, tenant, *time));
         let uids: BTreeSet<&String> = same.map(|(uid, ..)| uid).chain([&last.uid]).collect();
         let others = known.filter(|(uid, ..)| !uids.contains(uid));
         let Some(until) = others.clone().map(|(.., time)| time).max() else {
@@ -130,8 +133,13 @@ mod tests {
         ] {
             let site = Identity { name: name.into(), uid: uid.into(), id: "1".into() };
             let entry = catalogued(site, "old", at(10), theirs[0].0);
-            let earlier =
-                EarlierOwners::of(&last, &[], &[(&entry, tenant.map(str::to_owned))], &files);
+            let earlier = EarlierOwners::of(
+                &last,
+                SiteHistory::UNBROKEN,
+                &[],
+                &[(&entry, tenant.map(str::to_owned))],
+                &files,
+            );
             assert!(theirs.iter().all(|it| earlier.have(it.0) == is_other), "{name} {tenant:?}");
             assert!(own.iter().all(|it| !earlier.have(it.0)));
             assert_eq!(

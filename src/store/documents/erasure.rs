@@ -123,7 +123,8 @@ impl Store {
                 all.into_iter().map(|it| (it.location.to_string(), it.last_modified.into())),
             );
         }
-        let earlier = EarlierOwners::of(&purge, &of_sites, &entries, &files);
+        let history = self.lineage(id, None).await?.of(purge.time);
+        let earlier = EarlierOwners::of(&purge, &history, &of_sites, &entries, &files);
         Ok(Some(PurgedSite {
             doubt,
             legal_hold: self.legal_hold_after(&purge).await?,

@@ -8,6 +8,7 @@ pub mod erasure;
 pub mod history;
 pub mod ledger;
 pub mod legal_holds;
+pub mod lineage;
 pub mod messages;
 mod page_key;
 pub mod policies;

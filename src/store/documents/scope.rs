@@ -7,7 +7,7 @@ use crate::kinds::{Site, Time, names};
 use crate::store::archive::format::RawEntry;
 use crate::store::backend::Store;
 use crate::store::error::StoreError;
-use crate::store::layout::{RELEASED_NAMESPACES, of_purge, segment};
+use crate::store::layout::{RELEASED_NAMESPACES, SITES, of_purge, segment};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Record {
@@ -76,6 +76,21 @@ impl Store {
     /// Returns the namespaces that were released from any ID, each with its time.
     pub(in crate::store) async fn all_released(&self) -> Result<Vec<(String, Time)>, StoreError> {
         Ok(self.released_in(RELEASED_NAMESPACES).await?.0)
+    }
+
+    /// Returns the directories of the IDs from which one of these namespaces was released.
+    pub async fn directories_that_released(
+        &self,
+        namespaces: &[String],
+    ) -> Result<Vec<String>, StoreError> {
+        let mut found = vec![];
+        for directory in self.list_directory(RELEASED_NAMESPACES).await?.common_prefixes {
+            let released = self.released_in(directory.as_ref()).await?;
+            if released.0.iter().any(|(name, _)| namespaces.contains(name)) {
+                found.extend(directory.filename().map(|id| format!("{SITES}/{id}")));
+            }
+        }
+        Ok(found)
     }
 
     async fn released_in(&self, directory: &str) -> Result<Released, StoreError> {

@@ -12,6 +12,7 @@ mod on_change;
 mod release;
 mod repair;
 mod suggested_requests;
+mod tenants;
 mod tiers;
 mod undo;
 

@@ -10,13 +10,14 @@ use reprieve::sandbox::Sandbox;
 
 use crate::support::checks;
 use crate::support::cluster::TestCluster;
-use crate::support::user::{REPRIEVE, USERS, User};
+use crate::support::user::{REPRIEVE, USERS, User, grant};
 
 mod deletions;
 mod keyring;
 mod model;
 mod offboarding;
 mod restores;
+mod successors;
 mod world;
 
 use deletions::DuringHold;
@@ -44,11 +45,14 @@ enum Action {
     Repair,
     ReleaseNamespace,
     OmitLegalHold,
+    ReuseName,
+    ReuseNameAndId,
+    UndoAccident,
 }
 
 /// How often each action occurs. The seed decides only the order, the Sites and the details, so
 /// every run covers every action.
-const ACTIONS: [(Action, usize); 19] = [
+const ACTIONS: [(Action, usize); 22] = [
     (Action::Edit, 7),
     (Action::Prune, 5),
     (Action::BackUp, 8),
@@ -68,6 +72,9 @@ const ACTIONS: [(Action, usize); 19] = [
     (Action::Repair, 3),
     (Action::ReleaseNamespace, 2),
     (Action::OmitLegalHold, 1),
+    (Action::ReuseName, 1),
+    (Action::ReuseNameAndId, 2),
+    (Action::UndoAccident, 2),
 ];
 
 /// Prints the seed when the test fails.
@@ -103,6 +110,7 @@ async fn random_actions_and_mistakes_lose_no_data() {
     let keyring = Keyring::new(&sandbox.dir().join("keys"));
     let operator = keyring.start_operator(&sandbox).await;
     let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
+    grant(&sandbox, "oncall", "reprieve-restorer");
     let cluster =
         TestCluster { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox };
     let mut world = World::new(cluster, keyring, fastrand::Rng::with_seed(seed.0));
@@ -158,6 +166,9 @@ async fn perform(world: &mut World, action: Action, site: usize) {
             world.change_key(keep_old).await;
         }
         Action::DamageArchive => world.damage_any_archive(site),
+        Action::ReuseName => world.reuse_name(site, false).await,
+        Action::ReuseNameAndId => world.reuse_name(site, true).await,
+        Action::UndoAccident => world.undo_accident(site).await,
         Action::Repair => world.repair().await,
         Action::ReleaseNamespace => world.release_namespace(site).await,
         Action::OmitLegalHold => world.omit_legal_hold(site).await,

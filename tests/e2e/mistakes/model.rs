@@ -22,6 +22,10 @@ pub struct Tenant {
     /// The name of the Site and of its namespace.
     pub name: String,
     pub id: String,
+    /// The start of each value that this tenant writes.
+    pub marker: String,
+    /// The archives of earlier tenants with this name.
+    pub foreign: Vec<String>,
     pub state: State,
     /// Empty unless the Site is intact.
     pub objects: Objects,
@@ -88,7 +92,8 @@ impl Tenant {
             let entry = fs::read(&file).expect("a catalogue entry");
             let entry: Value = serde_json::from_slice(&entry).unwrap_or_default();
             let location = text(&entry["location"]);
-            let is_new = self.backups.iter().all(|known| known.location != location);
+            let is_new = self.backups.iter().all(|known| known.location != location)
+                && self.foreign.iter().all(|known| known != location);
             if is_new && text(&entry["format"]).starts_with("reprieve.dev/catalogue/") {
                 self.backups.push(StoredBackup::read(store, location, keys));
             }

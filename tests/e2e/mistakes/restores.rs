@@ -3,7 +3,7 @@
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Value, json};
 
-use super::model::{Objects, Purge, State, StoredBackup, merged};
+use super::model::{Objects, Purge, State, StoredBackup, Tenant, merged};
 use super::world::World;
 use crate::restore::new_cluster::{ended, restore};
 use crate::support::checks::archive::{Archive, document};
@@ -19,11 +19,10 @@ enum Source {
 }
 
 impl Source {
-    fn manifest(&self, name: &str, id: &str) -> Value {
-        let mut manifest = restore(name, &json!({"sites": {"ids": [id]}}));
+    fn manifest(&self, name: &str, tenant: &Tenant) -> Value {
+        let mut manifest = restore(name, &json!({"sites": {"ids": [tenant.id]}}));
         let spec = &mut manifest["spec"];
-        // Any Site may have been purged by an earlier step.
-        spec["includePurged"] = json!(true);
+        spec["includePurged"] = json!(matches!(tenant.state, State::Purged(_)));
         match self {
             Self::Newest => {}
             Self::Time(time) => {
@@ -115,7 +114,7 @@ impl World {
     /// Runs a Restore, compares its result with the model, and updates the model.
     fn restore(&mut self, site: usize, source: &Source) {
         let name = self.new_name(site);
-        self.cluster.admin.create(&source.manifest(&name, &self.tenants[site].id)).expect_ok();
+        self.cluster.admin.create(&source.manifest(&name, &self.tenants[site])).expect_ok();
         let result = ended(&self.cluster.admin, &name);
         eprintln!("         Restore {name}: {}", condition(&result, "Succeeded"));
         let Some(location) = self.used_archive(site, &result) else {
@@ -125,6 +124,13 @@ impl World {
         let tenant = &mut self.tenants[site];
         (tenant.state, tenant.objects) = (State::Intact, objects);
         self.wait_until_active(site);
+
+        // A repetition must change nothing.
+        let again = self.new_name(site);
+        self.cluster.admin.create(&source.manifest(&again, &self.tenants[site])).expect_ok();
+        ended(&self.cluster.admin, &again);
+        self.wait_until_active(site);
+        self.expect_cluster_matches_model();
         if self.random.bool() {
             self.back_up(site);
         }

@@ -44,6 +44,8 @@ impl World {
             world.tenants.push(Tenant {
                 name: name.to_owned(),
                 id: format!("site-{number}"),
+                marker: format!("{number:04x}"),
+                foreign: vec![],
                 state: State::Intact,
                 objects: Objects::new(),
                 backups: vec![],
@@ -63,8 +65,13 @@ impl World {
 
     /// A name for a new Backup, Restore or request.
     pub fn new_name(&mut self, site: usize) -> String {
+        let number = self.new_number();
+        format!("{}-{number}", self.tenants[site].name)
+    }
+
+    pub fn new_number(&mut self) -> usize {
         self.created += 1;
-        format!("{}-{}", self.tenants[site].name, self.created)
+        self.created
     }
 
     /// Whether the operator can read everything that it has stored for this Site.
@@ -88,6 +95,7 @@ impl World {
     #[track_caller]
     pub fn expect_cluster_matches_model(&self) {
         self.expect_released_namespaces_untouched();
+        self.expect_only_own_markers();
         for (site, tenant) in self.tenants.iter().enumerate() {
             assert_eq!(self.live_objects(site), tenant.objects, "the objects of {}", tenant.name);
         }
@@ -100,7 +108,8 @@ impl World {
 
     fn write_object(&mut self, site: usize, kind: &str, number: usize) {
         // Sixteen hexadecimal digits are also valid base64, which a Secret needs.
-        let (tenant, content) = (&mut self.tenants[site], format!("{:016x}", self.random.u64(..)));
+        let tenant = &mut self.tenants[site];
+        let content = format!("{}{:012x}", tenant.marker, self.random.u64(..1 << 48));
         let name = format!("{PREFIX}{number}");
         let object = json!({
             "apiVersion": "v1", "kind": kind, "metadata": {"name": name, "namespace": tenant.name},

@@ -9,7 +9,7 @@ use crate::cluster::objects::hold_record::without_hold;
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::third_party::Controller;
-use crate::kinds::{Time, names};
+use crate::kinds::{SiteHistory, Time, names};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Volume {
@@ -171,6 +171,11 @@ impl Volume {
             && self.is_retained
             && !self.is_temporary
             && self.site_id.as_ref().is_none_or(|id| id == site_id)
+    }
+
+    /// Whether its last PVC belonged to this history of a Site's ID.
+    pub fn is_of_history(&self, history: &SiteHistory) -> bool {
+        self.released.is_none_or(|time| history.owns(time))
     }
 
     /// Whether a user has reserved it for a PVC that has not taken it yet.

@@ -5,19 +5,62 @@
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 use kube::api::Api;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{NamespaceState, NamespaceStates};
 use crate::cluster::objects::discovery::Kinds;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{Collected, Walk};
 use crate::cluster::{ObjectVersion, patch_if_unchanged};
-use crate::kinds::{Reason, names};
+use crate::kinds::{Reason, Site, names};
 use crate::restore::archive::{Plan, app_id};
 use crate::restore::job::Job;
 use crate::restore::objects::{ObjectWriter, is_default_object};
 use crate::restore::site::attempt::Interrupted;
 use crate::restore::site::context::RestoreContext;
+
+fn opts_in(live: &Namespace, job: &Job) -> bool {
+    live.annotations().get(names::ANNOTATION_ADOPT) == Some(&job.name)
+}
+
+/// Fails if a namespace that has replaced one of the Site's may belong to another tenant.
+pub async fn check_tenant(
+    context: &RestoreContext,
+    job: &Job,
+    site: &Site,
+) -> Result<(), Interrupted> {
+    for live in context.namespaces(&site.namespace_names()).await?.into_iter().flatten() {
+        let is_unclaimed = !live.labels().contains_key(names::LABEL_SITE)
+            && live.metadata.deletion_timestamp.is_none();
+        if !is_unclaimed || opts_in(&live, job) {
+            continue;
+        }
+
+        let name = live.name_any();
+        let key = ObjectKey::new("", "Namespace", None, &name);
+        let (plan, Some(archived)) = context.plan_with(job, Some(&key)).await? else { continue };
+        if let Some(field) = other_identity(site, &archived.object(), &json!(live)) {
+            let why = format!(
+                "the namespace was created again for another tenant, because {field} has changed. \
+                 Nothing was restored. See docs/restore.md#reused-ids"
+            );
+            return Err(Interrupted::Failed(vec![plan.notice(&key, Reason::Conflict, why)]));
+        }
+    }
+    Ok(())
+}
+
+/// Finds a label or an annotation that had the Site's ID or tenant, and has another value now.
+fn other_identity(site: &Site, archived: &Value, live: &Value) -> Option<String> {
+    ["labels", "annotations"].into_iter().find_map(|field| {
+        let (key, _) = archived["metadata"][field].as_object()?.iter().find(|(key, old)| {
+            let is_identity = **old == site.spec.id || **old == site.spec.tenant.name;
+            is_identity && live["metadata"][field].get(key).is_some_and(|new| new != *old)
+        })?;
+        Some(format!("metadata.{field}[{key}]"))
+    })
+}
 
 /// Adopts the namespaces that qualify, by setting the site label that only the operator may set.
 pub async fn adopt(
@@ -44,8 +87,11 @@ pub async fn adopt(
         if live.metadata.deletion_timestamp.is_some() {
             continue;
         }
-        let opts_in = live.annotations().get(names::ANNOTATION_ADOPT) == Some(&job.name);
-        if !opts_in
+        // An undo covers Sites that nobody has named, and an empty namespace can be anybody's.
+        if context.options.is_undo && !opts_in(&live, job) {
+            continue;
+        }
+        if !opts_in(&live, job)
             && let Some(what) = find_foreign_object(context, writer.kinds, job, plan, &name).await?
         {
             plan.foreign.insert(name, what);

@@ -60,6 +60,8 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         contents: Contents::default(),
         began: None,
         selection: Selection::default(),
+        is_dry_run: false,
+        names_request: false,
         include_purged: false,
         whole_store: false,
         revert: false,

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use crate::kinds::format::shell_word;
+use crate::kinds::format::site_argument;
 use crate::kinds::{Burst, Time, UndoReport, UndoSource};
 use crate::store::Identity;
 
@@ -152,7 +152,7 @@ impl Bursts {
             || self.has_failing_sites
             || self.all.iter().flatten().any(is_bystander);
         if !self.is_of_fleet || !ongoing && needs_names && ids.len() <= MAX_SITES {
-            command.extend(ids.values().map(|id| format!(" --site={}", shell_word(id))));
+            command.extend(ids.values().map(|id| format!(" --site={}", site_argument(id))));
         }
         command
     }
@@ -200,7 +200,7 @@ mod tests {
         let bursts = bursts(script().chain(others), 999).report().bursts;
         let named = bursts.iter().map(|it| it.command.matches("--site").count());
         assert_eq!(Vec::from_iter(named), [1, 20, 1]);
-        assert!(bursts[2].command.ends_with(" --site='$99'"));
+        assert!(bursts[2].command.ends_with(" --site='id/$99'"));
     }
 
     #[test]
@@ -211,7 +211,7 @@ mod tests {
             found.unrecorded.push(Unrecorded { site: Arc::new(site), from: at(from), to: at(to) });
         }
         let expected = format!(
-            "{} --until {} --site=hidden --site='$0'",
+            "{} --until {} --site=id/hidden --site='id/$0'",
             Burst::open_command(at(100)),
             at(200)
         );

@@ -44,7 +44,7 @@ pub fn unrecorded_changes(site: &Identity, gap: &Gap) -> RestoreFailure {
     let Gap { from, to, cause, kind, .. } = gap;
     let why = format!(
         "changes {}between {from} and {to} may not be undone, because {cause}. Compare the Site with \
-         a backup: `kubectl reprieve diff {}`. If the accident began later, choose a later sinceTime",
+         a backup: `kubectl reprieve diff site/{}`. If the accident began later, choose a later sinceTime",
         kind.as_ref().map(|kind| format!("to the kind {kind} ")).unwrap_or_default(),
         site.name
     );
@@ -82,6 +82,14 @@ pub fn lost_namespace(site: &Identity, name: &str, why: &str) -> RestoreFailure 
     let restore = Command::Restore { id: &site.id, at: None };
     let why = format!(
         "namespace {name} is lost, and {why}, or run `{restore}` and then undo with spec.revert"
+    );
+    failure(&site.name, None, Reason::NamespaceLost, why)
+}
+
+pub fn replaced_namespace(site: &Identity, name: &str) -> RestoreFailure {
+    let why = format!(
+        "namespace {name} was deleted and created again, so it may belong to another tenant. Its \
+         objects were not restored. See docs/undo.md#a-namespace-that-was-created-again"
     );
     failure(&site.name, None, Reason::NamespaceLost, why)
 }

@@ -141,12 +141,13 @@ impl<'a> Undo<'a> {
         self.coverage.policies.contains_key(&site.spec.policy_ref.name)
     }
 
-    /// What was deleted before the Site existed may have been another tenant's.
+    /// What was deleted before the Site existed or started empty may have been another tenant's.
     pub fn since(&self, site: &Site) -> Time {
         site.metadata
             .creation_timestamp
             .iter()
             .map(Time::from)
+            .chain(site.history().own_since())
             .fold(self.source.since_time, Time::max)
     }
 
@@ -173,6 +174,7 @@ impl<'a> Undo<'a> {
             site.metadata.uid.as_ref() == Some(&it.site.uid)
                 || restored.is_some_and(|of| of.location == it.location)
         });
+        all.retain(|it| site.history().owns(it.time));
         Ok(all)
     }
 

@@ -20,25 +20,39 @@ pub enum State {
     /// It was deleted at this time, but some of its objects may not be in the journal yet.
     Emptying(Time),
     Emptied,
+    /// Another namespace has its name, and has not opted in to the Site.
+    Replaced,
 }
 
-/// The state of each existing namespace, by its UID.
-pub struct Namespaces(HashMap<String, State>);
+pub struct Namespaces {
+    /// The state of each existing namespace, by its UID.
+    states: HashMap<String, State>,
+    /// The Site that each namespace in use belongs to or opts in to, by the namespace's name.
+    sites: HashMap<String, Option<String>>,
+}
 
 impl Namespaces {
     pub async fn read(ctx: &Context) -> Result<Self> {
-        let mut all = HashMap::new();
+        let mut states = HashMap::new();
+        let mut sites = HashMap::new();
         let mut take = |live: Value| {
             let metadata = &live["metadata"];
             let deleted = serde_json::from_value(metadata["deletionTimestamp"].clone());
             let state = deleted.map_or(State::Present, State::Emptying);
-            all.insert(metadata["uid"].as_str().unwrap_or_default().to_owned(), state);
+            states.insert(metadata["uid"].as_str().unwrap_or_default().to_owned(), state);
+
+            if state == State::Present {
+                let owner = metadata["labels"][names::LABEL_SITE].as_str();
+                let site = owner.or(metadata["annotations"][names::ANNOTATION_ADOPT].as_str());
+                let name = metadata["name"].as_str().unwrap_or_default();
+                sites.insert(name.to_owned(), site.map(str::to_owned));
+            }
         };
 
         let kind = api_kind("v1", "Namespace", "namespaces", false);
         let listed = for_each(&ctx.client, &kind, None, Freshness::Live, &mut take).await;
         listed.map_err(|error| Error::other("list namespaces", error))?;
-        Ok(Self(all))
+        Ok(Self { states, sites })
     }
 
     /// Looks into the Site's terminating namespaces. Their conditions prove nothing, because
@@ -48,7 +62,7 @@ impl Namespaces {
             return Ok(());
         };
         for namespace in &status.namespaces {
-            if let Some(state @ State::Emptying(_)) = self.0.get_mut(&namespace.uid)
+            if let Some(state @ State::Emptying(_)) = self.states.get_mut(&namespace.uid)
                 && is_emptied(ctx, &namespace.name).await?
             {
                 *state = State::Emptied;
@@ -59,10 +73,16 @@ impl Namespaces {
 
     /// Returns the namespaces that a Site has lost without a DeletionRequest, by name.
     pub fn lost_by(&self, site: &Site) -> HashMap<String, State> {
+        let of_missing = |name: &String| match self.sites.get(name) {
+            Some(owner) if *owner != site.metadata.name => State::Replaced,
+            _ => State::Emptied,
+        };
         let status = site.status.iter().filter(|it| it.deletion.is_none());
         status
             .flat_map(|it| &it.namespaces)
-            .map(|it| (it.name.clone(), self.0.get(&it.uid).copied().unwrap_or(State::Emptied)))
+            .map(|it| {
+                (it.name.clone(), self.states.get(&it.uid).copied().unwrap_or(of_missing(&it.name)))
+            })
             .filter(|(name, state)| {
                 *state != State::Present && site.namespace_names().contains(name)
             })

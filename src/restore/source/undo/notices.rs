@@ -7,7 +7,7 @@ use super::facts::{Origin, Version};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Routine;
-use crate::kinds::format::{counted, listed, shell_word};
+use crate::kinds::format::{counted, listed, shell_word, site_argument};
 use crate::kinds::{Command, Reason, RestoreFailure, Time};
 use crate::restore::job::failure;
 use crate::store::Identity;
@@ -77,7 +77,7 @@ fn versions(site: &Identity, chosen: &Version, last: &Version) -> String {
     format!(
         "{choice}. For its last version, run `kubectl reprieve undo --site {} --since {} --object \
          {object}` while the object does not exist",
-        shell_word(&site.id),
+        site_argument(&site.id),
         last.seen
     )
 }

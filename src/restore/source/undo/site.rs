@@ -256,6 +256,7 @@ impl<'a> SiteUndo<'a> {
         let directory = layout::site_directory(&self.identity.id);
         let mut files =
             self.undo.store.bin_files(&directory).await.map_err(|it| store_error(&it))?;
+        files.retain(|it| self.site.history().owns(it.time));
         self.change_files = files
             .extract_if(.., |it| has_changes(it) && it.site_uid == self.identity.uid)
             .collect();
@@ -381,6 +382,11 @@ impl<'a> SiteUndo<'a> {
         let source = self.undo.source;
         let period = source.since_time..=source.until_time.unwrap_or(self.now);
         foreign.retain(|it| period.contains(&it.time));
+        if !foreign.is_empty() {
+            let lineage = self.undo.store.lineage(&self.identity.id, Some(&self.site)).await;
+            let history = lineage.map_err(|it| store_error(&it))?.current();
+            foreign.retain(|it| history.owns(it.time));
+        }
         foreign.truncate(MAX_SAMPLED_FILES);
         let (deleted, _) =
             history::read(self.undo.store, &self.identity, &foreign, |_| true, |_| true)
@@ -453,6 +459,9 @@ impl<'a> SiteUndo<'a> {
     fn check_namespaces(&self, selected: &Selected<'_>) -> Option<RestoreFailure> {
         self.lost_namespaces.iter().find_map(|(name, state)| {
             let key = ObjectKey::new("", "Namespace", None, name);
+            if *state == State::Replaced {
+                return Some(failures::replaced_namespace(&self.identity, name));
+            }
             let why = if *state != State::Emptied {
                 "Kubernetes has not emptied it yet. Undo again later"
             } else if selected.restored.iter().all(|it| it.key != key) {

@@ -8,7 +8,7 @@ use crate::support::checks::{elements, text};
 use crate::support::user::{APP, condition, grant, sample};
 
 impl Office {
-    fn apply_warn_policies(&self) {
+    pub(in crate::everyday) fn apply_warn_policies(&self) {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/admission/warn");
         self.kubectl(&format!("apply --server-side --force-conflicts -f {directory}"));
         self.admin.wait_until("site acme", "the new policies", |_| {
@@ -16,7 +16,7 @@ impl Office {
         });
     }
 
-    async fn restart_in_warn_mode(&mut self) {
+    pub(in crate::everyday) async fn restart_in_warn_mode(&mut self) {
         self.0.operator.process_mut().terminate().unwrap();
         self.0.operator.process_mut().wait(Duration::from_secs(10)).await.unwrap();
         self.0.operator =
@@ -24,7 +24,12 @@ impl Office {
     }
 
     #[track_caller]
-    fn wait_for_condition(&self, object: &str, type_: &str, part: &str) -> String {
+    pub(in crate::everyday) fn wait_for_condition(
+        &self,
+        object: &str,
+        type_: &str,
+        part: &str,
+    ) -> String {
         let live = self.admin.wait_until(object, part, |it| condition(it, type_).contains(part));
         condition(&live, type_)
     }
@@ -43,7 +48,7 @@ async fn a_deleted_namespace_comes_back_until_its_site_retires() {
 
     let deleted = office.admin.kubectl("delete namespace acme bolt --timeout=90s");
     deleted.expect_ok();
-    assert!(format!("{deleted:?}").contains("reprieve undo --site acme"), "{deleted:?}");
+    assert!(format!("{deleted:?}").contains("reprieve undo --site site/acme"), "{deleted:?}");
     office.admin.kubectl("delete pv acme-disk").expect_denied(&["retained"]);
     office.admin.kubectl("delete site acme").expect_denied(&["DeletionRequest"]);
     office.run("auditor", "status", 0, &["Guard mode: Warn", "retires at"]);
