@@ -14,7 +14,7 @@ use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
 use super::retention;
 use super::unchanged::{self, ReadBack, Unchanged};
-use crate::cluster::objects::pages::Freshness;
+use crate::cluster::objects::pages::{CollectError, Freshness};
 use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
 use crate::kinds::{ChangedObjects, KeepBackups, ReadVersions, Reason, StoredVolume, Time};
@@ -225,7 +225,7 @@ async fn write_objects(
     let header =
         Header { resource_version: walk.start_version().map(str::to_owned), ..job.header.clone() };
     let mut writer = store.write(&job.entry.location, &header).map_err(unavailable)?;
-    let read = match write(&mut writer, walk, view).await {
+    let read = match write(&mut writer, walk, view, job.entry.safety).await {
         Ok(read) => read,
         Err(outcome) => {
             writer.abort().await;
@@ -273,12 +273,18 @@ async fn write(
     writer: &mut ArchiveWriter,
     mut walk: Walk,
     view: &View,
+    safety: Option<Safety>,
 ) -> Result<CollectedSite, Outcome> {
     let mut tally = Tally::default();
     let mut inventory = Inventory::default();
-    while let Some(FullObject { object, live, derived }) =
-        walk.next_full().await.map_err(discovery_failed)?
-    {
+    loop {
+        let FullObject { object, live, derived } = match walk.next_full().await {
+            Ok(Some(next)) => next,
+            Ok(None) => break,
+            // A repair overwrites only what its safety backup has.
+            Err(CollectError::TooDeep(_)) if safety == Some(Safety::Volumes) => continue,
+            Err(error) => return Err(discovery_failed(error)),
+        };
         tally.mounts.add(&object.key, live.get());
         if !derived {
             inventory.add(&object, &view.kinds);

@@ -33,6 +33,9 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         _ => None,
     };
     let owned = match &site {
+        Some(site) if !backup.has_ended() && backup.safety_of().is_some() => {
+            living_namespaces(ctx, site).await?
+        }
         Some(site) if !backup.has_ended() => owned_namespaces(&ctx.client, site).await?,
         _ => vec![],
     };
@@ -72,6 +75,21 @@ async fn read_site(ctx: &Context, name: &str) -> Result<Option<(Site, Value)>> {
     let Some(object) = object else { return Ok(None) };
     let site = Site::deserialize(&object).map_err(kube::Error::SerdeError).during(operation)?;
     Ok(Some((site, object)))
+}
+
+/// Leaves out the lost namespaces, which must not stop the repair of the others.
+async fn living_namespaces(ctx: &Context, site: &Site) -> Result<Vec<String>> {
+    let api: Api<Namespace> = Api::all(ctx.client.clone());
+    let mut living = vec![];
+    for name in site.namespace_names() {
+        let live = api.get_metadata_opt(&name).await.during(format!("read namespace {name}"))?;
+        let is_living = live.is_some_and(|it| {
+            it.metadata.deletion_timestamp.is_none()
+                && it.labels().get(names::LABEL_SITE) == site.metadata.name.as_ref()
+        });
+        living.extend(is_living.then_some(name));
+    }
+    Ok(living)
 }
 
 /// Whether a namespace of the Backup is gone or is being deleted.

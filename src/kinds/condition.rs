@@ -190,6 +190,9 @@ pub trait Conditions {
     }
 }
 
+/// This leaves room for a command that names 1,000 Sites.
+const MAX_MESSAGE_BYTES: usize = 96 * 1024;
+
 impl Conditions for Vec<Condition> {
     fn get(&self, type_: ConditionType) -> Option<&Condition> {
         self.iter().find(|c| c.type_ == type_.as_str())
@@ -214,7 +217,7 @@ impl Conditions for Vec<Condition> {
             observed_generation: generation,
             last_transition_time,
             reason: reason.as_str().to_owned(),
-            message: message.into(),
+            message: super::format::displayed(&message.into(), MAX_MESSAGE_BYTES),
         };
         match self.iter_mut().find(|c| c.type_ == new.type_) {
             Some(old) => *old = new,

@@ -55,6 +55,24 @@ pub(crate) fn shell_word(text: &str) -> String {
     }
 }
 
+/// The limit of an object's name in a message or a report. A Role's name can have a megabyte.
+pub(crate) const MAX_NAME_BYTES: usize = 500;
+
+/// Prepares text for a status, an event or a log. It cuts the middle out of a text that exceeds
+/// `limit` bytes, because a message ends with its advice.
+pub(crate) fn displayed(text: &str, limit: usize) -> String {
+    if text.len() <= limit {
+        return text.to_owned();
+    }
+
+    let half = limit.saturating_sub('…'.len_utf8()) / 2;
+    format!(
+        "{}…{}",
+        &text[..text.floor_char_boundary(half)],
+        &text[text.ceil_char_boundary(text.len() - half)..]
+    )
+}
+
 /// Marks an argument of the plugin as an ID.
 pub(crate) const ID_PREFIX: &str = "id/";
 

@@ -40,7 +40,7 @@ impl Args {
         let mut config = self.cluster.config("kubectl").await?;
         config.read_timeout = Some(Duration::from_secs(self.request_timeout.unsigned_abs()))
             .filter(|it| !it.is_zero());
-        let client = Client::try_from(config)?;
+        let client = crate::cluster::client::connect::builder(config)?.build();
         Ok(Session { client, reader: Reader::from_environment() })
     }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ClaimResult;
+use crate::kinds::format::{MAX_NAME_BYTES, displayed};
 use crate::kinds::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, VerifiedSite};
 use crate::store::{CataloguedApp, Identity};
 
@@ -135,12 +136,21 @@ pub struct DrillHooks {
     pub hooks: Vec<Hook>,
 }
 
+/// A status has up to 200 failures and notices, and must stay well below etcd's limit.
+pub const MAX_MESSAGE_BYTES: usize = 2500;
+
 pub fn failure(
     site: &str,
     object: Option<String>,
     reason: Reason,
     message: impl Into<String>,
 ) -> RestoreFailure {
-    let (site, reason) = (site.to_owned(), reason.to_string());
-    RestoreFailure { site, object, reason, message: message.into() }
+    // Few entries concern all Sites, and those list many of them.
+    let limit = if site.is_empty() { 4 * MAX_MESSAGE_BYTES } else { MAX_MESSAGE_BYTES };
+    RestoreFailure {
+        site: site.to_owned(),
+        object: object.map(|it| displayed(&it, MAX_NAME_BYTES)),
+        reason: reason.to_string(),
+        message: displayed(&message.into(), limit),
+    }
 }

@@ -6278,7 +6278,9 @@ spec:
                           description: The number of deletions or changes by kind.
                           type: object
                         ongoing:
-                          description: True if more may follow. The command then has no end, and covers every Site.
+                          description: >-
+                            True if more may follow. The command then has no end, and covers the Sites so
+                            far.
                           type: boolean
                         siteCount:
                           description: The number of Sites.
@@ -6324,7 +6326,9 @@ spec:
                           description: The number of deletions or changes by kind.
                           type: object
                         ongoing:
-                          description: True if more may follow. The command then has no end, and covers every Site.
+                          description: >-
+                            True if more may follow. The command then has no end, and covers the Sites so
+                            far.
                           type: boolean
                         siteCount:
                           description: The number of Sites.

@@ -7,7 +7,6 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, anyhow};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::Client;
 use serde_json::json;
 
 use self::manual::{create, manifests, refusals, table, without_sources};
@@ -103,7 +102,7 @@ pub fn main(args: &Args) -> Result<ExitCode> {
 async fn adopt(args: &Args) -> Result<ExitCode> {
     let config = args.cluster.config("adopt").await?;
     let server = config.cluster_url.to_string();
-    let client = Client::try_from(config)?;
+    let client = crate::cluster::client::connect::builder(config)?.build();
     let rules = Rules { rule: args.rule(), policy: args.policy.clone() };
     if args.output.is_none() {
         require::<Site>(&client, "create", "", "reprieve-site-admin").await?;

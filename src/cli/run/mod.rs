@@ -87,8 +87,9 @@ async fn run(args: &Args) -> Result<ExitCode> {
     let config =
         kubeconfig::config(args.kubeconfig.as_deref(), &Default::default(), &identity).await?;
     let server = config.cluster_url.to_string();
-    let client = Client::try_from(config.clone())
-        .with_context(|| format!("cannot create a client for API server {server}"))?;
+    let client = crate::cluster::client::connect::builder(config.clone())
+        .with_context(|| format!("cannot create a client for API server {server}"))?
+        .build();
     let opened = args.store.open().await;
     let store = opened.map_err(|error| anyhow!("{}{}", chain(&error), error.advice()))?;
     store.require_ownership();

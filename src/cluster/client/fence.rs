@@ -11,8 +11,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 
 use http::{Method, Request};
+use kube::client::Body;
 use kube::client::retry::RetryPolicy;
-use kube::client::{Body, ClientBuilder};
 use kube::{Client, Config};
 use parking_lot::Mutex;
 use tower::buffer::BufferLayer;
@@ -98,7 +98,7 @@ impl Term {
 pub fn fenced_client(mut config: Config, term: &Term) -> kube::Result<Client> {
     // The client's built-in retries would bypass the fence.
     config.default_retry = false;
-    Ok(ClientBuilder::try_from(config)?
+    Ok(super::connect::builder(config)?
         .with_layer(&FenceLayer(term.clone()))
         .with_layer(&BufferLayer::new(QUEUE))
         .with_layer(&RetryLayer::new(RetryPolicy::server_retry()))
@@ -109,14 +109,14 @@ pub fn fenced_client(mut config: Config, term: &Term) -> kube::Result<Client> {
 /// decision, because the request could be cancelled while a retry waits.
 pub fn client_without_retries(mut config: Config, term: &Term) -> kube::Result<Client> {
     config.default_retry = false;
-    Ok(ClientBuilder::try_from(config)?.with_layer(&FenceLayer(term.clone())).build())
+    Ok(super::connect::builder(config)?.with_layer(&FenceLayer(term.clone())).build())
 }
 
 /// Like [`fenced_client`], for bulk work. It has separate connections, and each attempt waits for a
 /// permit from the limiter.
 pub fn limited_client(mut config: Config, term: &Term, limiter: Limiter) -> kube::Result<Client> {
     config.default_retry = false;
-    Ok(ClientBuilder::try_from(config)?
+    Ok(super::connect::builder(config)?
         .with_layer(&FenceLayer(term.clone()))
         .with_layer(&LimitLayer(limiter))
         .with_layer(&BufferLayer::new(QUEUE))
@@ -210,7 +210,7 @@ mod tests {
                 Ok::<_, BoxError>(response.body(Body::from(body.as_bytes().to_vec())).unwrap())
             }
         });
-        let client = ClientBuilder::new(server, "default")
+        let client = kube::client::ClientBuilder::new(server, "default")
             .with_layer(&FenceLayer(term.clone()))
             .with_layer(&BufferLayer::new(QUEUE))
             .with_layer(&RetryLayer::new(RetryPolicy::server_retry()))

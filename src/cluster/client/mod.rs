@@ -2,6 +2,8 @@
 
 pub mod clock;
 pub mod concurrency_limit;
+pub mod connect;
+pub mod depth;
 pub mod entity;
 pub mod error;
 pub mod fence;

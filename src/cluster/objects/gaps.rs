@@ -10,6 +10,8 @@ use crate::kinds::{RecycleBin, Time};
 
 /// Beyond this number, the oldest gaps are merged.
 const MAX_GAPS: usize = 1000;
+/// The same for one Site, so that its gaps never become those of all Sites.
+const MAX_SITE_GAPS: usize = 20;
 /// A gap that begins this soon after an equal one extends it.
 const MERGE_SECONDS: i64 = 60;
 /// The cause of a gap that is no fault, because the API's objects are deleted before it.
@@ -26,11 +28,14 @@ pub struct Gap {
     pub kind: Option<String>,
     /// The name of the only Site that it concerns.
     pub site: Option<String>,
+    /// The only object that it concerns. The journal has seen that object, but could not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object: Option<String>,
 }
 
 impl Gap {
     pub fn new(from: Time, to: Time, cause: impl Into<String>) -> Self {
-        Self { from, to, cause: cause.into(), kind: None, site: None }
+        Self { from, to, cause: cause.into(), kind: None, site: None, object: None }
     }
 
     pub fn of_kind(self, kind: &str) -> Self {
@@ -44,6 +49,7 @@ impl Gap {
 
     pub fn concerns(&self, key: &ObjectKey) -> bool {
         self.kind.as_ref().is_none_or(|it| *it == key.qualified_kind())
+            && self.object.as_ref().is_none_or(|it| *it == key.displayed())
     }
 }
 
@@ -138,16 +144,25 @@ pub fn merge(all: &mut Vec<Gap>, gap: Gap) -> bool {
         (last.from, last.to) = (last.from.min(gap.from), last.to.max(gap.to));
         return false;
     }
+    let site = gap.site.clone();
     all.push(gap);
+
+    let of_site: Vec<usize> =
+        (0..all.len()).filter(|at| site.is_some() && all[*at].site == site).collect();
+    if of_site.len() > MAX_SITE_GAPS {
+        let second = all.remove(of_site[1]);
+        let first = &mut all[of_site[0]];
+        *first = Gap { site, ..joined(first, &second) };
+    }
     if all.len() > MAX_GAPS {
         let (first, second) = (all.remove(0), &mut all[0]);
-        *second = Gap::new(
-            first.from.min(second.from),
-            first.to.max(second.to),
-            "the journal had many gaps",
-        );
+        *second = joined(&first, second);
     }
     true
+}
+
+fn joined(first: &Gap, second: &Gap) -> Gap {
+    Gap::new(first.from.min(second.from), first.to.max(second.to), "the journal had many gaps")
 }
 
 impl Coverage {
@@ -265,6 +280,20 @@ fn within(all: &[Gap], site: &str, since: Time) -> Vec<Gap> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_gaps_of_one_site_stay_its_own() {
+        let time = Time::from(chrono::DateTime::UNIX_EPOCH);
+        let mut all = vec![];
+        for number in 0..2 * MAX_GAPS {
+            merge(
+                &mut all,
+                Gap { site: Some("odd".into()), ..Gap::new(time, time, number.to_string()) },
+            );
+        }
+        assert_eq!(within(&all, "acme", time), []);
+        assert_eq!(within(&all, "odd", time).len(), MAX_SITE_GAPS);
+    }
 
     fn at(seconds: i64) -> Time {
         Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)

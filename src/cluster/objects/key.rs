@@ -28,6 +28,16 @@ pub(crate) fn group_of(object: &Value) -> &str {
 }
 
 impl ObjectKey {
+    /// Returns the namespace that this object is in, or that it is.
+    pub fn home(&self) -> Option<&String> {
+        self.namespace.as_ref().or(self.is("", "Namespace").then_some(&self.name))
+    }
+
+    /// Returns the key for a message or a report.
+    pub fn displayed(&self) -> String {
+        crate::kinds::format::displayed(&self.to_string(), crate::kinds::format::MAX_NAME_BYTES)
+    }
+
     pub fn new(group: &str, kind: &str, namespace: Option<&str>, name: &str) -> Self {
         let (group, kind, name) = (group.to_owned(), kind.to_owned(), name.to_owned());
         Self { group, kind, namespace: namespace.map(str::to_owned), name }

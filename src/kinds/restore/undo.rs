@@ -97,7 +97,7 @@ pub struct Burst {
     pub start_time: Time,
     /// The time of the last one.
     pub end_time: Time,
-    /// True if more may follow. The command then has no end, and covers every Site.
+    /// True if more may follow. The command then has no end, and covers the Sites so far.
     pub ongoing: bool,
     /// The number of Sites.
     pub site_count: i64,

@@ -63,7 +63,7 @@ fn burst_list(bursts: &[Burst], reader: &Reader) -> String {
         );
         if burst.ongoing {
             text += &format!(
-                "  This may not be over. For a command that covers nothing else, list again {} \
+                "  This may not be over. The command covers only these Sites, so list again {} \
                  seconds after its end.\n",
                 Burst::PAUSE_SECONDS
             );

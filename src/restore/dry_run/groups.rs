@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::format::{MAX_NAME_BYTES, displayed};
 use crate::kinds::{ObjectGroup, ObjectOutcome, ReportedObject, UndoReport};
 
 const MAX_BYTES: usize = 600_000;
@@ -23,7 +24,7 @@ impl Groups {
         let ReportedObject { outcome, message, warning, .. } = object;
         let group = ObjectGroup {
             kind: key.qualified_kind(),
-            name: key.name.clone(),
+            name: displayed(&key.name, MAX_NAME_BYTES),
             namespaces: vec![],
             outcome,
             message,

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use super::groups::Groups;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ClaimResult;
-use crate::kinds::format::counted;
+use crate::kinds::format::{counted, displayed};
 use crate::kinds::{DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject};
 
 const MAX_OBJECTS: usize = 600;
 /// One large kind must not push the others out of the report.
 const MAX_PER_KIND: i64 = 20;
-const MAX_MESSAGE_CHARS: usize = 400;
+const MAX_MESSAGE_BYTES: usize = 400;
 
 #[derive(Default)]
 pub struct Tally {
@@ -51,7 +51,7 @@ impl Tally {
 
     fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
         let object =
-            || ReportedObject { object: key.to_string(), outcome, message: cut(message), warning };
+            || ReportedObject { object: key.displayed(), outcome, message: cut(message), warning };
         if let Some(groups) = self.groups.as_mut().filter(|_| outcome != ObjectOutcome::Unchanged) {
             groups.add(key, object());
         }
@@ -65,7 +65,7 @@ impl Tally {
 
     /// Sets the message of an object that is already listed.
     pub fn explain(&mut self, key: &ObjectKey, message: &str) {
-        let object = key.to_string();
+        let object = key.displayed();
         self.others
             .iter_mut()
             .filter(|it| it.object == object)
@@ -110,10 +110,7 @@ impl Tally {
 }
 
 fn cut(message: &str) -> String {
-    match message.char_indices().nth(MAX_MESSAGE_CHARS) {
-        Some((end, _)) => format!("{}…", &message[..end]),
-        None => message.to_owned(),
-    }
+    displayed(message, MAX_MESSAGE_BYTES)
 }
 
 #[cfg(test)]

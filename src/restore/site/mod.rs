@@ -48,7 +48,7 @@ use crate::restore::objects::owners;
 use attempt::{Attempt, AttemptProgress, Created, Interrupted, Prepared};
 use context::RestoreContext;
 use creation::Creation;
-use namespaces::{NamespaceStates, adopted, terminating};
+use namespaces::{NamespaceState, NamespaceStates, adopted, terminating};
 use stage::SiteStage;
 
 /// How long volumes may take to mount before the restore looks for the cause.
@@ -163,6 +163,8 @@ impl RestoreContext {
             // A plan for single objects does not contain their namespaces.
             let all = if self.is_partial() { live.namespace_names() } else { plan.namespaces() };
             states = self.namespace_states(&live, &all).await?;
+            let used = namespaces::used_by(plan);
+            states.retain(|name, state| *state == NamespaceState::Present || used.contains(name));
         }
         if let Some(before) = namespaces::recorded(&live) {
             plan.surviving_namespaces = Some(namespaces::surviving(&states));

@@ -136,6 +136,16 @@ impl RestoreContext {
             }
         }
         let mut plan = self.plan(job).await?;
+        // A lost namespace does not matter to objects in the others.
+        if let Some(live) = live.as_ref().filter(|it| {
+            self.is_partial()
+                && !intact
+                && !namespaces::is_marked(it)
+                && namespaces::existed_before(it)
+        }) {
+            let states = self.namespace_states(live, &namespaces::used_by(&plan)).await?;
+            intact = states.values().all(|state| *state == NamespaceState::Present);
+        }
         if self.options.is_undo && !intact && !(job.recreates_namespace && live.is_some()) {
             let why = "the Site has lost a namespace since this undo began, or is not fully restored; \
            undo again, or restore the Site";
@@ -418,6 +428,7 @@ impl RestoreContext {
         let mut lost = self.namespace_states(live, &wanted).await?;
         lost.retain(|_, state| *state != NamespaceState::Present);
         if !namespaces::is_marked(live)
+            && !self.is_partial()
             && !lost.is_empty()
             && lost.keys().all(|name| !has.contains(name))
         {

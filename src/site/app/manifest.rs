@@ -6,6 +6,7 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::object::short_digest;
+use crate::cluster::client::depth::{MAX_DEPTH, TOO_DEEP, is_deeper};
 use crate::cluster::objects::discovery::Kind;
 use crate::kinds::{App, AppliedObject, ManifestFailure, Reason, names};
 
@@ -100,6 +101,10 @@ fn object(
         return invalid(format!("{object_kind} has no metadata.name"));
     };
     let described = format!("{object_kind} {object_name}");
+    // The App, its spec and the list add three levels.
+    if is_deeper(manifest, MAX_DEPTH - 3) {
+        return invalid(format!("{described} {TOO_DEEP}, counted from the App"));
+    }
     let group = format!("{}/", names::GROUP);
     if api_version.starts_with(&group) {
         return invalid(format!(

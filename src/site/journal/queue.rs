@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::cluster::client::depth::TOO_DEEP;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
@@ -35,6 +36,13 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns the gap for an object that cannot be stored.
+    pub fn too_deep(&self) -> Gap {
+        let object = self.key.displayed();
+        let gap = self.gap(&format!("{object} {TOO_DEEP}"));
+        Gap { object: Some(object), ..gap }
+    }
+
     /// Returns the gap that the loss of this record leaves.
     pub fn gap(&self, cause: &str) -> Gap {
         let gap = Gap::new(self.time, self.time, cause).of_kind(&self.key.qualified_kind());

@@ -10,6 +10,7 @@ use tokio::sync::{OnceCell, watch};
 use super::changes::state::Changes;
 use super::metrics::JournalMetrics;
 use super::queue::{FULL, Queue, Record, offer};
+use crate::cluster::client::depth::is_too_deep;
 use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
@@ -56,7 +57,9 @@ impl Recorder {
         let Some(Ok(site)) = site.as_ref().map(|it| &it.0) else { return };
         self.suspects.add(site, live);
         let Some(record) = self.record_for(site, key, bin::JOURNAL) else { return };
-        if !offer(&self.queue, &self.ctx.journal.flush, &record, JsonText::of(live)).await {
+        if is_too_deep(live) {
+            self.add_gap(record.too_deep());
+        } else if !offer(&self.queue, &self.ctx.journal.flush, &record, JsonText::of(live)).await {
             self.add_gap(record.gap(FULL));
         }
     }

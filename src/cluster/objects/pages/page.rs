@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::cluster::client::depth::TOO_DEEP;
 use crate::cluster::client::error::describe;
 use crate::cluster::objects::discovery::Kind;
 
@@ -31,6 +32,8 @@ pub enum CollectError {
     NamespaceDeletedDuringRead(String),
     #[error("the API server listed a {0} without a name")]
     Nameless(String),
+    #[error("{0} {TOO_DEEP}; flatten or delete it")]
+    TooDeep(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

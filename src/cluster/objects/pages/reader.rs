@@ -17,6 +17,9 @@ const LARGE_PAGE_BYTES: usize = 4 * 1024 * 1024;
 const PAGE_BYTES: usize = 1024 * 1024;
 /// The divisor for the number of objects after a page was too large.
 const SHRINK: u32 = 8;
+/// A URL can have 64 KiB.
+const MAX_TOKEN_BYTES: usize = 60_000;
+const MAX_GROWN_PAGE_BYTES: usize = 32 * 1024 * 1024;
 /// How many times a list restarts after its continue token expires.
 const RESTARTS: usize = 3;
 
@@ -77,7 +80,7 @@ impl Reader {
     /// unchanged.
     pub async fn next_within(&mut self, max_bytes: usize) -> Result<Option<Page>, CollectError> {
         while !self.is_done {
-            match self.page(max_bytes).await {
+            match self.continuable_page(max_bytes).await {
                 Ok(None) => break,
                 Ok(Some(mut page)) => {
                     page.is_first = self.token.is_none();
@@ -126,14 +129,32 @@ impl Reader {
         }
     }
 
-    async fn page(&self, max_bytes: usize) -> kube::Result<Option<Page>> {
+    /// A continue token contains the name of the last object. If that does not fit into a URL, the page
+    /// grows until it ends with another object.
+    async fn continuable_page(&self, max_bytes: usize) -> kube::Result<Option<Page>> {
+        let mut limit = self.limit;
+        let Some(mut page) = self.page(limit, max_bytes).await? else { return Ok(None) };
+
+        while page.metadata.next().is_some_and(|token| token.len() > MAX_TOKEN_BYTES) {
+            limit = limit.saturating_mul(2);
+            let larger = self.page(limit, MAX_GROWN_PAGE_BYTES).await?;
+            page = larger.ok_or_else(|| {
+                kube::Error::Service(
+                    "too many objects in a row have names of more than 40 kB; delete them".into(),
+                )
+            })?;
+        }
+        Ok(Some(page))
+    }
+
+    async fn page(&self, limit: u32, max_bytes: usize) -> kube::Result<Option<Page>> {
         let params = ListParams {
             label_selector: self.listed.labels.clone(),
             continue_token: self.token.clone(),
             ..ListParams::default()
         };
         let params = match self.freshness {
-            Freshness::Live => params.limit(self.limit),
+            Freshness::Live => params.limit(limit),
             Freshness::Cached => params.match_any(),
         };
         if self.freshness == Freshness::Live

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::cluster::client::depth::is_too_deep;
 use crate::cluster::objects::canonical::{canonical_form, field_owners, without_token};
 use crate::cluster::objects::digest::{object_digest, root_digest};
 use crate::cluster::objects::json_text::JsonText;
@@ -46,6 +47,10 @@ impl Collected {
 
 impl FullObject {
     pub(crate) fn of(mut live: Value, derived: bool) -> Result<Self, CollectError> {
+        if is_too_deep(&live) {
+            return Err(CollectError::TooDeep(Collected::of(live)?.key.displayed()));
+        }
+
         without_token(&mut live);
         let text = JsonText::of(&live);
         Ok(Self { object: Collected::of(live)?, live: text, derived })

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 
 use crate::kinds::{DeletionPhase, DeletionRequest, NamespaceRef, Reason, Site, names};
+use crate::restore::archive::Plan;
 use crate::restore::job::Job;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -79,6 +80,12 @@ pub fn namespace_state(site: &Site, name: &str, live: Option<Namespace>) -> Name
     } else {
         NamespaceState::Missing
     }
+}
+
+/// Returns the namespaces to which a plan writes.
+pub fn used_by(plan: &Plan) -> Vec<String> {
+    let all: BTreeSet<_> = plan.items().filter_map(|(key, _)| key.home()).collect();
+    all.into_iter().cloned().collect()
 }
 
 pub fn surviving(states: &NamespaceStates) -> BTreeSet<String> {

@@ -23,6 +23,7 @@ pub struct Deletion {
     pub site: Arc<Identity>,
     pub time: Time,
     pub kind: String,
+    pub object: String,
 }
 
 /// A gap in the journal of a Site.
@@ -54,18 +55,56 @@ fn root(parents: &mut [usize], mut index: usize) -> usize {
     index
 }
 
+/// Leaves out each deletion that follows two others of its name without a pause. An undo restores the
+/// first version anyway, and a lock that is deleted all day must not extend an accident.
+pub fn without_repetitions(mut deletions: Vec<Deletion>) -> Vec<Deletion> {
+    deletions.sort_by_key(|it| it.time);
+
+    let mut streaks: HashMap<String, (Time, usize)> = HashMap::new();
+    deletions.retain(|it| {
+        let (last, count) = streaks.entry(it.object.clone()).or_insert((it.time, 0));
+        *count = if follows(*last, it.time) { *count + 1 } else { 1 };
+        *last = it.time;
+        *count <= 2
+    });
+    deletions
+}
+
+fn follows(earlier: Time, later: Time) -> bool {
+    later.seconds_since(earlier) <= Burst::PAUSE_SECONDS
+}
+
+/// Returns whether each deletion begins, and whether it ends, a series of its kind in its Site.
+fn series_ends(deletions: &[Deletion]) -> Vec<(bool, bool)> {
+    let mut ends = vec![(true, true); deletions.len()];
+    let mut last = HashMap::new();
+    for (index, it) in deletions.iter().enumerate() {
+        let previous = last.insert((&it.site.name, &it.kind), index);
+        if let Some(previous) = previous.filter(|at| follows(deletions[*at].time, it.time)) {
+            ends[previous].1 = false;
+            ends[index].0 = false;
+        }
+    }
+    ends
+}
+
 impl Bursts {
-    /// A script goes on in the same Site, or with the same kind in the next one.
+    /// A script goes on in the same Site, or with the same kind in the next one. It gets there when it
+    /// begins or ends in another Site, so a Site that deletes all the time joins no neighbour.
     pub fn new(mut deletions: Vec<Deletion>, source: &UndoSource, now: Time) -> Self {
         deletions.sort_by_key(|it| it.time);
         let mut parents = Vec::from_iter(0..deletions.len());
         let mut last_of_site = HashMap::new();
         let mut last_of_kind = HashMap::new();
+        let ends = series_ends(&deletions);
         for (index, it) in deletions.iter().enumerate() {
+            let (is_first, is_last) = ends[index];
+            let of_kind =
+                (is_first || is_last).then(|| last_of_kind.insert(&it.kind, index)).flatten();
             let previous =
-                [last_of_site.insert(&it.site.name, index), last_of_kind.insert(&it.kind, index)];
+                [last_of_site.insert(&it.site.name, index), of_kind.filter(|_| is_first)];
             for other in previous.into_iter().flatten() {
-                if it.time.seconds_since(deletions[other].time) <= Burst::PAUSE_SECONDS {
+                if follows(deletions[other].time, it.time) {
                     let [own, others] = [index, other].map(|of| root(&mut parents, of));
                     parents[own.max(others)] = own.min(others);
                 }
@@ -148,10 +187,11 @@ impl Bursts {
         }
         let is_bystander =
             |it: &Deletion| (since..=until).contains(&it.time) && !ids.contains_key(&it.site.name);
-        let needs_names = ids.len() <= FEW_SITES
+        let needs_names = ongoing
+            || ids.len() <= FEW_SITES
             || self.has_failing_sites
             || self.all.iter().flatten().any(is_bystander);
-        if !self.is_of_fleet || !ongoing && needs_names && ids.len() <= MAX_SITES {
+        if !self.is_of_fleet || needs_names && ids.len() <= MAX_SITES {
             command.extend(ids.values().map(|id| format!(" --site={}", site_argument(id))));
         }
         command
@@ -167,7 +207,12 @@ mod tests {
         let deletion = |(site, kind, time): (i64, &str, i64)| {
             let site =
                 Identity { name: format!("s{site}"), id: format!("${site}"), uid: String::new() };
-            Deletion { site: Arc::new(site), kind: kind.to_owned(), time: at(time) }
+            Deletion {
+                object: format!("{kind}/{}", site.name),
+                site: Arc::new(site),
+                kind: kind.to_owned(),
+                time: at(time),
+            }
         };
         let source = UndoSource {
             since_time: at(0),
@@ -191,7 +236,20 @@ mod tests {
         };
         let open = Burst::open_command(at(100));
         assert_eq!(commands(491), [format!("{open} --until {}", at(460))]);
-        assert_eq!(commands(490), [open]);
+        assert!(commands(490)[0].starts_with(&format!("{open} --site=")));
+    }
+
+    #[test]
+    fn a_noisy_site_joins_no_neighbour() {
+        let noise = || (0..100).map(|it| (0, "ConfigMap", it * 10));
+        let found = bursts(noise().chain([(1, "ConfigMap", 505)]), 999).report().bursts;
+        assert_eq!(
+            found[1].command,
+            format!("{} --until {} --site='id/$1'", Burst::open_command(at(505)), at(505))
+        );
+
+        let deletions = bursts(noise(), 999).all.remove(0);
+        assert_eq!(without_repetitions(deletions).len(), 2);
     }
 
     #[test]

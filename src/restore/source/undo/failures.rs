@@ -31,6 +31,13 @@ pub fn uncovered(site: &Identity, Gap { from, to, cause, .. }: &Gap) -> RestoreF
     failure(&site.name, None, Reason::JournalGap, why)
 }
 
+/// Fails a Site that has lost an object which the journal could not store.
+pub fn unusable(site: &Identity, gap: &Gap) -> RestoreFailure {
+    let why =
+        format!("{}, so its deletion at {} was not recorded. Deploy it again", gap.cause, gap.to);
+    failure(&site.name, None, Reason::JournalGap, why)
+}
+
 pub fn too_many(site: &Identity, limit: usize, unread_since: Time) -> RestoreFailure {
     let why = format!(
         "one undo reads only about {limit} deletions of a Site. For the rest, run the undo again with \

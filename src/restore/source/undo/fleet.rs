@@ -128,6 +128,7 @@ impl<'a> Undo<'a> {
     pub fn check_emptied(&self, site: &Site) -> Result<(), SourceError> {
         for (name, state) in self.namespaces.lost_by(site) {
             if let State::Emptying(since) = state
+                && since >= self.source.since_time
                 && self.ctx.now().seconds_since(since) < EMPTYING_SECONDS
             {
                 let why = format!("waiting for Kubernetes to empty the deleted namespace {name}");

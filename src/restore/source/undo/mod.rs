@@ -146,14 +146,15 @@ pub async fn find_bursts(
         changes.extend(of_site.changes);
         incomplete.extend((!of_site.has_all_changes).then(|| site_gaps.site.name.clone()));
         let site = Arc::new(site_gaps.site.clone());
-        let periods = site_gaps.gaps.iter().map(|gap| (gap.from, gap.to));
+        let periods =
+            site_gaps.gaps.iter().filter(|gap| gap.object.is_none()).map(|gap| (gap.from, gap.to));
         unrecorded.extend(periods.map(|(from, to)| Unrecorded { site: site.clone(), from, to }));
         gaps.push(site_gaps);
     }
     choice.notices.extend(notices::of_gaps(&gaps));
     choice.notices.extend(notices::unlisted_changes(&incomplete));
 
-    let mut bursts = Bursts::new(deletions, source, now);
+    let mut bursts = Bursts::new(bursts::without_repetitions(deletions), source, now);
     bursts.unrecorded = unrecorded;
     bursts.has_failing_sites = !choice.failures.is_empty();
 

@@ -15,7 +15,7 @@ use crate::store::Identity;
 const MAX_NAMED: usize = 10;
 
 pub fn named<'a>(keys: impl Iterator<Item = &'a ObjectKey>) -> Option<String> {
-    let mut all: Vec<String> = keys.map(ToString::to_string).collect();
+    let mut all: Vec<String> = keys.map(ObjectKey::displayed).collect();
     all.sort();
     all.dedup();
     (!all.is_empty()).then(|| listed(&all, MAX_NAMED))

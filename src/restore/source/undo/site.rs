@@ -159,14 +159,12 @@ impl<'a> SiteUndo<'a> {
         choice.notices = planned.notices(&self.identity.name);
         choice.failures.extend(planned.failures);
 
+        self.leave_lost_namespaces(&mut selected, &mut choice);
+
+        // The archive has unselected objects too, because a selected workload brings its PVCs.
         let has_work = selected.restored.iter().any(|it| undo.is_selected(&it.key));
-        match self.check_namespaces(&selected) {
-            Some(failure) if has_work || undo.include.is_empty() => choice.failures.push(failure),
-            // The archive has unselected objects too, because a selected workload brings its PVCs.
-            None if has_work => {
-                choice.chosen.push(self.write(&selected.restored, planned.overwrites).await?)
-            }
-            _ => {}
+        if has_work {
+            choice.chosen.push(self.write(&selected.restored, planned.overwrites).await?);
         }
 
         let mut outside = vec![];
@@ -215,6 +213,7 @@ impl<'a> SiteUndo<'a> {
             site: site.clone(),
             time: it.seen,
             kind: it.key.qualified_kind(),
+            object: it.key.displayed(),
         };
         let deletions = self.select(&observed).suspect.into_iter().map(deletion).collect();
 
@@ -371,8 +370,14 @@ impl<'a> SiteUndo<'a> {
 
     /// Fails the Site if it may have lost something that this undo cannot bring back.
     async fn check_coverage(&mut self, mut foreign: Vec<BinFile>) -> Result<(), SourceError> {
-        let is_uncovered =
-            |gap: &&Gap| gap.needs_backup() && self.backed_up.is_none_or(|time| time > gap.to);
+        let unusable = self.gaps.iter().filter(|gap| gap.object.is_some());
+        self.failures.extend(unusable.map(|gap| failures::unusable(&self.identity, gap)));
+
+        let is_uncovered = |gap: &&Gap| {
+            gap.object.is_none()
+                && gap.needs_backup()
+                && self.backed_up.is_none_or(|time| time > gap.to)
+        };
         if !self.undo.has_bin(&self.site) {
             self.failures.push(failures::bin_off(&self.site));
         } else if let Some(gap) = self.gaps.iter().filter(is_uncovered).max_by_key(|it| it.to) {
@@ -455,24 +460,45 @@ impl<'a> SiteUndo<'a> {
         })
     }
 
-    /// Returns a failure if a lost namespace cannot come back with its content.
-    fn check_namespaces(&self, selected: &Selected<'_>) -> Option<RestoreFailure> {
-        self.lost_namespaces.iter().find_map(|(name, state)| {
-            let key = ObjectKey::new("", "Namespace", None, name);
-            if *state == State::Replaced {
-                return Some(failures::replaced_namespace(&self.identity, name));
+    /// Takes the objects of each lost namespace that cannot come back out of the undo.
+    fn leave_lost_namespaces(&self, selected: &mut Selected<'_>, choice: &mut Choice) {
+        let has_lost_all = self.lost_namespaces.len() == self.site.namespace_names().len();
+        for (name, state) in &self.lost_namespaces {
+            let Some(problem) = self.check_namespace(name, state, selected) else { continue };
+
+            let left: Vec<_> =
+                selected.restored.extract_if(.., |it| it.key.home() == Some(name)).collect();
+            let is_wanted = left.iter().any(|it| self.undo.is_selected(&it.key));
+            // A gap may hide the namespace's deletion.
+            let may_be_accident = has_lost_all || self.gaps.iter().any(Gap::needs_backup);
+            match is_wanted || may_be_accident && self.undo.include.is_empty() {
+                true => choice.failures.push(problem),
+                false => choice.notices.push(problem),
             }
-            let why = if *state != State::Emptied {
-                "Kubernetes has not emptied it yet. Undo again later"
-            } else if selected.restored.iter().all(|it| it.key != key) {
-                "the journal lacks its deletion in this period. Choose an earlier sinceTime"
-            } else if !self.undo.include.is_empty() || !self.undo.is_selected(&key) {
-                "it comes back only as a whole. Undo without selecting objects"
-            } else {
-                return None;
-            };
-            Some(failures::lost_namespace(&self.identity, name, why))
-        })
+        }
+    }
+
+    /// Returns why a lost namespace cannot come back with its content.
+    fn check_namespace(
+        &self,
+        name: &str,
+        state: &State,
+        selected: &Selected<'_>,
+    ) -> Option<RestoreFailure> {
+        let key = ObjectKey::new("", "Namespace", None, name);
+        if *state == State::Replaced {
+            return Some(failures::replaced_namespace(&self.identity, name));
+        }
+        let why = if *state != State::Emptied {
+            "Kubernetes has not emptied it yet. Undo again later"
+        } else if selected.restored.iter().all(|it| it.key != key) {
+            "the journal lacks its deletion in this period. Choose an earlier sinceTime"
+        } else if !self.undo.include.is_empty() || !self.undo.is_selected(&key) {
+            "it comes back only as a whole. Undo without selecting objects"
+        } else {
+            return None;
+        };
+        Some(failures::lost_namespace(&self.identity, name, why))
     }
 
     async fn write(
@@ -499,7 +525,7 @@ impl<'a> SiteUndo<'a> {
                 .map(|it| Earlier { site: it.site.clone(), backup: it.as_backup() })
                 .collect(),
             overwrites,
-            recreates_namespace: !self.lost_namespaces.is_empty(),
+            recreates_namespace: restored.iter().any(|it| is_namespace(&it.key)),
         })
     }
 }

@@ -21,7 +21,7 @@ use super::metrics::JournalMetrics;
 use super::queue::Record;
 use super::recorder::Recorder;
 use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::gaps::{Arrival, merge};
+use crate::cluster::objects::gaps::{Arrival, Gap, merge};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Lifetime;
 use crate::cluster::objects::routine::changes::{BUSY_SECONDS, Content, is_always_routine};
@@ -78,18 +78,23 @@ impl Recorder {
     }
 
     fn lose_change(&self, record: &Record, cause: &str) {
-        let mut gap = record.gap(cause);
+        self.add_change_gap(record, record.gap(cause));
+    }
+
+    fn add_change_gap(&self, record: &Record, mut gap: Gap) {
         // Nothing else says that the next changes of this object are missing.
         if record.content == bin::BUSY {
             gap.to = gap.to.plus_seconds(BUSY_SECONDS);
         }
 
-        if merge(&mut self.coverage.lock().changes.gaps, gap) {
+        if merge(&mut self.coverage.lock().changes.gaps, gap.clone()) {
             self.ctx.metrics.of::<JournalMetrics>().change_gaps.inc();
             let Record { site, key, .. } = record;
             tracing::warn!(
                 site = site.name,
-                "the journal may have missed a change of {key}, because {cause}"
+                "the journal may have missed a change of {}, because {}",
+                key.displayed(),
+                gap.cause
             );
         }
     }

@@ -9,6 +9,7 @@ use kube::api::{ListParams, VersionMatch};
 use serde_json::{Value, json};
 
 use super::backlog::Change;
+use crate::cluster::client::depth::is_too_deep;
 use crate::cluster::objects::autoscalers::is_autoscaled;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::json_text::JsonText;
@@ -84,6 +85,9 @@ impl Loop for Reader {
             ctx.failures().record(Self::NAME, &change.record.key.qualified_kind(), error.as_ref());
             match previous {
                 Ok(None) => {}
+                Ok(Some(previous)) if is_too_deep(&previous) => {
+                    self.recorder.add_change_gap(&change.record, change.record.too_deep())
+                }
                 Ok(Some(previous)) => self.queue(&change, &previous).await,
                 Err(missing) => self.recorder.lose_change(&change.record, missing.cause()),
             }

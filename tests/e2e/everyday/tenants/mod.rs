@@ -1,6 +1,7 @@
 //! Tenants stay apart, also if they have a name or an ID in common.
 
 mod reuse;
+mod trouble;
 
 use base64::Engine as _;
 use serde_json::json;

@@ -128,6 +128,7 @@ pub async fn suspects(
         site: identity.clone(),
         time: it.seen,
         kind: it.key.qualified_kind(),
+        object: it.key.displayed(),
     };
     let changes = recorded.versions.values().flatten().filter(is_suspect).map(change).collect();
 
