@@ -1,17 +1,6 @@
 //! Makes users' text safe for terminals and spreadsheets.
 
-/// Escapes control characters and the marks that change the direction of text.
-pub fn printable(text: &str) -> String {
-    let is_direction = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let escape = |c: char| {
-        if c.is_control() || is_direction(c) {
-            c.escape_default().to_string()
-        } else {
-            c.to_string()
-        }
-    };
-    text.chars().map(escape).collect()
-}
+pub(crate) use crate::kinds::format::printable;
 
 /// Returns a CSV cell that no spreadsheet evaluates. An apostrophe precedes anything that could start
 /// a formula, also after `;`, at which spreadsheets in many locales split a line.

@@ -9,6 +9,7 @@ pub const CHANGE_CRDS: &str = "reprieve-change-crds";
 pub const DELETE_BACKUPS: &str = "reprieve-delete-backups";
 pub const KEPT_VOLUMES: &str = "reprieve-kept-volumes";
 pub const KEEP_DISK_ADVICE: &str = "reprieve-keep-disk-advice";
+pub const ADVICE: &str = "reprieve-advice";
 pub const SNAPSHOTS: &str = "reprieve-snapshots";
 pub const PURGE_LEDGER: &str = "reprieve-purge-ledger";
 pub const DELETE_KEYS: &str = "reprieve-delete-keys";

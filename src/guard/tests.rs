@@ -20,7 +20,11 @@ fn every_policy_fails_closed_without_exemptions() {
         assert_eq!(constraints["namespaceSelector"] == json!({}), policy.name != policy::FREEZE);
         assert_eq!(constraints["objectSelector"], json!({}));
         if policy.kind == GuardKind::ValidatingAdmissionPolicy {
-            let action = if policy.name == policy::KEEP_DISK_ADVICE { "Warn" } else { "Deny" };
+            let action = if [policy::KEEP_DISK_ADVICE, policy::ADVICE].contains(&&*policy.name) {
+                "Warn"
+            } else {
+                "Deny"
+            };
             assert_eq!(binding.spec["validationActions"][0], action);
             for validation in spec["validations"].as_array().expect("validations") {
                 assert_eq!(validation["reason"], "Forbidden");

@@ -58,11 +58,29 @@ pub(crate) fn shell_word(text: &str) -> String {
 /// The limit of an object's name in a message or a report. A Role's name can have a megabyte.
 pub(crate) const MAX_NAME_BYTES: usize = 500;
 
-/// Prepares text for a status, an event or a log. It cuts the middle out of a text that exceeds
+/// Escapes control characters and the marks that change the direction of text.
+pub(crate) fn printable(text: &str) -> String {
+    let is_direction = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !text.contains(|c: char| c.is_control() || is_direction(c)) {
+        return text.to_owned();
+    }
+
+    let escape = |c: char| {
+        if c.is_control() || is_direction(c) {
+            c.escape_default().to_string()
+        } else {
+            c.to_string()
+        }
+    };
+    text.chars().map(escape).collect()
+}
+
+/// Prepares text for a status, an event or a log. It escapes the text, and cuts out its middle beyond
 /// `limit` bytes, because a message ends with its advice.
 pub(crate) fn displayed(text: &str, limit: usize) -> String {
+    let text = printable(text);
     if text.len() <= limit {
-        return text.to_owned();
+        return text;
     }
 
     let half = limit.saturating_sub('…'.len_utf8()) / 2;

@@ -935,6 +935,8 @@ reasons! {
     ChangesNotUndone: Some("Check these objects. See docs/undo-changes.md."),
     /// Helm or a GitOps tool manages objects whose changes an undo reverses.
     MayBeAppliedAgain: Some("Fix the chart or the commit, and suspend the sync until then."),
+    /// A restored or reverted object grants access again.
+    AccessGranted: Some("Check the subjects, and remove those whose access was revoked on purpose."),
     /// An undo has skipped deletions that belong to ordinary work, such as those of hooks or a scale-in.
     RoutineDeletion: Some("If one of them was a mistake, run the undo again with `--object KIND/NAMESPACE/NAME`."),
     /// A PVC was restored without the files that are damaged in the backup store.

@@ -153,7 +153,13 @@ pub fn report(
             .iter()
             .any(|it| notice.reason == it.as_str())
     };
-    status.notices.sort_by_key(|notice| (!is_missing_volume(&notice), is_common(notice)));
+    status.notices.sort_by_key(|notice| {
+        (
+            !is_missing_volume(&notice),
+            notice.reason != Reason::AccessGranted.as_str(),
+            is_common(notice),
+        )
+    });
     truncate_entries(&mut status.notices);
     let mut notes = vec![];
     if old.start_time.is_none() {
@@ -323,8 +329,12 @@ fn truncate_entries(all: &mut Vec<RestoreFailure>) {
         *rank += usize::from(*rank == 0 || !entry.site.is_empty());
         ranked.push((*rank, entry));
     }
-    let is_urgent =
-        |it: &RestoreFailure| it.site.is_empty() || it.reason == Reason::ChangesNotUndone.as_str();
+    let is_urgent = |it: &RestoreFailure| {
+        it.site.is_empty()
+            || [Reason::ChangesNotUndone, Reason::AccessGranted]
+                .iter()
+                .any(|of| it.reason == of.as_str())
+    };
     ranked.sort_by_key(|(rank, entry)| (!is_missing_volume(&entry), *rank, !is_urgent(entry)));
     all.extend(ranked.into_iter().take(MAX_ENTRIES).map(|(_, entry)| entry));
 }

@@ -140,5 +140,6 @@ pub(super) fn restore_command(site: &str, spec: &Value) -> String {
         "metadata": { "generateName": format!("{site}-") },
         "spec": spec,
     });
-    format!("echo '{restore}' | kubectl create -f -")
+    // An apostrophe in an ID would end the quotes.
+    format!("echo '{}' | kubectl create -f -", restore.to_string().replace('\'', r"\u0027"))
 }

@@ -34,7 +34,7 @@ spec:
       (variables.isOperator && variables.phase in ['Purging', 'Releasing']) ||
       variables.letGo || variables.emptyDuplicate
     message: Sites and Apps can be deleted only through a DeletionRequest
-    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + variables.keep + '''To create a request: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\",\"annotations\":{\"reprieve.dev/requested-by\":''' + strings.quote(request.userInfo.username).replace(\"'\", '\\\\u0027') + '''}},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[\"''' + oldObject.?spec.?id.orValue('<id>') + '''\"]},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
+    messageExpression: "variables.request != '' ? variables.what + ' can be deleted only by the operator, after DeletionRequest ' + variables.request + ' passes every gate (current deletion phase: ' + variables.phase + '). To cancel the deletion of ' + variables.what + ': kubectl patch dreq ' + variables.request + ''' --type=merge -p '{\"spec\":{\"cancel\":true}}' ''' : variables.what + ' can be deleted only through an approved DeletionRequest. ' + variables.keep + '''To create a request: echo '{\"apiVersion\":\"reprieve.dev/v1alpha1\",\"kind\":\"DeletionRequest\",''' + '''\"metadata\":{\"generateName\":\"delete-\",\"annotations\":{\"reprieve.dev/requested-by\":''' + strings.quote(request.userInfo.username).replace(\"'\", '\\\\u0027') + '''}},\"spec\":{\"target\":{\"kind\":\"''' + request.kind.kind + '''\",\"ids\":[''' + strings.quote(oldObject.?spec.?id.orValue('<id>')).replace(\"'\", '\\\\u0027') + ''']},\"reason\":\"<why>\"}}' | kubectl create -f -'''"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
@@ -1439,6 +1439,85 @@ spec:
   validationActions:
   - Deny
   - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-advice
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - reprieve.dev
+      apiVersions:
+      - "*"
+      operations:
+      - UPDATE
+      resources:
+      - sites
+      scope: "*"
+    - apiGroups:
+      - reprieve.dev
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - apps
+      - deletionpolicies
+      scope: "*"
+  validations:
+  - expression: >-
+      variables.after.?claims.orValue([]).all(it, it.content != 'Scratch' || it in
+      variables.before.?claims.orValue([])) &&
+      variables.after.?data.?exclude.orValue([]).all(it, it in variables.before.?data.?exclude.orValue([]))
+    message: this edit takes PVCs out of the recycle bin and the backups
+    messageExpression: "'this edit takes PVCs of Site ' + request.name + ' out of the recycle bin and the backups. Deleting such a PVC destroys its data, unless the Site is under a legal hold'"
+    reason: Forbidden
+  - expression: >-
+      variables.isOperator || request.name == 'default' ||
+      variables.after.?adoption.orValue([]).all(it, it in variables.before.?adoption.orValue([])) ||
+      authorizer.group('reprieve.dev').resource('deletionpolicies').check('weaken').allowed()
+    message: this adoption rule can take new tenants from a stricter DeletionPolicy
+    messageExpression: "'the adoption rule of DeletionPolicy ' + request.name + ' can take new tenants from a stricter policy whose name sorts later. Compare the selectors: kubectl get dpol -o yaml'"
+    reason: Forbidden
+  - expression: >-
+      variables.isOperator || variables.after.?manifests.orValue([]).all(it,
+      it.?kind.orValue('') != 'Secret' || !has(it.data) && !has(it.stringData))
+    message: everyone who can read Apps can read the Secrets in their manifests
+    messageExpression: "'App ' + request.name + ' has a Secret in its manifests, which everyone who can read Apps can read. Create the Secret separately'"
+    reason: Forbidden
+  variables:
+  - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
+    name: isOperator
+  - expression: "oldObject == null ? dyn({}) : dyn(oldObject.spec)"
+    name: before
+  - expression: dyn(object.spec)
+    name: after
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-advice
+spec:
+  policyName: reprieve-advice
+  validationActions:
+  - Warn
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

@@ -266,8 +266,10 @@ async fn note_in_requests(ctx: &Context, erasures: &[Erasure]) -> Result<()> {
             (json!({ "erased": ([known, &new].concat()) }), ObjectVersion::of(request));
         patch_status_if_unchanged(&api, &version, status, "record an erasure").await?;
         for Erased { id, .. } in new {
-            let text =
-                format!("the data of ID {id} is erased; to verify: reprieve verify-erasure {id}");
+            let text = format!(
+                "the data of ID {id} is erased; to verify: reprieve verify-erasure {}",
+                crate::kinds::format::shell_word(&id)
+            );
             ctx.record_event(request, &EventRecord::normal(Reason::Erased, text)).await;
         }
     }

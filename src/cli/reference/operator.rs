@@ -71,7 +71,7 @@ fn metrics() -> String {
 fn permissions() -> String {
     let mut page = "# Permissions\n\n## Roles for users\n\n\
         `deploy/rbac/people.yaml` defines these ClusterRoles. None of them can read Secrets or delete\n\
-        a Site.\n\n| ClusterRole | Purpose |\n|---|---|\n"
+        a Site. **A role that reads Apps also reads the Secrets in their manifests.**\n\n| ClusterRole | Purpose |\n|---|---|\n"
         .to_owned();
     for role in guard::user_roles() {
         let name = role.metadata.name.unwrap_or_default();

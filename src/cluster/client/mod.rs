@@ -15,5 +15,6 @@ pub mod list;
 pub mod object_version;
 pub mod own_secret;
 pub mod owned;
+mod redact;
 pub mod request;
 pub mod write;

@@ -73,6 +73,8 @@ pub struct Context {
 /// The start time and the result of a discovery.
 struct Discovered(Instant, Arc<Kinds>);
 
+const MAX_LOGGED_BYTES: usize = 32 * 1024;
+
 impl Context {
     pub fn new(client: Client) -> Self {
         Self::with(client, Arc::default(), DEFAULT_CONCURRENCY)
@@ -188,6 +190,8 @@ impl Context {
 
     /// Like [`Context::record_event`], for an object reference.
     pub async fn record_event_of(&self, reference: &ObjectReference, record: &EventRecord) {
+        let note = crate::kinds::format::displayed(&record.note, MAX_LOGGED_BYTES);
+        let record = &EventRecord { note, ..*record };
         let kind = reference.kind.clone().unwrap_or_default();
         if record.warning {
             let label = WarningLabels { kind: kind.clone(), reason: record.reason.as_str() };

@@ -80,8 +80,9 @@ pub(super) fn delete_entities() -> GuardPolicy {
                     + '''"metadata":{"generateName":"delete-","annotations":{"$ANNOTATION_REQUESTED_BY":'''
                     + strings.quote(request.userInfo.username).replace("'", '\\u0027')
                     + '''}},"spec":{"target":{"kind":"'''
-                    + request.kind.kind + '''","ids":["''' + oldObject.?spec.?id.orValue('<id>')
-                    + '''"]},"reason":"<why>"}}' | kubectl create -f -'''"#,
+                    + request.kind.kind + '''","ids":['''
+                  + strings.quote(oldObject.?spec.?id.orValue('<id>')).replace("'", '\\u0027')
+                  + ''']},"reason":"<why>"}}' | kubectl create -f -'''"#,
         }],
     }
     .build()

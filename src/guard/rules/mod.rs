@@ -4,6 +4,7 @@
 //! and add rows to the denial table of the guard's end-to-end tests.
 
 mod accounts;
+mod advice;
 mod cel;
 mod crds;
 mod defaults;
@@ -53,6 +54,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         defaults::set_defaults(),
         weaken::weaken(),
         weaken::policy_refs(),
+        advice::advice(),
         accounts::operator_tokens(),
         accounts::operator_secrets(),
         accounts::operator_pods(),

@@ -105,6 +105,7 @@ impl KeyFiles {
             // The command usually runs in a checkout.
             write_new(&directory.join(".gitignore"), b"*\n")?;
         }
+        ignore_in_git(directory, self.entries.keys())?;
 
         for (name, content) in &self.entries {
             let file = directory.join(name);
@@ -114,6 +115,35 @@ impl KeyFiles {
             }
         }
         Ok(())
+    }
+}
+
+/// Adds the files to the directory's `.gitignore`, which may have the user's own lines.
+fn ignore_in_git<'a>(directory: &Path, names: impl Iterator<Item = &'a String>) -> Result<()> {
+    let file = directory.join(".gitignore");
+    let old = fs::read_to_string(&file).unwrap_or_default();
+    let is_missing = |name: &&String| !old.lines().any(|line| line == "*" || line == *name);
+    let lines: String = names.filter(is_missing).map(|name| format!("{name}\n")).collect();
+    if lines.is_empty() {
+        return Ok(());
+    }
+
+    let opened = OpenOptions::new().create(true).append(true).open(&file);
+    match opened.and_then(|mut it| write!(it, "\n{lines}")) {
+        // Existing keys may be on a read-only medium.
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
+            ) =>
+        {
+            eprintln!(
+                "warning: cannot write {}, so keep the keys out of Git yourself",
+                file.display()
+            );
+            Ok(())
+        }
+        written => written.with_context(|| cannot_write(&file)),
     }
 }
 
@@ -141,4 +171,21 @@ fn write_new(path: &Path, content: &[u8]) -> Result<()> {
 
 fn cannot_write(path: &Path) -> String {
     format!("cannot create {} (choose another place with --keys-dir)", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_existing_gitignore_gets_each_key_file_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join(".gitignore");
+        fs::write(&file, "target").unwrap();
+
+        for _ in 0..2 {
+            ignore_in_git(directory.path(), [IDENTITY.to_owned()].iter()).unwrap();
+        }
+        assert_eq!(fs::read_to_string(file).unwrap(), "target\nidentity.txt\n");
+    }
 }

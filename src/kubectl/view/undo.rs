@@ -135,12 +135,12 @@ pub fn plan(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> Strin
         text += &report::volumes(&status.volumes, reader);
     }
 
-    let is_access =
-        |it: &&ObjectGroup| it.kind == "Secret" || it.kind.ends_with(".rbac.authorization.k8s.io");
+    let is_access = |it: &&ObjectGroup| {
+        matches!(&*it.kind, "Secret" | "App.reprieve.dev")
+            || it.kind.ends_with(".rbac.authorization.k8s.io")
+    };
     let (access, others) = plan.groups.iter().filter(|it| it.warning).partition(is_access);
-    text + &warnings("Access that would be granted again", access)
-        + &warnings("Warnings", others)
-        + &notices(status)
+    text + &grants(access) + &warnings(others) + &notices(status)
 }
 
 /// Groups of one kind that share a line. It has at least one.
@@ -183,8 +183,13 @@ impl Row<'_> {
     }
 }
 
-/// The rarest come first, because one revoked RoleBinding must not hide among those of a chart.
-fn warnings(title: &str, groups: Vec<&ObjectGroup>) -> String {
+/// Leaves nobody out. The rarest come first, because one revoked RoleBinding must not hide among those of a chart.
+fn grants(groups: Vec<&ObjectGroup>) -> String {
+    let rows = merged(groups, |it| (&it.kind, &it.name, &it.message));
+    rarest_first("Access that would be granted again", rows, usize::MAX)
+}
+
+fn warnings(groups: Vec<&ObjectGroup>) -> String {
     let mut rows = vec![];
     for row in merged(groups, |it| (&it.kind, &it.name)) {
         match row.0.len() > MAX_ALIKE {
@@ -192,6 +197,10 @@ fn warnings(title: &str, groups: Vec<&ObjectGroup>) -> String {
             false => rows.extend(row.0.into_iter().map(|it| Row(vec![it]))),
         }
     }
+    rarest_first("Warnings", rows, 2 * MAX_ALIKE)
+}
+
+fn rarest_first(title: &str, mut rows: Vec<Row<'_>>, limit: usize) -> String {
     rows.sort_by_key(Row::count);
 
     let lines =
@@ -199,7 +208,7 @@ fn warnings(title: &str, groups: Vec<&ObjectGroup>) -> String {
     if lines.is_empty() {
         String::new()
     } else {
-        format!("{title}:\n{}", first_lines(&lines, 2 * MAX_ALIKE))
+        format!("{title}:\n{}", first_lines(&lines, limit))
     }
 }
 
@@ -239,7 +248,7 @@ mod tests {
         let group = |kind: &str, name: &str, site: usize| {
             json!({
                 "outcome": "Create", "kind": kind, "name": name, "namespaces": [format!("t{site}")],
-                "message": format!("about t{site}"), "warning": kind == binding,
+                "message": format!("about t{}", if kind == binding { site / 399 } else { site }), "warning": kind == binding,
             })
         };
         let mut groups = vec![group(binding, "revoked\u{1b}", 399)];
@@ -260,7 +269,11 @@ mod tests {
             text.starts_with("400 Sites. Create: 1201\n") && text.lines().count() <= 24,
             "{text}"
         );
-        assert!(text.contains(&format!("granted again:\n! {binding}/t399/revoked")), "{text}");
+        assert!(text.contains(&format!("about t1\n! {binding}/t399/revoked")), "{text}");
+        assert!(
+            text.contains(&format!("granted again:\n! {binding}/t399/app: about t1")),
+            "{text}"
+        );
         assert!(!text.contains('\u{1b}'));
     }
 }

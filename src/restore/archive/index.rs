@@ -55,6 +55,8 @@ pub struct Index {
     pub claims: HashMap<ObjectKey, ClaimUse>,
     /// The custom resources whose operator runs Pods for them.
     pub serving: BTreeMap<ObjectKey, Serving>,
+    /// The access that restoring each of these objects grants.
+    pub grants: BTreeMap<ObjectKey, String>,
     /// The replicated databases.
     pub databases: BTreeMap<ObjectKey, Database>,
     /// Whether the objects are stored in restore order, so that one pass is enough.
@@ -187,6 +189,7 @@ impl IndexBuilder {
             claims: HashMap::new(),
             serving: BTreeMap::new(),
             databases: BTreeMap::new(),
+            grants: BTreeMap::new(),
             ordered: true,
             notices: vec![],
             not_proved: vec![],
@@ -237,6 +240,7 @@ impl IndexBuilder {
             self.add_notice(entry, reason, why);
         }
         databases::record(&mut self.index.databases, entry);
+        self.index.grants.extend(super::grants::of_entry(entry).map(|it| (key.clone(), it)));
         let mut item = Item::of(entry, &self.site, &self.rules);
         item.api_version = self.api_version(entry.api_version());
         if *key == self.index.site_key {

@@ -6,6 +6,7 @@ pub mod databases;
 pub mod derived;
 pub mod drill_pods;
 pub mod drill_transform;
+mod grants;
 pub mod index;
 pub mod isolation;
 mod item;

@@ -2,20 +2,19 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::diff::{changed_fields, describe_change};
 use super::tally::Tally;
+use crate::cluster::describe;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ObjectOutcome::{Create, Refuse, Revert, Run, Skip, Unchanged};
-use crate::kinds::format::listed;
 use crate::kinds::{ClaimResult, ObjectOutcome, OnConflict, Reason, Site, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::diff::without_rejected_address;
-use crate::restore::objects::outcome::refusal;
 use crate::restore::objects::owners::resolve_external;
 use crate::restore::objects::volumes::without_data;
 use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
@@ -32,7 +31,6 @@ use crate::restore::verdict::{self, verdict};
 use crate::restore::volume::decide::predict;
 use crate::restore::volume::facts::Stop;
 
-const RBAC: &str = "rbac.authorization.k8s.io";
 const MAX_ATTEMPTS: usize = 3;
 
 type Verdict = (ObjectOutcome, String);
@@ -149,7 +147,7 @@ pub async fn site(
             }
             (None, Ok(kind)) => preview.missing(kind, &desired).await?,
         };
-        match side_effect(&desired).filter(|_| matches!(outcome, Create | Revert)) {
+        match side_effect(&plan, &desired).filter(|_| matches!(outcome, Create | Revert)) {
             Some(effect) if message.is_empty() => tally.warn(&key, outcome, &effect),
             Some(effect) => tally.warn(&key, outcome, &format!("{effect}; {message}")),
             None => tally.add(&key, outcome, &message),
@@ -226,7 +224,7 @@ impl Preview<'_> {
             return Ok(match self.writer.overwrite(kind, desired, &live, true).await {
                 _ if key.is_pvc() => (Refuse, NO_PVC.to_owned()),
                 Ok(_) => (Revert, fields),
-                Err(error) => (Refuse, refusal(key, &error)),
+                Err(error) => (Refuse, describe(&error)),
             });
         }
         let is_kept = self.plan.is_in_running_part(key)
@@ -273,7 +271,7 @@ impl Preview<'_> {
                     note("not checked against admission, because it needs another restored object");
                     break;
                 } else {
-                    return Ok((Refuse, refusal(key, &error)));
+                    return Ok((Refuse, describe(&error)));
                 }
             }
         }
@@ -318,31 +316,10 @@ impl Preview<'_> {
 }
 
 /// Describes what restoring an object does besides storing it.
-fn side_effect(desired: &DesiredObject<'_>) -> Option<String> {
+fn side_effect(plan: &Plan, desired: &DesiredObject<'_>) -> Option<String> {
     let key = desired.key();
     match (key.group.as_str(), key.kind.as_str()) {
-        (RBAC, "RoleBinding" | "ClusterRoleBinding") => {
-            let object = desired.entry.object();
-            let name = |it: &Value| {
-                format!(
-                    "{} {}",
-                    it["kind"].as_str().unwrap_or_default(),
-                    it["name"].as_str().unwrap_or_default()
-                )
-            };
-            let subjects: Vec<String> =
-                object["subjects"].as_array().into_iter().flatten().map(name).collect();
-            Some(format!("grants {} again to {}", name(&object["roleRef"]), listed(&subjects, 5)))
-        }
-        (RBAC, _) => {
-            Some("grants its permissions again to the subjects of its bindings".to_owned())
-        }
-        ("", "Secret")
-            if desired.entry.object()["type"] == "kubernetes.io/service-account-token" =>
-        {
-            Some("grants a token of its ServiceAccount again".to_owned())
-        }
         ("batch", "Job") | ("", "Pod") if !desired.item.ended => Some("runs again".to_owned()),
-        _ => None,
+        _ => plan.index.grants.get(key).cloned(),
     }
 }

@@ -7,7 +7,10 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ClaimResult;
 use crate::kinds::format::{counted, displayed};
 use crate::kinds::{DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject};
+use crate::restore::job;
 
+/// The total by which warnings may exceed the limit of a message.
+const MAX_WARNING_BYTES: usize = 100_000;
 const MAX_OBJECTS: usize = 600;
 /// One large kind must not push the others out of the report.
 const MAX_PER_KIND: i64 = 20;
@@ -21,6 +24,7 @@ pub struct Tally {
     /// Refusals and warnings, which come first.
     important: Vec<ReportedObject>,
     others: Vec<ReportedObject>,
+    warning_bytes: usize,
     pub backups: Vec<ReportedBackup>,
     pub older_backups: i64,
     pub volumes: Vec<ClaimResult>,
@@ -50,8 +54,18 @@ impl Tally {
     }
 
     fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
-        let object =
-            || ReportedObject { object: key.displayed(), outcome, message: cut(message), warning };
+        // A warning names everyone who gets access, as long as the report has room.
+        let is_whole = warning && self.warning_bytes < MAX_WARNING_BYTES;
+        let message =
+            if is_whole { displayed(message, job::MAX_MESSAGE_BYTES) } else { cut(message) };
+        self.warning_bytes += message.len().saturating_sub(MAX_MESSAGE_BYTES);
+
+        let object = || ReportedObject {
+            object: key.displayed(),
+            outcome,
+            message: message.clone(),
+            warning,
+        };
         if let Some(groups) = self.groups.as_mut().filter(|_| outcome != ObjectOutcome::Unchanged) {
             groups.add(key, object());
         }

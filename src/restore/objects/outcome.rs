@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::diff::{created_by_us, is_unfinished, lacks_managed_fields};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::hold_record::can_be_marked;
-use crate::cluster::objects::key::{ObjectKey, group_of};
+use crate::cluster::objects::key::group_of;
 use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
 use crate::kinds::{Reason, names};
@@ -154,25 +154,6 @@ impl From<Stop> for WriteError {
 impl From<CollectError> for WriteError {
     fn from(error: CollectError) -> Self {
         Self::Retry(Reason::Progressing, error.to_string())
-    }
-}
-
-/// Describes a refused write. The text of a webhook or a policy can quote the object, so it is left
-/// out for Secrets.
-pub fn refusal(key: &ObjectKey, error: &kube::Error) -> String {
-    match error {
-        kube::Error::Api(status) if key.is("", "Secret") => {
-            let causes = status.details.iter().flat_map(|details| &details.causes);
-            let fields: Vec<&str> =
-                causes.map(|it| it.field.as_str()).filter(|it| !it.is_empty()).collect();
-            let refused =
-                format!("refused with {} {} {}", status.code, status.reason, fields.join(", "));
-            format!(
-                "{}; the message is hidden, because it may quote the Secret",
-                refused.trim_end()
-            )
-        }
-        _ => describe(error),
     }
 }
 

@@ -4,13 +4,14 @@ use serde_json::Value;
 use serde_json::value::to_raw_value;
 
 use super::attempt::Interrupted;
+use crate::cluster::describe;
 use crate::cluster::is_conflict;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::routine::changes::{Content, fingerprint, with_routine_fields};
 use crate::kinds::Reason;
 use crate::restore::archive::DesiredObject;
 use crate::restore::job::Overwrite;
-use crate::restore::objects::outcome::{is_transient, refusal};
+use crate::restore::objects::outcome::is_transient;
 use crate::restore::objects::{ObjectWriter, created_by_us};
 use crate::store::RawEntry;
 
@@ -42,7 +43,6 @@ pub async fn undo_change(
     live: &Value,
     mode: Mode,
 ) -> Result<Outcome, Interrupted> {
-    let key = desired.key();
     let is_dry_run = matches!(mode, Mode::DryRun);
     if is_undone(planned, &desired.entry, live) {
         if is_dry_run || !created_by_us(live, "") {
@@ -81,10 +81,8 @@ pub async fn undo_change(
             Ok(Outcome::Refused(why.to_owned()))
         }
         Err(error) if is_transient(&error) => {
-            Err(Interrupted::Waiting(Reason::Progressing, refusal(key, &error)))
+            Err(Interrupted::Waiting(Reason::Progressing, describe(&error)))
         }
-        Err(error) => {
-            Ok(Outcome::Refused(format!("cannot be changed back: {}", refusal(key, &error))))
-        }
+        Err(error) => Ok(Outcome::Refused(format!("cannot be changed back: {}", describe(&error)))),
     }
 }

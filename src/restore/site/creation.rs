@@ -83,6 +83,21 @@ impl Creation<'_> {
         created.refused.extend(swapped.failures.into_iter().chain(taken));
         created.unswapped = swapped.left_out;
         created.left_out.extend(purged);
+        for (key, grant) in plan.index.grants.iter().filter(|(key, _)| plan.item(key).is_some()) {
+            let is_new =
+                seen.get(key).is_none_or(|it| it.is_ours) && !created.left_out.contains(key);
+            if is_new || reverted.contains(key) {
+                let notice = plan.notice(key, Reason::AccessGranted, grant.clone());
+                // The status has room for only some notices.
+                tracing::info!(
+                    restore = context.restore,
+                    object = notice.object,
+                    "{}",
+                    notice.message
+                );
+                notices.insert(0, notice);
+            }
+        }
         created.notices.extend(notices.into_iter().chain(swapped.notices));
         Ok(created)
     }

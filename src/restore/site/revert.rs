@@ -12,6 +12,7 @@ use super::context::RestoreContext;
 use super::undo::is_regenerated;
 use super::verify::find_existing;
 use crate::cluster::create_if_absent;
+use crate::cluster::describe;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
@@ -20,7 +21,7 @@ use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Si
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::backups::{self, SAFETY_SECONDS};
 use crate::restore::job::{Job, failure};
-use crate::restore::objects::outcome::{is_transient, refusal};
+use crate::restore::objects::outcome::is_transient;
 use crate::restore::objects::{ObjectWriter, created_by_us};
 use crate::store::{Expected, Identity};
 
@@ -245,10 +246,10 @@ impl RestoreContext {
                     differing.push(key);
                 }
                 Err(error) if is_transient(&error) => {
-                    return Err(Interrupted::Waiting(Reason::Progressing, refusal(&key, &error)));
+                    return Err(Interrupted::Waiting(Reason::Progressing, describe(&error)));
                 }
                 Err(error) => {
-                    return Err(failed(format!("cannot be reverted: {}", refusal(&key, &error))));
+                    return Err(failed(format!("cannot be reverted: {}", describe(&error))));
                 }
             }
         }

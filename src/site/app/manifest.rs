@@ -8,7 +8,10 @@ use serde_json::{Value, json};
 use super::object::short_digest;
 use crate::cluster::client::depth::{MAX_DEPTH, TOO_DEEP, is_deeper};
 use crate::cluster::objects::discovery::Kind;
+use crate::kinds::format::{MAX_NAME_BYTES, displayed};
 use crate::kinds::{App, AppliedObject, ManifestFailure, Reason, names};
+
+const MAX_MESSAGE_BYTES: usize = 2000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ToApply {
@@ -58,10 +61,10 @@ pub fn failure(
 ) -> ManifestFailure {
     ManifestFailure {
         index: index.try_into().unwrap_or(i64::MAX),
-        kind: kind.to_owned(),
-        name: name.to_owned(),
+        kind: displayed(kind, MAX_NAME_BYTES),
+        name: displayed(name, MAX_NAME_BYTES),
         reason: reason.to_string(),
-        message: message.into(),
+        message: displayed(&message.into(), MAX_MESSAGE_BYTES),
     }
 }
 

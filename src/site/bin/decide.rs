@@ -42,20 +42,22 @@ pub fn decide(facts: Facts<'_>) -> Option<Step> {
     let is_held = shows_hold(site);
     // A StatefulSet with `whenScaled: Delete` also makes a Pod the owner, just before the PVC is deleted.
     let is_left_out = claim.is_some_and(|it| it.is_ephemeral) && marked.is_none()
-        || site.spec.is_scratch(name)
-        || site.spec.excludes(name) && !is_held;
+        || (site.spec.is_scratch(name) || site.spec.excludes(name)) && !is_held;
     let has_moved = marked.is_some() && volume.site_id.as_ref() != Some(&site.spec.id);
     let policy = if is_held { facts.policy } else { Some(facts.policy?) };
     let bin = policy
         .and_then(|it| it.bin())
         .filter(|it| !it.exclude_storage_classes.contains(&volume.class));
     let seconds = bin.map(|it| it.keep_seconds).or(is_held.then_some(GRACE_SECONDS));
-    let Some(seconds) = seconds.filter(|_| !is_left_out && !has_moved) else {
+    let Some(seconds) =
+        seconds.filter(|_| !is_left_out && (!has_moved || is_held && claim.is_some()))
+    else {
         return unmark;
     };
     let is_outdated = match claim {
         Some(claim) => {
             marked != Some(seconds)
+                || has_moved
                 || !volume.is_retained
                 || volume.claim_stamp.as_ref() != Some(&claim.stamp)
         }

@@ -26,7 +26,8 @@ async fn every_suggested_request_is_accepted_without_mutating_policies() {
         ))
         .expect_ok();
     grant(&office.sandbox, "kim", "cluster-admin");
-    for object in ["site acme", "app shop -n acme"] {
+    office.create_site("pub", "o'neill", "Pub");
+    for object in ["site acme", "site pub", "app shop -n acme"] {
         let denial = office.admin.kubectl(&format!("delete {object} --as {name}")).err;
         let suggested = denial.split_once("To create a request: ").expect(&denial).1.trim();
         let kubectl = office.sandbox.kubectl();

@@ -1,5 +1,6 @@
 //! Tenants stay apart, also if they have a name or an ID in common.
 
+mod promises;
 mod reuse;
 mod trouble;
 
@@ -10,7 +11,7 @@ use super::Office;
 use crate::support::checks::text;
 
 impl Office {
-    fn create_site(&self, name: &str, id: &str, tenant: &str) {
+    pub(super) fn create_site(&self, name: &str, id: &str, tenant: &str) {
         let site = json!({
             "apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": name},
             "spec": {"id": id, "tenant": {"name": tenant}},

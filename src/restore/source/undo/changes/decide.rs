@@ -58,7 +58,7 @@ impl Cause {
             Self::Kind => "an undo overwrites no PVC or namespace",
             Self::LastState => "a deleted database or App needs its last state",
             Self::Controlled => {
-                "an App or a controller would overwrite them again (to undo one anyway, name it with --object)"
+                "they follow their App or controller, which would overwrite them again (to undo one anyway, name it with --object)"
             }
             Self::Later => "they were, or may have been, changed again after untilTime",
             Self::Newer => "they did not exist at sinceTime (choose a later one)",
