@@ -515,6 +515,12 @@ spec:
                           to false.
                         nullable: true
                         type: boolean
+                      repairs:
+                        description: |-
+                          With `changes`, also reverses what earlier Restores have overwritten in the period. Defaults to
+                          false.
+                        nullable: true
+                        type: boolean
                       sinceTime:
                         description: |-
                           Undoes the deletions from this time on. If a name was deleted several times, its first

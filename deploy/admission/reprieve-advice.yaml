@@ -41,7 +41,7 @@ spec:
       variables.before.?claims.orValue([])) &&
       variables.after.?data.?exclude.orValue([]).all(it, it in variables.before.?data.?exclude.orValue([]))
     message: this edit takes PVCs out of the recycle bin and the backups
-    messageExpression: "'this edit takes PVCs of Site ' + request.name + ' out of the recycle bin and the backups. Deleting such a PVC destroys its data, unless the Site is under a legal hold'"
+    messageExpression: "'this edit takes PVCs of Site ' + request.name + ' out of the recycle bin and the backups. Deleting such a PVC destroys its data, unless the Site is under a legal hold. See: kubectl explain site.spec.claims'"
     reason: Forbidden
   - expression: >-
       variables.isOperator || request.name == 'default' ||
@@ -54,7 +54,7 @@ spec:
       variables.isOperator || variables.after.?manifests.orValue([]).all(it,
       it.?kind.orValue('') != 'Secret' || !has(it.data) && !has(it.stringData))
     message: everyone who can read Apps can read the Secrets in their manifests
-    messageExpression: "'App ' + request.name + ' has a Secret in its manifests, which everyone who can read Apps can read. Create the Secret separately'"
+    messageExpression: "'App ' + request.name + ' has a Secret in its manifests, which everyone who can read Apps can read. Create the Secret separately: kubectl create secret --help'"
     reason: Forbidden
   variables:
   - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'

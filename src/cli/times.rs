@@ -14,6 +14,9 @@ use crate::kinds::Time;
 /// Keeps the arithmetic on times in range.
 const MAX_SECONDS: u64 = 100 * 366 * 86_400;
 
+/// A time that the cluster has just printed can be this far ahead of the user's clock.
+const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
+
 static MONTHS: LazyLock<Regex> = LazyLock::new(|| pattern(r"\d\s*M($|[^[:alpha:]])"));
 static SHORT_YEAR: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"^\d{1,2}[-./]\d{1,2}[-./]\d{1,2}($|\D)|^\d{1,2} [[:alpha:]]+ \d\d,? ")
@@ -72,6 +75,27 @@ fn parse(text: &str, direction: i64) -> Result<Time> {
     if let Some(seconds) = seconds(text).ok().filter(|_| text.ends_with(char::is_alphabetic)) {
         return Ok(Time::from(Utc::now()).plus_seconds(direction * seconds));
     }
+    match direction < 0 {
+        true => latest_occurrence(text, Utc::now()),
+        false => on_day_of(text, Utc::now()),
+    }
+}
+
+/// Completes a missing date or year so that the time has passed.
+fn latest_occurrence(text: &str, now: DateTime<Utc>) -> Result<Time> {
+    let has_passed = |time: &Time| time.seconds_since(now.into()) <= MAX_CLOCK_SKEW_SECONDS;
+    // The last day of the previous year is `ordinal` days ago.
+    for days in [0, 1, 2, now.ordinal() + 1] {
+        let time = on_day_of(text, now - TimeDelta::days(days.into()))?;
+        if has_passed(&time) {
+            return Ok(time);
+        }
+    }
+    on_day_of(text, now)
+}
+
+/// Takes a missing date or year from `now`.
+fn on_day_of(text: &str, now: DateTime<Utc>) -> Result<Time> {
     let expected = || {
         anyhow!(
             "expected a time such as 2026-11-20T06:00:00Z, 2026-11-20 07:00, 2026-11-20, 07:00 or 72h"
@@ -81,10 +105,10 @@ fn parse(text: &str, direction: i64) -> Result<Time> {
     // Reprieve prints a time in two zones, as in `22 Dec 00:30 (23:30 UTC)`.
     let (text, second) = text.split_once(" (").unwrap_or((text, ""));
     if let Some(text) = text.strip_suffix(" UTC") {
-        let time = without_zone(text, Utc::now().date_naive()).ok_or_else(expected)?;
+        let time = without_zone(text, now.date_naive()).ok_or_else(expected)?;
         return Ok(time.and_utc().into());
     }
-    let time = without_zone(text, Local::now().date_naive()).ok_or_else(expected)?;
+    let time = without_zone(text, now.with_timezone(&Local).date_naive()).ok_or_else(expected)?;
     if second.is_empty() {
         return local(time);
     }
@@ -139,10 +163,13 @@ mod tests {
 
     #[test]
     fn accepts_printed_times_and_names_an_ambiguity() {
-        let today = Utc::now().date_naive();
+        let now = "2027-01-05T00:02:00Z".parse().unwrap();
         for (text, expected) in [
-            ("12:05 UTC", format!("{today}T12:05:00Z")),
-            ("22 Dec 12:05 UTC", format!("{}-12-22T12:05:00Z", today.year())),
+            ("00:01 UTC", "2027-01-05T00:01:00Z".to_owned()),
+            ("00:03 UTC", "2027-01-05T00:03:00Z".to_owned()),
+            ("23:55 UTC", "2027-01-04T23:55:00Z".to_owned()),
+            ("22 Dec 12:05 UTC", "2026-12-22T12:05:00Z".to_owned()),
+            ("22 Dec 2027 12:05 UTC", "2027-12-22T12:05:00Z".to_owned()),
             ("22 Dec 2026 00:30 (23:30 UTC)", "2026-12-21T23:30:00Z".to_owned()),
             ("2 Jan 2027 22:00 (03:00 UTC)", "2027-01-03T03:00:00Z".to_owned()),
             (
@@ -150,7 +177,7 @@ mod tests {
                 "2026-12-20T15:20:00Z".to_owned(),
             ),
         ] {
-            assert_eq!(since(text).unwrap().to_string(), expected);
+            assert_eq!(latest_occurrence(text, now).unwrap().to_string(), expected);
         }
         assert_eq!(until("13:05 UTC").unwrap(), until("13:05:59 UTC").unwrap());
         assert_eq!(since("13:05:07").unwrap().seconds_since(since("13:05").unwrap()), 7);

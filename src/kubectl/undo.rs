@@ -50,6 +50,9 @@ pub struct Args {
     /// first. Needs recycleBin.changes in the DeletionPolicy.
     #[arg(long)]
     changes: bool,
+    /// Also reverse what earlier undos and reverts have overwritten in the period.
+    #[arg(long, requires = "changes")]
+    repairs: bool,
     /// Overwrite the Secrets that were recreated with other values. The Site is backed up first.
     #[arg(long)]
     revert: bool,
@@ -87,6 +90,7 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         until_time: args.until,
         ids: (!ids.is_empty()).then(|| Vec::from_iter(ids)),
         changes: args.changes,
+        repairs: args.repairs,
         list_bursts: args.since.is_none(),
     };
     if !is_for_programs() {

@@ -59,6 +59,7 @@ impl Lookup {
             ids: None,
             list_bursts: true,
             changes: false,
+            repairs: false,
         };
         let (bursts, _) = find_bursts(&self.ctx, &self.store, &source).await.map_err(|error| {
             let (SourceError::Refused(_, why) | SourceError::Waiting(_, why)) = error;

@@ -35,6 +35,9 @@ pub type Overwrites = BTreeMap<ObjectKey, Overwrite>;
 pub struct Overwrite {
     pub fingerprint: String,
     pub is_autoscaled: bool,
+    /// The deleted objects that must be back before it is overwritten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<ObjectKey>,
 }
 
 /// An older backup of the same ID. The Site may have had a different UID at that time.

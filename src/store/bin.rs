@@ -16,6 +16,8 @@ pub const UNDO: &str = "undo";
 pub const JOURNAL: &str = "journal";
 /// Objects that were changed within one second, in their previous state.
 pub const CHANGES: &str = "changes";
+/// Like [`CHANGES`], for objects that Reprieve itself has overwritten.
+pub const REPAIRS: &str = "repairs";
 /// Like [`CHANGES`], for objects whose next changes are not recorded, because they change too often.
 pub const BUSY: &str = "busy";
 

@@ -108,6 +108,16 @@ pub fn node_packages(dir: &str) -> Result<PathBuf, String> {
     })
 }
 
+/// Returns the root directory of an image, which `tools/<dir>/unpack.sh` fills unless it is cached.
+pub fn image_root(dir: &str) -> Result<PathBuf, String> {
+    cached(dir, &["unpack.sh", "requirements.txt"], "", "root", |module, partial| {
+        let _ = fs::remove_dir_all(partial);
+        let mut unpack = Command::new("bash");
+        unpack.arg(module.join("unpack.sh")).arg(partial);
+        run(unpack)
+    })
+}
+
 /// Returns the path of `name` in the user's cache directory, keyed by the `pins` files and
 /// `extra_key`. On a cache miss, calls `create` with the module's directory and the output path.
 fn cached(

@@ -62,6 +62,8 @@ pub struct Kinds {
     /// The API version and plural of each kind with a status subresource. A create request cannot
     /// set their status.
     with_status: BTreeSet<(String, String)>,
+    /// The archivable kinds that lack the verb `watch`.
+    unwatchable: Vec<Kind>,
 }
 
 /// Aggregated API groups that serve metrics and store no data.
@@ -121,6 +123,10 @@ impl Kinds {
         self.cluster_scoped_data().find(|it| it.resource.kind == kind && in_group(it))
     }
 
+    pub fn can_watch(&self, kind: &Kind) -> bool {
+        !self.unwatchable.contains(kind)
+    }
+
     /// Whether this kind has a status subresource.
     pub fn has_status(&self, kind: &Kind) -> bool {
         let ApiResource { api_version, plural, .. } = &kind.resource;
@@ -163,6 +169,7 @@ fn kinds(groups: impl Iterator<Item = APIGroupDiscovery>) -> Kinds {
                 // While a CRD is being deleted, its objects cannot be created but can still be
                 // deleted. They are still tenant data.
                 let writable = can("create") || can("delete");
+                let can_watch = can("watch");
                 let archivable = can("list") && can("get") && writable;
                 let status =
                     |of: &APISubresourceDiscovery| of.subresource.as_deref() == Some("status");
@@ -172,6 +179,7 @@ fn kinds(groups: impl Iterator<Item = APIGroupDiscovery>) -> Kinds {
                 };
                 if archivable && taken.insert(kind.resource.plural.clone()) {
                     found.archivable.push(kind.clone());
+                    found.unwatchable.extend((!can_watch).then(|| kind.clone()));
                 }
                 if has_status {
                     let ApiResource { api_version, plural, .. } = kind.resource.clone();
@@ -217,6 +225,18 @@ mod tests {
 
     fn resource(plural: &str, kind: &str, verbs: &[&str]) -> serde_json::Value {
         json!({"resource": plural, "responseKind": {"kind": kind}, "scope": "Namespaced", "verbs": verbs})
+    }
+
+    #[test]
+    fn a_view_is_no_data_and_another_kind_without_a_watch_is() {
+        let resources =
+            [("rolebindings", "RoleBinding"), ("restrictions", "RoleBindingRestriction")]
+                .map(|(plural, kind)| resource(plural, kind, &["list", "get", "create"]));
+        let versions = json!([{"version": "v1", "resources": resources}]);
+        let found = kinds([group("authorization.openshift.io", versions)].into_iter());
+
+        let data = found.namespaced_data().map(|it| (&*it.resource.kind, found.can_watch(it)));
+        assert_eq!(Vec::from_iter(data), [("RoleBindingRestriction", false)]);
     }
 
     #[test]

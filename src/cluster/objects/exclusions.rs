@@ -37,9 +37,23 @@ fn is_cluster_infrastructure(group: &str, kind: &str) -> bool {
     }
 }
 
+/// Whether this kind only shows the objects of another kind a second time, as OpenShift does.
+pub fn is_view(group: &str, kind: &str) -> bool {
+    matches!(
+        (group, kind),
+        (
+            "authorization.openshift.io",
+            "Role" | "RoleBinding" | "ClusterRole" | "ClusterRoleBinding"
+        ) | ("image.openshift.io", "ImageStreamImage" | "ImageStreamTag" | "ImageTag")
+            | ("project.openshift.io", "Project")
+    )
+}
+
 /// Whether a site's backup can contain objects of this kind.
 pub fn is_data(group: &str, kind: &str, namespaced: bool) -> bool {
-    !NEVER_DATA.contains(&(group, kind)) && (namespaced || !is_cluster_infrastructure(group, kind))
+    !NEVER_DATA.contains(&(group, kind))
+        && !is_view(group, kind)
+        && (namespaced || !is_cluster_infrastructure(group, kind))
 }
 
 /// Whether a controller derives this object from other objects and would recreate it.

@@ -105,6 +105,9 @@ pub struct Coverage {
     pub excluded: BTreeMap<String, Vec<String>>,
     #[serde(default, skip_serializing_if = "ChangeCoverage::is_empty")]
     pub changes: ChangeCoverage,
+    /// The kinds that Sites use and that the API server cannot watch. They make no gap.
+    #[serde(skip)]
+    pub unwatchable: Vec<String>,
 }
 
 /// What limits only the changes. The gaps of the deletions apply to them too.

@@ -18,6 +18,31 @@ pub fn syncing(entry: &Value) -> Option<&str> {
     })
 }
 
+/// Returns the manager of an entry, unless that is a known command, a deployment tool or Kubernetes.
+pub fn program(entry: &Value) -> Option<&str> {
+    const KNOWN: [&str; 8] = [
+        "kube-",
+        "kubectl",
+        "helm",
+        "argocd",
+        "kustomize-controller",
+        "Terraform",
+        "before-first-apply",
+        names::FIELD_MANAGER,
+    ];
+    let manager = entry["manager"].as_str().filter(|_| entry["subresource"].is_null())?;
+    (!KNOWN.iter().any(|it| manager.starts_with(it))).then_some(manager)
+}
+
+/// Returns the entry of the operator's own writes.
+pub fn own_entry(object: &Value) -> Option<&Value> {
+    entries(object).find(|it| it["manager"] == names::FIELD_MANAGER && it["subresource"].is_null())
+}
+
+pub fn owns(entry: &Value, field: &[String]) -> bool {
+    field.iter().try_fold(&entry["fieldsV1"], |set, name| set.get(format!("f:{name}"))).is_some()
+}
+
 /// Returns Helm or the GitOps tool that deploys an object.
 pub fn deploying_tool(live: &Value) -> Option<&str> {
     entries(live).filter(|entry| entry["subresource"].is_null()).find_map(|entry| {
@@ -38,9 +63,6 @@ pub fn is_controlled(live: &Value) -> bool {
 /// Returns the managers that have changed these fields since `before`. Kubernetes does not record
 /// who has removed a field.
 pub fn writers<'a>(before: &Value, live: &'a Value, fields: &[Vec<String>]) -> Vec<&'a str> {
-    let owns = |entry: &Value, path: &[String]| {
-        path.iter().try_fold(&entry["fieldsV1"], |set, name| set.get(format!("f:{name}"))).is_some()
-    };
     let mut owners: Vec<_> =
         entries(live).filter(|entry| fields.iter().any(|path| owns(entry, path))).collect();
 

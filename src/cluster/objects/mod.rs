@@ -31,3 +31,4 @@ pub mod third_party;
 pub mod transient;
 pub(crate) mod unapproved_delete;
 pub(crate) mod untyped;
+pub(crate) mod uses;

@@ -54,6 +54,8 @@ pub fn follows_pods(owners: &[Value]) -> bool {
 pub fn is_undoable_kind(group: &str, kind: &str) -> bool {
     match group {
         crate::kinds::names::GROUP => kind == "App",
+        // The backups of earlier releases have views.
+        _ if super::exclusions::is_view(group, kind) => false,
         _ => !matches!((group, kind), ("", "Pod") | ("batch", "Job")),
     }
 }

@@ -30,6 +30,14 @@ pub struct UndoSource {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub changes: bool,
+    /// With `changes`, also reverses what earlier Restores have overwritten in the period. Defaults to
+    /// false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub repairs: bool,
     /// Lists the bursts of deletions and of changes in `status.undo` instead of a plan. Requires `dryRun`. Defaults
     /// to false.
     #[serde(

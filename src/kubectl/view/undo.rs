@@ -78,7 +78,7 @@ pub fn reversal(restore: &Restore) -> Option<String> {
     let status = restore.status.as_ref().filter(|it| it.objects.iter().any(|all| all.total > 0))?;
     let until = status.completion_time?.plus_seconds(WATCH_DELAY_SECONDS);
     let mut command =
-        format!("{} --until {until} --changes", Burst::open_command(status.start_time?));
+        format!("{} --until {until} --changes --repairs", Burst::open_command(status.start_time?));
 
     let failed = status.failures.iter().map(|it| &it.site).filter(|it| !it.is_empty());
     let ended: BTreeSet<_> =

@@ -21,7 +21,7 @@ use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
 use crate::restore::rollback;
 use crate::restore::site::app::restrict_to_app;
 use crate::restore::site::attempt::Interrupted;
-use crate::restore::site::changes::{Mode, Outcome, undo_change};
+use crate::restore::site::changes::{Mode, Outcome, undo_change, unrestorable_need};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::revert::NO_PVC;
@@ -204,6 +204,9 @@ impl Preview<'_> {
             return Ok((outcome, "exists, but is being deleted".to_owned()));
         }
         if let Some(planned) = self.job.overwrites.get(key) {
+            if let Some(why) = unrestorable_need(planned, self.plan) {
+                return Ok((Refuse, why));
+            }
             let tried = undo_change(self.writer, planned, kind, desired, &live, Mode::DryRun);
             return Ok(match tried.await? {
                 Outcome::Equal => (Unchanged, String::new()),

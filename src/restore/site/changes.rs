@@ -7,9 +7,10 @@ use super::attempt::Interrupted;
 use crate::cluster::describe;
 use crate::cluster::is_conflict;
 use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::{Content, fingerprint, with_routine_fields};
-use crate::kinds::Reason;
-use crate::restore::archive::DesiredObject;
+use crate::kinds::{Reason, VolumeSource};
+use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::Overwrite;
 use crate::restore::objects::outcome::is_transient;
 use crate::restore::objects::{ObjectWriter, created_by_us};
@@ -33,6 +34,37 @@ pub enum Outcome {
 /// Whether an object has the archived state, apart from routine changes.
 pub fn is_undone(planned: &Overwrite, entry: &RawEntry, live: &Value) -> bool {
     !Content::of(live).differs_from(&Content::of(&entry.object()), planned.is_autoscaled)
+}
+
+/// Returns why an object must not go back, because it would start on an empty PVC.
+pub fn unrestorable_need(planned: &Overwrite, plan: &Plan) -> Option<String> {
+    let is_lost = |need: &&ObjectKey| {
+        need.is_pvc()
+            && plan.item(need).is_none()
+            && plan.claims.lacks_data(&need.claim_name(), VolumeSource::Empty)
+    };
+    planned.needs.iter().find(is_lost).map(|claim| format!(
+"not changed back, because it needs {claim}, which this undo does not restore. Restore that PVC \
+             first, or set acceptDataLoss"))
+}
+
+/// Returns an object of the plan that must exist before this one goes back, and does not yet.
+pub async fn missing_need<'a>(
+    writer: &ObjectWriter<'_>,
+    planned: &'a Overwrite,
+    plan: &Plan,
+) -> Result<Option<&'a ObjectKey>, Interrupted> {
+    for need in planned.needs.iter().filter(|it| plan.item(it).is_some()) {
+        let Ok(kind) = writer.kind("v1", need) else { continue };
+        if writer
+            .read(kind, need)
+            .await?
+            .is_none_or(|it| it["metadata"]["deletionTimestamp"].is_string())
+        {
+            return Ok(Some(need));
+        }
+    }
+    Ok(None)
 }
 
 pub async fn undo_change(

@@ -22,6 +22,7 @@ use crate::data::Movers;
 use crate::kinds::format::listed;
 use crate::kinds::{OnConflict, Reason, Restore, RestoreData, Site, Time, names};
 use crate::restore::archive::drill_transform::DrillTransform;
+use crate::restore::archive::plan::matches;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
 use crate::restore::job::{Earlier, Job, JobScope, failure};
 use crate::restore::objects::{Contents, ObjectWriter};
@@ -159,6 +160,11 @@ impl RestoreContext {
         selected.map_err(|why| Interrupted::failed(job, Reason::NothingToRestore, why))?;
         if self.options.is_undo {
             plan.leave_out(&plan.index.site_key.clone());
+        }
+        for need in job.overwrites.values().flat_map(|it| &it.needs) {
+            if !self.selection.exclude.iter().any(|it| matches(it, need)) {
+                plan.include(need);
+            }
         }
         Ok(plan)
     }

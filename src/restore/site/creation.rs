@@ -37,8 +37,8 @@ impl Creation<'_> {
         }
 
         // The Secrets come first, because a swap starts the workloads that read them.
-        let Reverted { keys: reverted, mut notices, refused } =
-            context.revert_named(writer, job, site, plan).await?;
+        let mut notices = vec![];
+        let mut reverted = context.revert_named(writer, job, site, plan).await?;
 
         let mut seen = find_existing(writer, plan).await?;
         let swapped = context.swap_claims(job, plan, &seen, &progress.swaps).await?;
@@ -47,8 +47,7 @@ impl Creation<'_> {
             seen.remove(key);
         }
         let mut taken = context.check_taken(writer, job, plan, &seen).await?;
-        taken.retain(|it| refused.iter().all(|known| known.object != it.object));
-        taken.extend(refused);
+        taken.retain(|it| reverted.refused.iter().all(|known| known.object != it.object));
 
         let purged = match namespaces::recorded(site) {
             Some(_) => context.purged_apps(plan, &seen).await?,
@@ -69,6 +68,14 @@ impl Creation<'_> {
             context.swap_claims(job, plan, &seen, &progress.swaps).await?;
         }
         let mut created = created?;
+
+        // What the other objects need is back now.
+        if job.overwrites.values().any(|it| !it.needs.is_empty()) {
+            reverted = context.revert_named(writer, job, site, plan).await?;
+        }
+        let Reverted { keys: reverted, notices: of_reverts, refused } = reverted;
+        notices.extend(of_reverts);
+        taken.extend(refused);
 
         // `check_taken` has verified these. They may differ from the archive in their routine fields.
         for key in job.overwrites.keys().filter(|key| seen.contains_key(key)) {

@@ -7,7 +7,7 @@ use kube::{Api, ResourceExt};
 use serde_json::Value;
 
 use super::attempt::Interrupted;
-use super::changes::{Mode, Outcome, undo_change};
+use super::changes::{Mode, Outcome, missing_need, undo_change, unrestorable_need};
 use super::context::RestoreContext;
 use super::undo::is_regenerated;
 use super::verify::find_existing;
@@ -204,6 +204,19 @@ impl RestoreContext {
                 continue;
             };
             if let Some(planned) = job.overwrites.get(&key) {
+                let mut obstacle = unrestorable_need(planned, plan);
+                if saved.is_some()
+                    && let Some(need) = missing_need(writer, planned, plan).await?
+                {
+                    obstacle = Some(format!(
+                        "not changed back, because it needs {need}, which is missing"
+                    ));
+                }
+                if let Some(why) = obstacle {
+                    refused.push(plan.notice(&key, Reason::Conflict, why));
+                    continue;
+                }
+
                 let desired = DesiredObject::new(item, entry, &plan.name);
                 let mode =
                     saved.map_or(Mode::DryRun, |it| Mode::Write(it.changed.get(&key).copied()));

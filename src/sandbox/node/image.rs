@@ -76,6 +76,20 @@ pub fn program(image: &ProgramImage, dir: &Path) -> Result<()> {
     layer.write(&format!("{name}:sandbox"), &config, &dir.join(format!("{name}.tar")))
 }
 
+/// Writes the image of a whole file system into a directory.
+pub fn root(name: &str, root: &Path, dir: &Path) -> Result<()> {
+    let mut layer = Layer::new();
+    layer.tar.follow_symlinks(false);
+    let added = layer.tar.append_dir_all("", root);
+    added.with_context(|| format!("cannot add {} to an image", root.display()))?;
+
+    layer.write(
+        &format!("{name}:sandbox"),
+        &json!({ "User": "999" }),
+        &dir.join(format!("{name}.tar")),
+    )
+}
+
 struct Layer {
     tar: Builder<Vec<u8>>,
     added: BTreeSet<PathBuf>,

@@ -57,6 +57,8 @@ pub struct RealNode {
     /// sandbox.
     pub storage: Option<PathBuf>,
     pub(in crate::sandbox) images: Vec<ProgramImage>,
+    /// The images that are whole directories, by name.
+    pub(in crate::sandbox) roots: Vec<(String, PathBuf)>,
 }
 
 /// A container image with one program of this machine.
@@ -70,7 +72,12 @@ pub struct ProgramImage {
 
 impl Default for RealNode {
     fn default() -> Self {
-        Self { checkout: env!("CARGO_MANIFEST_DIR").into(), storage: None, images: vec![] }
+        Self {
+            checkout: env!("CARGO_MANIFEST_DIR").into(),
+            storage: None,
+            images: vec![],
+            roots: vec![],
+        }
     }
 }
 
@@ -80,6 +87,11 @@ impl RealNode {
     pub fn add_image(&mut self, name: &str, program: PathBuf, paths: &[&str]) {
         let paths = paths.iter().map(|path| (*path).to_owned()).collect();
         self.images.push(ProgramImage { name: name.to_owned(), program, paths });
+    }
+
+    /// Gives the node the image `NAME:sandbox` with the files of this directory. It runs as the user 999.
+    pub fn add_root_image(&mut self, name: &str, root: PathBuf) {
+        self.roots.push((name.to_owned(), root));
     }
 
     /// Returns the reason why this machine cannot run a real node, in one line.

@@ -38,6 +38,9 @@ pub fn prepare(
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     image::operator(reprieve, &layout.root.join("reprieve.tar"))?;
+    for (name, root) in &node.roots {
+        image::root(name, root, &layout.root)?;
+    }
     for added in &node.images {
         image::program(added, &layout.root)?;
     }

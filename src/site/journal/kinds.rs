@@ -110,6 +110,7 @@ impl Watches {
             inventories.count_all();
         }
         coverage.set_bins(&bins, now);
+        coverage.unwatchable.clear();
         let mut old = std::mem::take(running);
         for kind in served
             .namespaced_data()
@@ -125,6 +126,11 @@ impl Watches {
                 continue;
             }
 
+            if !served.can_watch(kind) {
+                coverage.kinds.remove(&name);
+                coverage.unwatchable.extend(used.contains(&name).then_some(name));
+                continue;
+            }
             let position = coverage.kinds.entry(name.clone()).or_insert(Position::new(now));
             position.is_unused &= !COMMON.contains(&&*name) && !used.contains(&name);
             let start = || {

@@ -9,6 +9,7 @@ use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
 use super::tiers::Tiers;
 use crate::cluster::objects::disks::sets::ClaimSet;
+use crate::cluster::objects::exclusions;
 use crate::kinds::{
     BackupPurpose, ChangedObjects, KeepBackups, PlanBackup, ReadVersions, Tenant, Time,
 };
@@ -146,7 +147,11 @@ impl Summary {
         let all = self.kinds.iter().map(|(kind, count)| {
             (kind, count.saturating_sub(self.transient.get(kind).copied().unwrap_or(0)))
         });
-        all.filter(|(kind, _)| !TRANSIENT.contains(&kind.as_str()))
+        // The entries of earlier releases count views.
+        let is_view = |qualified: &str| {
+            qualified.split_once('.').is_some_and(|(kind, group)| exclusions::is_view(group, kind))
+        };
+        all.filter(move |(kind, _)| !TRANSIENT.contains(&kind.as_str()) && !is_view(kind))
     }
 
     /// Counts the objects that are expected to last.

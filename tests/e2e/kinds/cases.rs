@@ -156,7 +156,7 @@ pub fn full(kind: &str) -> Value {
             "sites": {"ids": ["site-1"], "atTime": time},
             "apps": {"ids": ["app-1"], "atTime": time},
             "store": "All",
-            "recycleBin": {"sinceTime": time, "untilTime": time, "changes": true, "listBursts": true, "ids": ["site-1"]},
+            "recycleBin": {"sinceTime": time, "untilTime": time, "repairs": true, "changes": true, "listBursts": true, "ids": ["site-1"]},
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);

@@ -1,6 +1,8 @@
 //! Tells a routine change from a possible accident. The journal does not record a routine change,
 //! and an undo does not reverse it. Pure.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -79,16 +81,39 @@ pub fn with_routine_fields(earlier: &Value, live: &Value, is_autoscaled: bool) -
     kept.extend(is_autoscaled.then(|| REPLICAS.to_vec()));
 
     let mut result = earlier.clone();
-    for path in kept {
-        match get(&now, &path) {
-            Some(value) => {
-                let patch = path.iter().rfold(value.clone(), |inner, name| json!({ *name: inner }));
-                json_patch::merge(&mut result, &patch);
-            }
-            None => remove(&mut result, &path),
-        }
-    }
+    kept.iter().for_each(|path| copy_field(&now, &mut result, path));
     result
+}
+
+/// Gives an object the value that a field has in another one, or removes the field.
+pub fn copy_field(from: &Value, to: &mut Value, field: &[impl AsRef<str>]) {
+    let path = Vec::from_iter(field.iter().map(AsRef::as_ref));
+    match get(from, &path) {
+        Some(value) => {
+            let patch = path.iter().rfold(value.clone(), |inner, name| json!({ *name: inner }));
+            json_patch::merge(to, &patch);
+        }
+        None => remove(to, &path),
+    }
+}
+
+/// Returns the paths of the values that differ. A list counts as one value.
+pub fn differing_leaves(one: &Value, other: &Value) -> Vec<Vec<String>> {
+    if one == other {
+        return vec![];
+    }
+    let maps = [one, other].map(Value::as_object);
+    let names: BTreeSet<_> = maps.into_iter().flatten().flat_map(|it| it.keys()).collect();
+    if names.is_empty() {
+        return vec![vec![]];
+    }
+
+    let below = |name: &String| {
+        let mut paths = differing_leaves(&one[name], &other[name]);
+        paths.iter_mut().for_each(|path| path.insert(0, name.clone()));
+        paths
+    };
+    names.into_iter().flat_map(below).collect()
 }
 
 /// The status is not among them, because no archived form has it.

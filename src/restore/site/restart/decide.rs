@@ -3,18 +3,9 @@
 use serde_json::Value;
 
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::uses::VALUE_SOURCES;
 use crate::kinds::Time;
 use crate::restore::archive::derived::owner_of;
-
-/// The fields of a Pod spec that name a Secret or a ConfigMap, in variables and volumes.
-const REFERENCES: [(&str, &str); 6] = [
-    ("configMap", "ConfigMap"),
-    ("configMapKeyRef", "ConfigMap"),
-    ("configMapRef", "ConfigMap"),
-    ("secret", "Secret"),
-    ("secretKeyRef", "Secret"),
-    ("secretRef", "Secret"),
-];
 
 /// A Pod that has not ended, and the objects that it reads.
 pub struct Reader {
@@ -65,7 +56,7 @@ impl Reader {
 }
 
 fn collect<'a>(value: &'a Value, account: &'a Value, named: &mut Vec<(&'static str, &'a str)>) {
-    for (field, kind) in REFERENCES {
+    for (field, kind) in VALUE_SOURCES {
         let name = value[field]["name"].as_str().or(value[field]["secretName"].as_str());
         named.extend(name.map(|name| (kind, name)));
     }

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, HashSet};
 use serde_json::{Value, json};
 
 use super::facts::{Body, Origin, Version};
+use crate::cluster::Error;
 use crate::cluster::objects::apply_order::rank;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, status_changed};
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
+use crate::cluster::objects::uses::used_by;
 use crate::kinds::{PlanBackup, Site, Time};
 use crate::store::bin::{self, BinFile};
 use crate::store::{ArchiveWriter, Entry, Expected, Identity, Store, StoreError};
@@ -49,11 +51,7 @@ impl Archives {
         let (mut reader, mut versions) = (store.read(location, expected.clone()).await?, vec![]);
         let seen = reader.header().time;
         while let Some(entry) = reader.next().await? {
-            let live: Value = entry
-                .live
-                .as_ref()
-                .and_then(|it| it.read())
-                .unwrap_or_else(|| entry.object.clone());
+            let live = live_form(&entry);
             let key = entry.key.clone();
             if wanted(&key) && is_undoable(&key, &live) {
                 self.bytes += entry.live.as_ref().map_or(MAX_LOADED_BYTES, |it| it.get().len());
@@ -62,14 +60,38 @@ impl Archives {
                 } else {
                     Body::Stored(self.sources.len())
                 };
-                let content = self.with_content.then(|| Content::of(&live));
-                versions.push(Version { content, ..Version::of(key, &live, origin, seen, body) });
+                let mut version = Version::of(key, &live, origin, seen, body);
+                if self.with_content {
+                    version.content = Some(Content::of(&live));
+                    version.uses.extend(used_by(&live));
+                }
+                versions.push(version);
             }
         }
         expected.digest = Some(reader.into_manifest()?.root_digest);
         self.sources.push((location.to_owned(), expected));
         self.versions.append(&mut versions);
         Ok(())
+    }
+
+    /// Returns a version as the API server had it.
+    pub async fn load(&self, store: &Store, version: &Version) -> Result<Value, Error> {
+        let (location, expected) = match &version.body {
+            Body::Loaded(entry) => return Ok(live_form(entry)),
+            Body::Stored(source) => &self.sources[*source],
+        };
+
+        let failed = |error| Error::other("read the journal", error);
+        let mut reader = store.read(location, expected.clone()).await.map_err(failed)?;
+        // An archive is verified only at its end.
+        let mut found = Value::Null;
+        while let Some(entry) = reader.next_raw().await.map_err(failed)? {
+            if entry.key == version.key {
+                found =
+                    entry.live.as_ref().and_then(|it| it.read()).unwrap_or_else(|| entry.object());
+            }
+        }
+        Ok(found)
     }
 
     /// Writes the Site and these versions as if a backup had been taken at `since`.
@@ -129,6 +151,10 @@ impl Archives {
         }
         Ok(())
     }
+}
+
+fn live_form(entry: &Entry) -> Value {
+    entry.live.as_ref().and_then(|it| it.read()).unwrap_or_else(|| entry.object.clone())
 }
 
 /// Says whether the restore is to wait for a workload.

@@ -220,6 +220,7 @@ mod tests {
             ids: None,
             list_bursts: true,
             changes: false,
+            repairs: false,
         };
         Bursts::new(all.map(deletion).collect(), &source, at(now))
     }

@@ -1,6 +1,6 @@
 //! Chooses which version of each deleted object an undo brings back. Pure.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::databases::{Databases, LiveMember};
 use super::facts::{Instance, Origin, Version};
@@ -31,6 +31,8 @@ pub struct Facts<'a> {
     /// The UIDs of the owners that are known to be gone, and have no version.
     pub gone_owners: &'a HashSet<String>,
     pub include: &'a [ObjectSelector],
+    /// These come back even if their deletion was routine or after `until`.
+    pub needed: BTreeSet<ObjectKey>,
 }
 
 #[derive(Default)]
@@ -82,7 +84,7 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
         selected.suspect.extend(suspect);
 
         let is_routine = all.iter().all(|it| class_of(it).is_some());
-        if is_routine && !is_named(facts.include, key) {
+        if is_routine && !is_named(facts.include, key) && !facts.needed.contains(key) {
             selected.routine.extend(all.first().and_then(|it| Some((key, class_of(it)?))));
             let renewed = facts.first_object(&all).filter(|it| {
                 it.origin == Origin::Deletion
@@ -171,7 +173,7 @@ impl<'a> Facts<'a> {
                         && sets
                             .iter()
                             .any(|set| set.had_claim(it) && timely.contains(&*set.instance.uid));
-                if it.seen <= until || has_followed {
+                if it.seen <= until || has_followed || self.needed.contains(&it.key) {
                     timely.insert(it.instance.uid.as_str());
                 }
             }
@@ -281,6 +283,7 @@ mod tests {
     fn restored(versions: &[Version], live: &[Version], first_volume: Volume) -> Vec<i64> {
         let live = &live.iter().map(|it| (it.key.clone(), it.instance.clone())).collect();
         let facts = Facts {
+            needed: Default::default(),
             since: at(100),
             until: Some(at(200)),
             members: &[],

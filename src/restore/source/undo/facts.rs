@@ -24,6 +24,8 @@ pub enum Origin {
     Volume,
     /// The object as it was before a change.
     Change,
+    /// The object as it was before Reprieve itself overwrote it.
+    Repair,
 }
 
 #[derive(Clone, Debug)]
@@ -54,6 +56,10 @@ pub struct Version {
     pub revision: u64,
     /// Only an undo of changes computes it.
     pub content: Option<Content>,
+    /// The objects that it names. Only an undo of changes computes them.
+    pub uses: Vec<ObjectKey>,
+    /// For a StatefulSet, the numbers of its Pods.
+    pub ordinals: std::ops::Range<i64>,
     /// Whether an App or a controller derives it from another object.
     pub is_controlled: bool,
     pub is_pull_secret: bool,
@@ -104,12 +110,15 @@ impl Version {
             && matches!(labels["status"].as_str(), Some("uninstalling" | "uninstalled"));
         let release =
             text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
+        let first = live["spec"]["ordinals"]["start"].as_i64().unwrap_or(0);
         let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
         Self {
             revision: text(&metadata["resourceVersion"])
                 .and_then(|it| it.parse().ok())
                 .unwrap_or(0),
             content: None,
+            uses: vec![],
+            ordinals: first..first.saturating_add(live["spec"]["replicas"].as_i64().unwrap_or(1)),
             is_pull_secret: live["type"] == PULL_SECRET,
             is_controlled: is_controlled(live),
             claim_templates: claim_templates(live),

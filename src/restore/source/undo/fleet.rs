@@ -119,6 +119,7 @@ impl<'a> Undo<'a> {
         let excluded =
             sites.iter().flat_map(|it| self.coverage.excluded_by(&it.spec.policy_ref.name));
         choice.notices.extend(notices::excluded_kinds(excluded));
+        choice.notices.extend(notices::unwatchable(&self.coverage.unwatchable));
 
         let newer = sites.iter().filter(|it| self.since(it) > self.source.since_time);
         choice.notices.extend(notices::newer(newer.map(|it| (it.name_any(), self.since(it)))));

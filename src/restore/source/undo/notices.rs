@@ -122,6 +122,14 @@ pub fn excluded_kinds<'a>(kinds: impl Iterator<Item = &'a String>) -> Option<Res
     (!kinds.is_empty()).then(|| failure("", None, Reason::Excluded, why))
 }
 
+pub fn unwatchable(kinds: &[String]) -> Option<RestoreFailure> {
+    let why = format!(
+        "only backups have these kinds, because their API cannot be watched: {}",
+        listed(kinds, MAX_NAMED)
+    );
+    (!kinds.is_empty()).then(|| failure("", None, Reason::Excluded, why))
+}
+
 pub fn leaving(sites: &[String]) -> Option<RestoreFailure> {
     let why = format!("not checked, because they are being deleted: {}", listed(sites, MAX_NAMED));
     (!sites.is_empty()).then(|| failure("", None, Reason::Excluded, why))

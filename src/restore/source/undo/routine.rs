@@ -99,6 +99,7 @@ mod tests {
     /// Returns the UIDs of the objects that come back.
     fn restored(journal: &[Value]) -> String {
         let facts = Facts {
+            needed: Default::default(),
             since: at(0),
             until: None,
             versions: &deleted(journal),

@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::archives::Archives;
@@ -22,7 +22,7 @@ use crate::cluster::objects::routine::{Evidence, Routine, classify};
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
 use crate::restore::job::{Earlier, Overwrites, failure};
 use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
-use crate::store::bin::{BinFile, JOURNAL};
+use crate::store::bin::{BinFile, JOURNAL, REPAIRS};
 use crate::store::{CatalogueEntry, Expected, Identity, StoreError, layout};
 
 /// Later deletions in one Site are left for another undo, which bounds the memory.
@@ -149,12 +149,16 @@ impl<'a> SiteUndo<'a> {
 
         let mut choice =
             Choice { failures: std::mem::take(&mut self.failures), ..Choice::default() };
-        let mut selected = self.select(&observed);
+        let mut selected = self.select(&observed, BTreeSet::new());
         let mut planned = Planned::default();
         if undo.source.changes {
-            planned = changes::plan(undo, &self.site, &recorded, &mut selected)
+            planned = changes::plan(undo, &self.site, &recorded, &self.archives, &mut selected)
                 .await
                 .map_err(unavailable)?;
+        }
+        if !planned.needed.is_empty() {
+            let wider = self.select(&observed, planned.needed.clone());
+            planned.add_needed(&mut selected, wider);
         }
         choice.notices = planned.notices(&self.identity.name);
         choice.failures.extend(planned.failures);
@@ -164,7 +168,10 @@ impl<'a> SiteUndo<'a> {
         // The archive has unselected objects too, because a selected workload brings its PVCs.
         let has_work = selected.restored.iter().any(|it| undo.is_selected(&it.key));
         if has_work {
-            choice.chosen.push(self.write(&selected.restored, planned.overwrites).await?);
+            let restored =
+                selected.restored.iter().map(|it| planned.adjusted.get(&it.key).unwrap_or(it));
+            let restored = Vec::from_iter(restored);
+            choice.chosen.push(self.write(&restored, planned.overwrites).await?);
         }
 
         let mut outside = vec![];
@@ -178,7 +185,10 @@ impl<'a> SiteUndo<'a> {
         choice.notices.extend(notices::of_site(&self.identity, &selected));
         let period = self.since..=undo.source.until_time.unwrap_or(self.now);
         Ok(Part {
-            has_changes: self.change_files.iter().any(|it| period.contains(&it.time)),
+            has_changes: self
+                .change_files
+                .iter()
+                .any(|it| it.content != REPAIRS && period.contains(&it.time)),
             outside,
             choice,
             restored: selected.restored.iter().map(|it| it.key.clone()).collect(),
@@ -215,7 +225,8 @@ impl<'a> SiteUndo<'a> {
             kind: it.key.qualified_kind(),
             object: it.key.displayed(),
         };
-        let deletions = self.select(&observed).suspect.into_iter().map(deletion).collect();
+        let deletions =
+            self.select(&observed, BTreeSet::new()).suspect.into_iter().map(deletion).collect();
 
         self.gaps.retain(Gap::needs_backup);
         let (changes, has_all_changes) = match self.undo.source.changes {
@@ -444,12 +455,13 @@ impl<'a> SiteUndo<'a> {
         Ok(Observed { live, apps, members: members.cloned().collect(), gone_owners })
     }
 
-    fn select<'b>(&'b self, observed: &'b Observed) -> Selected<'b> {
+    fn select<'b>(&'b self, observed: &'b Observed, needed: BTreeSet<ObjectKey>) -> Selected<'b> {
         let Observed { live, apps, members, gone_owners } = observed;
         select(&Facts {
             since: self.since,
             until: self.undo.source.until_time,
             include: self.undo.include,
+            needed,
             earlier: &self.earlier,
             versions: &self.archives.versions,
             volumes: &self.undo.disks.volumes,

@@ -11,6 +11,7 @@ use crate::restore::database_fixtures::{at, claim, cluster, deleted, labelled_pr
 /// Returns the chosen volumes, and the UID of the chosen Cluster.
 fn restored(journal: &[Value], live: &[Value]) -> String {
     let facts = Facts {
+        needed: Default::default(),
         since: at(0),
         until: None,
         versions: &deleted(journal),

@@ -21,6 +21,8 @@ pub struct Change {
     /// The resourceVersion of the event, if that is a number.
     pub version: Option<u64>,
     pub after: Content,
+    /// See `read::own_write`.
+    pub own_write: Option<crate::kinds::Time>,
     /// For an event that has arrived late, the API server's time of the object's last write.
     pub written: Option<Time>,
 }

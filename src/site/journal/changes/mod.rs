@@ -59,6 +59,7 @@ impl Recorder {
             kind: kind.clone(),
             uid: uid.to_owned(),
             version: read::version_of(live),
+            own_write: read::own_write(live),
             after,
             written: replays_since
                 .and_then(|since| read::last_write(live).filter(|it| *it >= since)),

@@ -14,6 +14,7 @@ use crate::cluster::objects::autoscalers::is_autoscaled;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::own_entry;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Error, Loop, Result, describe};
@@ -119,7 +120,9 @@ impl Reader {
         // Scaling and the removal of a field leave no time in the object.
         let written = change.written.filter(|time| !is_busy && Some(*time) > last_write(previous));
         let time = written.into_iter().fold(change.record.time, Time::min);
-        let record = Record { time, ..change.record.clone() };
+        let is_repair = !is_busy && change.own_write > own_write(previous);
+        let content = if is_repair { bin::REPAIRS } else { change.record.content };
+        let record = Record { time, content, ..change.record.clone() };
 
         let Recorder { changes, coverage, .. } = &*self.recorder;
         match offer(&changes.queue, &changes.flush, &record, JsonText::of(previous)).await {
@@ -131,6 +134,11 @@ impl Reader {
 
 pub fn version_of(object: &Value) -> Option<u64> {
     object["metadata"]["resourceVersion"].as_str()?.parse().ok()
+}
+
+/// Returns when the operator itself last wrote an object.
+pub fn own_write(object: &Value) -> Option<Time> {
+    serde_json::from_value(own_entry(object)?["time"].clone()).ok()
 }
 
 pub fn last_write(live: &Value) -> Option<Time> {

@@ -11,6 +11,7 @@ mod from_backup;
 mod incomplete;
 mod journal;
 mod lost_namespace;
+mod no_harm;
 mod recreated;
 mod restarts;
 mod routine;

@@ -3,7 +3,7 @@
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::{Content, is_always_routine};
 use crate::kinds::{Time, names};
-use crate::restore::source::undo::facts::{Instance, Version};
+use crate::restore::source::undo::facts::{Instance, Origin, Version};
 
 #[derive(Clone)]
 pub struct Facts<'a> {
@@ -20,6 +20,7 @@ pub struct Facts<'a> {
     pub has_later_gap: bool,
     /// Whether the user has given its name.
     pub is_named: bool,
+    pub reverses_repairs: bool,
 }
 
 #[derive(Clone)]
@@ -28,6 +29,14 @@ pub struct Live {
     pub content: Content,
     pub is_controlled: bool,
     pub is_autoscaled: bool,
+    /// Whether a Restore has created or overwritten it.
+    pub is_restored: bool,
+}
+
+impl Live {
+    pub fn has(&self, content: &Content) -> bool {
+        !self.content.differs_from(content, self.is_autoscaled)
+    }
 }
 
 #[derive(Debug)]
@@ -38,6 +47,8 @@ pub enum Verdict<'a> {
     Recreate(&'a Version),
     Overwrite(&'a Version),
     Leave(Cause),
+    /// Its deletion is not undone either.
+    Omit(Cause),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,12 +61,26 @@ pub enum Cause {
     Deleted,
     Busy,
     Unknown,
+    Added,
+    Repair,
+    State,
+    Suspension,
 }
 
 impl Cause {
     pub fn describe(self) -> &'static str {
         match self {
             Self::Kind => "an undo overwrites no PVC or namespace",
+            Self::Added => {
+                "they were both created and deleted after sinceTime (to restore one anyway, name it with --object)"
+            }
+            Self::Repair => "an earlier Restore has repaired them (to reverse that, add --repairs)",
+            Self::State => {
+                "stateful software has recorded these values about its data, which is newer"
+            }
+            Self::Suspension => {
+                "they were suspended, which stays so (to resume one, name it with --object)"
+            }
             Self::LastState => "a deleted database or App needs its last state",
             Self::Controlled => {
                 "they follow their App or controller, which would overwrite them again (to undo one anyway, name it with --object)"
@@ -74,6 +99,24 @@ pub fn can_overwrite(key: &ObjectKey) -> bool {
 }
 
 pub fn decide<'a>(facts: &Facts<'a>) -> Verdict<'a> {
+    let Some(count) = facts.repaired_changes().filter(|_| !facts.reverses_repairs) else {
+        return decide_from_start(facts);
+    };
+
+    // The period starts again after the repair.
+    let changes = facts.changes[count..].to_vec();
+    let repair = facts.changes[..count].last().filter(|it| it.origin == Origin::Repair);
+    let deleted =
+        facts.deleted.filter(|it| repair.is_some_and(|repair| it.revision > repair.revision));
+    let Some(next) = changes.first().copied().or(deleted) else {
+        return Verdict::Omit(Cause::Repair);
+    };
+
+    let since = next.instance.created.map_or(facts.since, |it| facts.since.max(it.plus_seconds(1)));
+    decide_from_start(&Facts { changes, deleted, since, ..facts.clone() })
+}
+
+fn decide_from_start<'a>(facts: &Facts<'a>) -> Verdict<'a> {
     if facts.busy_since.is_some_and(|time| time < facts.since) {
         return Verdict::Leave(Cause::Unknown);
     }
@@ -83,11 +126,15 @@ pub fn decide<'a>(facts: &Facts<'a>) -> Verdict<'a> {
     let Some(target) = target.filter(|it| !is_always_routine(it.lifetime)) else {
         return Verdict::Nothing;
     };
-    let is_equal = |live: &Live| {
-        target.content.is_some_and(|it| !live.content.differs_from(&it, live.is_autoscaled))
-    };
+    let is_equal = |live: &Live| target.content.is_some_and(|it| live.has(&it));
     if facts.live.as_ref().is_some_and(is_equal) {
         return Verdict::Nothing;
+    }
+
+    // A database and a dependent come back with whatever they belong to.
+    let is_part = |it: &Version| it.member.is_some() || it.roles.is_some() || !it.owners.is_empty();
+    if !facts.existed(target) && !facts.is_named && facts.deleted.is_some_and(|it| !is_part(it)) {
+        return Verdict::Omit(Cause::Added);
     }
 
     match facts.obstacle(target) {
@@ -99,12 +146,58 @@ pub fn decide<'a>(facts: &Facts<'a>) -> Verdict<'a> {
     }
 }
 
-impl Facts<'_> {
+impl<'a> Facts<'a> {
+    /// Returns how many of the changes precede the end of the last repair that has written a state
+    /// from before the period. A repair that has gone back less far does not stop this undo.
+    fn repaired_changes(&self) -> Option<usize> {
+        let live = self.live.as_ref();
+        let is_from_period = |result: Content, before: &[&Version]| {
+            let deleted = self.deleted.filter(|_| live.is_some());
+            let mut known = before.iter().chain(&deleted).filter_map(|it| it.content);
+            known.any(|it| !result.differs_from(&it, live.is_some_and(|it| it.is_autoscaled)))
+        };
+
+        let mut repaired = None;
+        let mut start = 0;
+        for run in self.changes.chunk_by(|one, next| one.origin == next.origin) {
+            let end = start + run.len();
+            let deleted = self.deleted.filter(|it| it.instance == run[run.len() - 1].instance);
+            let next = self.changes.get(end).copied().or(deleted);
+            let result = next.map_or(live.map(|it| it.content), |it| it.content);
+
+            let first = repaired.unwrap_or(0);
+            if run[0].origin == Origin::Repair
+                && !result.is_some_and(|it| {
+                    start > first && is_from_period(it, &self.changes[first..=start])
+                })
+            {
+                repaired = Some(end);
+            }
+            start = end;
+        }
+
+        // A repair that has created the object again has left no change.
+        let is_recreated = live.zip(self.deleted).is_some_and(|(live, deleted)| {
+            live.is_restored
+                && can_overwrite(&deleted.key)
+                && self.changes.iter().all(|it| it.instance != live.instance)
+                && !is_from_period(live.content, &self.changes)
+        });
+        if is_recreated { Some(self.changes.len()) } else { repaired }
+    }
+
+    /// Returns the last version that was written up to this time, unless that is the live one.
+    pub fn version_at(&self, time: Time) -> Option<&'a Version> {
+        let all = self.changes.iter().copied().chain(self.deleted);
+        let current = all.filter(|it| it.seen >= time && it.instance.created < Some(time));
+        current.min_by_key(|it| it.revision).or(self.deleted)
+    }
+
     fn is_late(&self, time: Time) -> bool {
         self.until.is_some_and(|until| time > until)
     }
 
-    fn existed(&self, version: &Version) -> bool {
+    pub fn existed(&self, version: &Version) -> bool {
         version.instance.created < Some(self.since)
     }
 
@@ -144,18 +237,26 @@ mod tests {
         let live = json!({"metadata": metadata, "data": seen});
         let key = ObjectKey::new("", "Secret", Some("acme"), "db");
         let version = Version::of(key, &live, Origin::Change, at(seen), Body::Stored(0));
-        Version { content: Some(Content::of(&live)), ..version }
+        Version { revision: seen.unsigned_abs(), content: Some(Content::of(&live)), ..version }
     }
 
     fn live(created: i64, value: i64, is_controlled: bool) -> Option<Live> {
         let Version { instance, content, .. } = version(created, value);
-        Some(Live { instance, content: content?, is_controlled, is_autoscaled: false })
+        Some(Live {
+            instance,
+            content: content?,
+            is_controlled,
+            is_autoscaled: false,
+            is_restored: false,
+        })
     }
 
     #[test]
     fn the_state_at_the_start_comes_back_unless_something_speaks_against_it() {
         let [first, second, last] = [20, 30, 40].map(|seen| version(0, seen));
         let successor = version(41, 50);
+        let repair = Version { origin: Origin::Repair, ..version(0, 35) };
+        let restored = |value| live(41, value, false).map(|it| Live { is_restored: true, ..it });
         let base = || Facts {
             since: at(10),
             until: None,
@@ -165,11 +266,27 @@ mod tests {
             busy_since: None,
             has_later_gap: false,
             is_named: false,
+            reverses_repairs: false,
         };
         let replaced = || Facts { deleted: Some(&last), live: live(41, 99, false), ..base() };
 
         for (facts, expected) in [
             (base(), "overwrite 20"),
+            (Facts { changes: vec![&repair], is_named: true, ..base() }, "Omit(Repair)"),
+            (Facts { changes: vec![&repair], reverses_repairs: true, ..base() }, "overwrite 35"),
+            (Facts { changes: vec![&second, &repair], ..base() }, "Omit(Repair)"),
+            (Facts { changes: vec![&repair, &last], ..base() }, "overwrite 40"),
+            (
+                Facts {
+                    changes: vec![&first, &second, &repair],
+                    live: live(0, 30, false),
+                    ..base()
+                },
+                "overwrite 20",
+            ),
+            (Facts { live: restored(5), ..replaced() }, "Omit(Repair)"),
+            (Facts { live: restored(40), ..replaced() }, "overwrite 20"),
+            (Facts { since: at(0), live: None, ..replaced() }, "Omit(Added)"),
             (Facts { live: live(0, 20, false), ..base() }, "Nothing"),
             (Facts { live: None, ..replaced() }, "recreate 20"),
             (replaced(), "overwrite 20"),

@@ -1,53 +1,51 @@
 //! Adds the changed objects of one Site to its undo.
 
 mod decide;
+mod kept;
+mod needs;
+mod planned;
 pub mod recorded;
+mod state;
+mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use serde_json::Value;
 
-use self::decide::{Cause, Facts, Live, Verdict, decide};
+use self::decide::{Facts, Live, Verdict, decide};
+pub use self::planned::Planned;
 use self::recorded::Recorded;
+use self::workloads::{KINDS_MAX_AGE, Workloads};
+use super::archives::Archives;
 use super::decide::{Selected, is_named};
-use super::facts::Instance;
+use super::facts::{Body, Instance, Version};
 use super::failures;
 use super::fleet::Undo;
-use super::notices::named;
 use crate::cluster::client::request;
 use crate::cluster::objects::autoscalers::is_autoscaled;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::managers::{deploying_tool, is_controlled};
+use crate::cluster::objects::managers::is_controlled;
 use crate::cluster::objects::routine::Routine;
-use crate::cluster::objects::routine::changes::{Content, fingerprint};
+use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::{During, Result};
-use crate::kinds::{Reason, RestoreFailure, Site};
-use crate::restore::job::{Overwrite, Overwrites, failure};
-use crate::store::Identity;
-
-const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
-
-#[derive(Default)]
-pub struct Planned {
-    pub overwrites: Overwrites,
-    pub failures: Vec<RestoreFailure>,
-    left: BTreeMap<Cause, Vec<ObjectKey>>,
-    /// The overwritten objects, by the tool that deploys them.
-    deployed: BTreeMap<String, Vec<ObjectKey>>,
-}
+use crate::kinds::Site;
+use crate::restore::objects::created_by_us;
+use crate::store::{Identity, bin};
 
 /// Puts the state from the start of the period into `selected`, which has the deleted objects.
 pub async fn plan<'a>(
     undo: &Undo<'_>,
     site: &Site,
     recorded: &'a Recorded,
+    archives: &Archives,
     selected: &mut Selected<'a>,
 ) -> Result<Planned> {
-    let until = undo.source.until_time;
+    let claims: Vec<_> = selected.restored.iter().copied().filter(|it| it.key.is_pvc()).collect();
+    let lost = undo.namespaces.lost_by(site);
+    let mut workloads = Workloads::new(undo, archives);
     let mut chosen: BTreeMap<_, _> = selected.restored.drain(..).map(|it| (&it.key, it)).collect();
     let changed = recorded
         .versions
@@ -60,33 +58,46 @@ pub async fn plan<'a>(
     let mut planned = Planned::default();
     for key in keys {
         let live = read_live(undo, site, key).await?;
-        let replicas = live.as_ref().and_then(|it| it["spec"]["replicas"].as_i64());
-        let is_autoscaled = is_autoscaled(&undo.ctx.bulk, key, replicas).await?;
-        let is_later = |gap: &Gap| gap.concerns(key) && until.is_some_and(|until| gap.to > until);
-        let verdict = decide(&Facts {
-            since: undo.since(site),
-            until,
-            changes: recorded.versions.get(key).into_iter().flatten().collect(),
-            deleted: chosen.get(key).or(selected.renewed.get(key)).copied(),
-            live: live.as_ref().map(|it| Live {
-                instance: Instance::of(it),
-                content: Content::of(it),
-                is_controlled: is_controlled(it),
-                is_autoscaled,
-            }),
-            busy_since: recorded.busy.get(key).copied(),
-            has_later_gap: recorded.gaps.iter().any(is_later),
-            is_named: is_named(undo.include, key),
-        });
-
-        match verdict {
-            Verdict::Nothing => {}
-            Verdict::Leave(cause) => planned.left.entry(cause).or_default().push(key.clone()),
-            Verdict::Recreate(version) => _ = chosen.insert(key, version),
-            Verdict::Overwrite(version) => {
-                chosen.insert(key, version);
-                planned.overwrite(key, &live.unwrap_or_default(), is_autoscaled);
+        let deleted = chosen.get(key).or(selected.renewed.get(key)).copied();
+        let facts = observe(undo, site, recorded, key, deleted, live.as_ref()).await?;
+        let target = match decide(&facts) {
+            Verdict::Recreate(version) | Verdict::Overwrite(version) => version,
+            Verdict::Nothing => continue,
+            // A namespace comes back only as a whole.
+            Verdict::Omit(_) if key.home().is_some_and(|it| lost.contains_key(it)) => continue,
+            Verdict::Omit(cause) => {
+                chosen.remove(key);
+                planned.leave(key, cause);
+                continue;
             }
+            Verdict::Leave(cause) => {
+                planned.leave(key, cause);
+                continue;
+            }
+        };
+
+        if let Some(kept) =
+            kept::find(&mut workloads, &facts, target, live.as_ref(), &claims).await?
+        {
+            planned.leave(key, kept.cause);
+            if facts.live.as_ref().is_some_and(|it| it.has(&Content::of(&kept.object))) {
+                chosen.remove(key);
+                continue;
+            }
+            let body = bin::entry_of(kept.object).map(|entry| Body::Loaded(Box::new(entry)));
+            planned
+                .adjusted
+                .extend(body.map(|body| (key.clone(), Version { body, ..target.clone() })));
+        }
+
+        let mut needs = vec![];
+        for need in needs::find(&mut workloads, &facts, target).await? {
+            needs.extend(read_live(undo, site, &need).await?.is_none().then_some(need));
+        }
+        planned.needed.extend(needs.clone());
+        chosen.insert(key, target);
+        if let Some((live, summary)) = live.zip(facts.live) {
+            planned.overwrite(key, &live, summary.is_autoscaled, needs);
         }
     }
     selected.routine.retain(|(key, class)| *class != Routine::Renewal || !chosen.contains_key(key));
@@ -95,6 +106,38 @@ pub async fn plan<'a>(
     let gap = joined_gap(undo, &recorded.gaps);
     planned.failures.extend(gap.map(|gap| failures::unrecorded_changes(&Identity::of(site), &gap)));
     Ok(planned)
+}
+
+async fn observe<'a>(
+    undo: &Undo<'_>,
+    site: &Site,
+    recorded: &'a Recorded,
+    key: &ObjectKey,
+    deleted: Option<&'a Version>,
+    live: Option<&Value>,
+) -> Result<Facts<'a>> {
+    let until = undo.source.until_time;
+    let replicas = live.and_then(|it| it["spec"]["replicas"].as_i64());
+    let is_autoscaled = is_autoscaled(&undo.ctx.bulk, key, replicas).await?;
+    let is_later = |gap: &Gap| gap.concerns(key) && until.is_some_and(|until| gap.to > until);
+
+    Ok(Facts {
+        since: undo.since(site),
+        until,
+        changes: recorded.versions.get(key).into_iter().flatten().collect(),
+        deleted,
+        live: live.map(|it| Live {
+            instance: Instance::of(it),
+            content: Content::of(it),
+            is_controlled: is_controlled(it),
+            is_autoscaled,
+            is_restored: created_by_us(it, ""),
+        }),
+        busy_since: recorded.busy.get(key).copied(),
+        has_later_gap: recorded.gaps.iter().any(is_later),
+        is_named: is_named(undo.include, key),
+        reverses_repairs: undo.source.repairs,
+    })
 }
 
 /// Returns one gap for all those that concern the period and the selected kinds.
@@ -136,32 +179,4 @@ async fn read_live(undo: &Undo<'_>, site: &Site, key: &ObjectKey) -> Result<Opti
     let live: Option<Value> =
         request::get(&undo.ctx.bulk, &path).await.during(format!("read {key}"))?;
     Ok(live.filter(|it| it["metadata"]["deletionTimestamp"].is_null() && is_undoable(key, it)))
-}
-
-impl Planned {
-    fn overwrite(&mut self, key: &ObjectKey, live: &Value, is_autoscaled: bool) {
-        self.overwrites.insert(
-            key.clone(),
-            Overwrite { fingerprint: fingerprint(live, is_autoscaled), is_autoscaled },
-        );
-        if let Some(tool) = deploying_tool(live) {
-            self.deployed.entry(tool.to_owned()).or_default().push(key.clone());
-        }
-    }
-
-    pub fn notices(&self, site: &str) -> Vec<RestoreFailure> {
-        let left = self.left.iter().filter_map(|(cause, keys)| {
-            let why =
-                format!("not changed back, because {}: {}", cause.describe(), named(keys.iter())?);
-            Some(failure(site, None, Reason::ChangesNotUndone, why))
-        });
-        let deployed = self.deployed.iter().filter_map(|(tool, keys)| {
-            let why = format!(
-                "{tool} may apply the change again, so fix its source and suspend it until then: {}",
-                named(keys.iter())?
-            );
-            Some(failure(site, None, Reason::MayBeAppliedAgain, why))
-        });
-        left.chain(deployed).collect()
-    }
 }

@@ -15,7 +15,7 @@ use crate::restore::source::undo::archives::Archives;
 use crate::restore::source::undo::bursts::Deletion;
 use crate::restore::source::undo::facts::{Origin, Version};
 use crate::restore::source::undo::fleet::Undo;
-use crate::store::bin::{BUSY, BinFile, CHANGES};
+use crate::store::bin::{BUSY, BinFile, CHANGES, REPAIRS};
 use crate::store::{Expected, Identity};
 
 /// Later changes in one Site count as a gap, which bounds the memory.
@@ -34,7 +34,7 @@ pub struct Recorded {
 }
 
 pub fn has_changes(file: &BinFile) -> bool {
-    [CHANGES, BUSY].contains(&file.content.as_str())
+    [CHANGES, BUSY, REPAIRS].contains(&file.content.as_str())
 }
 
 impl Recorded {
@@ -69,10 +69,8 @@ impl Recorded {
             }
 
             let expected = Expected { site: identity.clone(), digest: None };
-            match archives
-                .read(undo.store, &file.location, expected, Origin::Change, is_wanted)
-                .await
-            {
+            let origin = if file.content == REPAIRS { Origin::Repair } else { Origin::Change };
+            match archives.read(undo.store, &file.location, expected, origin, is_wanted).await {
                 Err(error) if error.is_transient() => return Err(store_error(&error)),
                 Err(_) => all.gaps.push(Gap::new(
                     file.time,
@@ -120,6 +118,7 @@ pub async fn suspects(
     let is_suspect = |it: &&Version| {
         can_overwrite(&it.key)
             && !it.is_controlled
+            && it.origin != Origin::Repair
             && !recorded.busy.contains_key(&it.key)
             && it.instance.created < Some(it.seen)
     };

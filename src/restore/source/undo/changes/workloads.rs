@@ -1,0 +1,108 @@
+//! Reads the stateful workloads of a Site, for the namespaces in which an undo needs them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use k8s_openapi::api::authorization::v1::{
+    ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
+};
+use kube::Api;
+
+use super::state::Workload;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::pages::in_namespaces;
+use crate::cluster::objects::untyped::api_kind;
+use crate::cluster::{Context, During, Error, Result};
+use crate::restore::source::undo::archives::Archives;
+use crate::restore::source::undo::fleet::Undo;
+
+pub const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
+const KINDS: [(&str, &str, &str); 3] = [
+    ("apps/v1", "StatefulSet", "statefulsets"),
+    ("apps/v1", "Deployment", "deployments"),
+    ("v1", "Pod", "pods"),
+];
+
+pub struct Workloads<'a> {
+    pub undo: &'a Undo<'a>,
+    pub archives: &'a Archives,
+    by_namespace: HashMap<String, Vec<Workload>>,
+}
+
+impl<'a> Workloads<'a> {
+    pub fn new(undo: &'a Undo<'a>, archives: &'a Archives) -> Self {
+        Self { undo, archives, by_namespace: HashMap::new() }
+    }
+
+    /// Returns those in the namespace of an object, including the deleted ones.
+    pub async fn beside(&mut self, key: &ObjectKey) -> Result<&[Workload]> {
+        let Some(namespace) = &key.namespace else { return Ok(&[]) };
+        if !self.by_namespace.contains_key(namespace) {
+            let all = self.read(namespace).await?;
+            self.by_namespace.insert(namespace.clone(), all);
+        }
+        Ok(&self.by_namespace[namespace])
+    }
+
+    async fn read(&self, namespace: &String) -> Result<Vec<Workload>> {
+        let namespaces = BTreeSet::from([namespace.clone()]);
+        let mut all = vec![];
+        for (version, kind, plural) in KINDS {
+            let kind = api_kind(version, kind, plural, true);
+            let listed =
+                in_namespaces(&self.undo.ctx.bulk, &kind, &namespaces, |it| Workload::of(&it))
+                    .await;
+            all.extend(
+                listed
+                    .map_err(|error| Error::other("list workloads", error))?
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+
+        for deleted in &self.archives.versions {
+            if deleted.key.group == "apps" && deleted.key.namespace.as_ref() == Some(namespace) {
+                all.extend(Workload::of(&self.archives.load(self.undo.store, deleted).await?));
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// Whether the Pods of one of these workloads have the permission to change an object.
+pub async fn may_write(ctx: &Context, workloads: &[&Workload], key: &ObjectKey) -> Result<bool> {
+    let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
+    let kind = kinds.find_in_any_version(&format!("{}/", key.group), &key.kind);
+    let Some((kind, namespace)) = kind.zip(key.namespace.as_ref()) else { return Ok(false) };
+
+    let accounts: BTreeSet<_> = workloads.iter().map(|it| &it.account).collect();
+    for account in accounts {
+        for verb in ["patch", "update"] {
+            let attributes = ResourceAttributes {
+                verb: Some(verb.to_owned()),
+                group: Some(key.group.clone()),
+                resource: Some(kind.resource.plural.clone()),
+                namespace: Some(namespace.clone()),
+                name: Some(key.name.clone()),
+                ..Default::default()
+            };
+            let spec = SubjectAccessReviewSpec {
+                user: Some(format!("system:serviceaccount:{namespace}:{account}")),
+                groups: Some(vec![format!("system:serviceaccounts:{namespace}")]),
+                resource_attributes: Some(attributes),
+                ..Default::default()
+            };
+
+            let review = SubjectAccessReview { spec, ..Default::default() };
+            let answer = Api::all(ctx.bulk.clone()).create(&Default::default(), &review).await;
+            if answer
+                .during(format!("check who may write {key}"))?
+                .status
+                .is_some_and(|it| it.allowed)
+            {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,94 @@
+//! An undo of changes leaves alone what works, and does not stop halfway.
+
+use serde_json::json;
+
+use super::changes::last_command;
+use super::{Office, undo_from_now};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_keeps_state_repairs_and_the_responders_work() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    let annotate = |manager: &str, values: &str| {
+        office.kubectl(&format!(
+            "annotate cm db-lock -n acme --overwrite --field-manager={manager} {values}"
+        ));
+    };
+    let lock = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {
+        "name": "db-lock", "annotations": {"leader": "db-1", "standby": "db-0", "ttl": "30"},
+    }});
+    office
+        .admin
+        .with_input("create -n acme --field-manager=elector -f -", &lock.to_string())
+        .expect_ok();
+    office.kubectl("create cronjob cleanup -n acme --image=good --schedule=@yearly");
+    office.set("pruned", "good");
+
+    let undo = undo_from_now();
+    office.set_password("acme", "bad");
+    office.set("pruned", "bad");
+    let too_late = undo_from_now();
+    office.set_password("acme", "worse");
+    office.set("added", "bad");
+    office.kubectl("set image cronjob/cleanup -n acme cleanup=bad");
+    annotate("script", "ttl=0");
+    annotate("elector", "leader=db-0 standby-");
+
+    office.kubectl(r#"patch cronjob cleanup -n acme -p {"spec":{"suspend":true}}"#);
+    office.kubectl("delete configmap added pruned -n acme");
+    let cron_job = || office.admin.get("cronjob cleanup -n acme")["spec"].take();
+    for command in [&undo, &undo, &too_late] {
+        office.run("oncall", &format!("{command} --changes --yes"), 0, &[]);
+
+        assert_eq!(
+            (office.password("acme"), office.value("pruned")),
+            ("of-acme".into(), json!("good"))
+        );
+        assert_eq!(
+            office.admin.get("cm db-lock -n acme")["metadata"]["annotations"],
+            json!({"leader": "db-0", "ttl": "30"})
+        );
+        assert_eq!(cron_job()["suspend"], true);
+        assert_eq!(
+            cron_job()["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["image"],
+            "good"
+        );
+        assert!(!office.has("configmap added -n acme"));
+    }
+
+    office.run("oncall", &format!("{undo} --changes --object=cronjob/cleanup --yes"), 0, &[]);
+    assert_eq!(cron_job()["suspend"], false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn what_a_reverted_workload_needs_comes_back_first() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    office.kubectl(r#"patch sts db -n acme -p {"spec":{"persistentVolumeClaimRetentionPolicy":{"whenScaled":"Delete"}}}"#);
+    let before = office.database("acme");
+
+    for selection in ["", " --object=statefulset/db"] {
+        let undo = undo_from_now();
+        office.kubectl("scale sts db -n acme --replicas=0");
+        office
+            .admin
+            .wait_until("pv acme-disk", "its release", |it| it["status"]["phase"] == "Released");
+        let until = undo_from_now().replace("undo --since", "--until");
+        undo_from_now();
+        office.kubectl("delete secret db -n acme");
+
+        let undo = format!("{undo} {until} --changes{selection}");
+        office.run("oncall", &format!("{undo} --exclude=pvc --dry-run"), 3, &["it needs"]);
+        let result = office.run("oncall", &format!("{undo} --yes"), 0, &[]);
+        assert_eq!(office.database("acme"), before);
+        assert!(
+            last_command(&result).contains("--repairs") && !result.contains("RolledBack"),
+            "{result}"
+        );
+
+        office.admin.wait_until("pv acme-disk", "the bin", |it| {
+            let record =
+                crate::support::checks::text(&it["metadata"]["annotations"]["reprieve.dev/claim"]);
+            record.contains(crate::support::checks::text(&it["spec"]["claimRef"]["uid"]))
+        });
+    }
+}
