@@ -355,6 +355,8 @@ async fn write_new_ones() {
             failed: vec![],
             safety: None,
             tiers: Default::default(),
+            keeps_previous: false,
+            covers_holds: vec![],
         };
         if name == "new-data" {
             (entry.format, entry.data) = (catalogue::DATA_FORMAT.into(), data());

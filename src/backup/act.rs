@@ -17,7 +17,7 @@ use super::unchanged::{self, ReadBack, Unchanged};
 use crate::cluster::objects::pages::{CollectError, Freshness};
 use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
-use crate::kinds::{ChangedObjects, KeepBackups, ReadVersions, Reason, StoredVolume, Time};
+use crate::kinds::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
 use crate::store::{
     ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Contents, Entry, Expected,
     Header, Safety, Storage, Store, StoreError, Tiers, Volumes, Written, archive, catalogue,
@@ -162,29 +162,19 @@ pub async fn publish(
     {
         entry.safety = Some(Safety::Site);
     }
-    entry.tiers = tiers(store, job.keep_backups, &entry).await.map_err(unavailable)?;
     result.loss = loss;
     result.saved_separately = entry.all_saved_separately();
     result.held = retention::held(store, &entry.site.id).await.map_err(unavailable)?;
+    let is_sound = result.held.is_empty()
+        || loss::compare_held(store, &job, &mut entry, &read.tally).await.map_err(unavailable)?;
+    if entry.can_have_tiers() {
+        entry.tiers = Tiers::assign(job.keep_backups, entry.time, is_sound);
+    }
     store.add_to_catalogue(&entry).await.map_err(unavailable)?;
     if result.same_as.is_some() {
         ctx.metrics.unchanged_backups.inc();
     }
     Ok(result)
-}
-
-async fn tiers(
-    store: &Store,
-    policy: KeepBackups,
-    entry: &CatalogueEntry,
-) -> Result<Tiers, StoreError> {
-    if policy == KeepBackups::default() || !entry.can_have_tiers() {
-        return Ok(Tiers::default());
-    }
-
-    let mut earlier = store.site_catalogue(&entry.site.id).await?.only_stamped();
-    let previous = earlier.newest(|it| it.passes_tiers_to(entry)).await?;
-    Ok(entry.tiers_after(previous.as_ref(), policy))
 }
 
 /// Writes an archive without objects that refers to an earlier archive of the unchanged Site.

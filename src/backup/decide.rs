@@ -25,8 +25,6 @@ const MAX_REUSE_SECONDS: i64 = 7 * 86_400;
 /// An archive is not reused this close to its expiry. One day is longer than any backup may take.
 const EXPIRY_MARGIN_SECONDS: i64 = 86_400;
 
-const RESTORE_POLL_INTERVAL: Duration = Duration::from_secs(10);
-
 const CLOCK_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How long to wait for the Site controller to record a new namespace.
 const NAMESPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -85,7 +83,7 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
         site.annotations().get(names::ANNOTATION_RESTORE).filter(|_| !is_for_restore)
     {
         let message = format!("waiting for Restore {restore} to finish restoring the Site");
-        let next = Next::Wait(RESTORE_POLL_INTERVAL);
+        let next = poll(facts.backup.metadata.creation_timestamp.as_ref().map(Time::from), now);
         return Step::Report(not_succeeded(facts, Reason::Restoring, message, next, now));
     }
     // A restore selects the newest backup by time. A backup dated in the future would be selected
@@ -177,6 +175,9 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
             failed: vec![],
             safety,
             tiers: Tiers::default(),
+            keeps_previous: backup.labels().contains_key(names::LABEL_ON_CHANGE)
+                || backup.annotations().contains_key(names::ANNOTATION_REPAIR),
+            covers_holds: vec![],
         },
         // A backup for a deletion never shares its archive.
         last: facts
@@ -295,7 +296,7 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
     let slot = facts.site.as_ref().and_then(|site| unrecorded_slot(site, &last_backup));
     let verified = EventRecord::normal(Reason::Verified, message);
     let loss = result.loss.as_ref().zip(facts.site.as_ref()).map(|(held, site)| {
-        let message = held.describe(&site.spec.id);
+        let message = site.describe_held(held);
         set(&mut status, ConditionType::LossDetected, true, held.reason().into(), &message, now);
         EventRecord::warning(held.reason().into(), message)
     });

@@ -70,7 +70,7 @@ fn refuses_a_missing_replaced_or_purging_site() {
 fn waits_while_the_site_is_being_restored() {
     let site = site(json!({"annotations": {"reprieve.dev/restore": "r"}}), json!({}));
     let decision = reported(decide(&facts(json!({"name": "acme"}), Some(site)), now()));
-    assert_eq!(decision.next, Next::Wait(RESTORE_POLL_INTERVAL));
+    assert_eq!(decision.next, Next::Wait(POLL_INTERVALS.0));
     assert!(!decision.status.conditions.is_true(ConditionType::Stalled));
 }
 

@@ -657,7 +657,7 @@ reasons! {
     /// A DeletionRequest purged the entity, so the Restore skipped it.
     PurgedOnPurpose: Some(
         "No action is needed if it should stay deleted. To restore it, use \
-         `source.deletionRequestRef`, or restore again with `includePurged: true`."
+         `source.deletionRequestRef`. If its ID is in use again, see docs/restore.md#reused-ids."
     ),
     /// The entity was restored.
     Restored: None,

@@ -15,7 +15,7 @@ use crate::cli::permissions::require;
 use crate::cli::terminal::{Interrupt, confirm, is_interactive};
 use crate::cluster::Pages;
 use crate::cluster::objects::disks::volume::Volume;
-use crate::kinds::format::quoted;
+use crate::kinds::format::{ID_PREFIX, quoted};
 use crate::kinds::{DeletionPolicy, Site, names};
 
 const PAGE: u32 = 500;
@@ -96,6 +96,7 @@ async fn of_site(session: &Session, text: &str) -> Result<(Option<Site>, Vec<Kep
     let word = kinds::bare(text);
     all.retain(|it| match &site {
         Some(site) => it.is_of(&site.name_any(), &site.spec.id),
+        None if text.starts_with(ID_PREFIX) => it.site_id.as_deref() == Some(word),
         None => it.site == word || it.is_of(word, word),
     });
     if let Some(site) = &site {
@@ -163,7 +164,7 @@ async fn restore(
             selection.site
         );
     };
-    own.retain(|it| !it.is_foreign);
+    own.retain(|it| !it.is_foreign || review.include_purged);
     let mut chosen = selection.resolve(session, &own).await?;
     if let Some(Kept { volume, .. }) = chosen.iter().find(|it| !it.is_restorable) {
         bail!(

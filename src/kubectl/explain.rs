@@ -15,7 +15,7 @@ use crate::cli::text::printable;
 use crate::cluster::find_by_id;
 use crate::kinds::ConditionType;
 use crate::kinds::format::quoted;
-use crate::kinds::{App, DeletionRequest, Site};
+use crate::kinds::{App, DeletionRequest, Site, TargetKind};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -29,9 +29,10 @@ pub async fn explain(session: &Session, args: &Args) -> Result<Exit> {
         print_object(session, &resource, name).await?;
         return Ok(Exit::Success);
     }
-    let holders = with_advice(find_by_id(&session.client, &args.object).await)?;
+    let id = kinds::id(session, TargetKind::Site, &args.object).await?;
+    let holders = with_advice(find_by_id(&session.client, &id).await)?;
     if holders.is_empty() {
-        return explain_gone(session, &args.object).await;
+        return explain_gone(session, &id).await;
     }
     for holder in holders {
         match &holder.namespace {

@@ -104,6 +104,15 @@ pub async fn site(session: &Session, text: &str) -> Result<Option<Site>> {
     for name in &names {
         sites.extend(site_named(session, name).await?);
     }
+    // The callers go on with the name of a Site that is gone, which must not select another one.
+    if let Some(name) = named::<Site>(text).filter(|_| sites.is_empty()) {
+        let holders = with_advice(find_by_id(&session.client, name).await)?;
+        anyhow::ensure!(
+            holders.is_empty(),
+            "no Site has the name {name:?}. For that ID, write {}",
+            site_argument(name)
+        );
+    }
     if sites.len() < 2 {
         return Ok(sites.pop());
     }

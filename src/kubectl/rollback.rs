@@ -54,6 +54,9 @@ pub struct Args {
 /// The flags of a command that shows a plan first.
 #[derive(Debug, clap::Args)]
 pub struct Review {
+    /// Also use the backups and volumes of an earlier Site with this ID. They may be another tenant's.
+    #[arg(long)]
+    pub include_purged: bool,
     /// Print the plan and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -81,7 +84,8 @@ pub async fn rollback(session: &Session, args: &Args) -> Result<Exit> {
 }
 
 /// Creates the Restore with this spec, confirms its plan and follows it.
-pub async fn run(session: &Session, spec: Value, args: &Review) -> Result<Exit> {
+pub async fn run(session: &Session, mut spec: Value, args: &Review) -> Result<Exit> {
+    spec["includePurged"] = json!(args.include_purged);
     if !args.yes && !args.dry_run && !is_interactive() {
         bail!(
             "cannot ask for confirmation without a terminal. Review the plan with --dry-run, then pass --yes"

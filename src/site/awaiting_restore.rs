@@ -55,7 +55,7 @@ impl StoreLookup {
     pub fn wait_reason(&self, site: &Site) -> Option<(Reason, String)> {
         let name = site.name_any();
         let start_empty = format!(
-            "start with an empty Site instead: kubectl annotate site {name} {}=true",
+            "start with an empty Site instead, which no longer uses the ID's earlier backups: kubectl annotate site {name} {}=true",
             names::ANNOTATION_START_EMPTY
         );
         match self {

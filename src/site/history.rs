@@ -22,12 +22,9 @@ pub fn start_if_empty(facts: &Facts, status: &mut SiteStatus, now: Time) {
         let mut live = facts.namespaces.iter().filter_map(|it| it.live.as_ref());
         live.any(|it| it.uid == recorded.uid && !it.terminating)
     };
-    let replaces = |new: &NamespaceRef| match before.iter().find(|old| old.name == new.name) {
-        Some(old) => old.uid != new.uid,
-        None => starts_empty(&facts.site),
-    };
+    let has_new = status.namespaces.iter().any(|it| !before.contains(it));
 
-    if !before.iter().any(exists) && status.namespaces.iter().any(replaces) {
+    if starts_empty(&facts.site) && has_new && !before.iter().any(exists) {
         status.history = Some(SiteHistory::starting_at(now));
         status.last_backup = None;
         status.stored_volumes.clear();

@@ -85,20 +85,14 @@ pub fn lost(facts: &Facts, namespace: &NamespaceFacts, before: &NamespaceRef) ->
             )
         }
     };
-    let with_adoption = |command: String| match &adopt_command {
-        Some(adopt) => format!("{adopt} && {command}"),
-        None => command,
-    };
     let recovery_plan = recovery(facts);
     let instead = match namespace.live.is_some() && when.is_empty() {
         true => "to continue with the existing namespace",
         false => "to continue with an empty namespace",
     };
-    let start = match &adopt_command {
-        // Without a backup, the adopt annotation is enough.
-        Some(adopt) if recovery_plan == Recovery::None => adopt.clone(),
-        _ => with_adoption(how_to_start_empty(&facts.site)),
-    };
+    // Without a backup, the adopt annotation alone would continue the history, so it comes last.
+    let start = how_to_start_empty(&facts.site)
+        + &adopt_command.map(|it| format!(" && {it}")).unwrap_or_default();
     let advice = match recovery_plan {
         Recovery::Source(source) => {
             // The Restore checks whose namespace it is before it asks for the opt-in.

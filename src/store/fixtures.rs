@@ -106,6 +106,8 @@ pub fn catalogued(site: Identity, backup: &str, time: Time, location: &str) -> C
         failed: vec![],
         safety: None,
         tiers: Default::default(),
+        keeps_previous: false,
+        covers_holds: vec![],
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

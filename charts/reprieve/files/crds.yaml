@@ -3055,8 +3055,8 @@ spec:
                               days:
                                 default: 0
                                 description: >-
-                                  For how many days the first backup of each day in UTC is kept, at most 366.
-                                  Defaults to 0.
+                                  For how many days the last sound backup of each day in UTC is kept, at most
+                                  366. Defaults to 0.
                                 format: int32
                                 maximum: 366.0
                                 minimum: 0.0
@@ -3064,7 +3064,7 @@ spec:
                               months:
                                 default: 0
                                 description: >-
-                                  For how many months the first backup of each month is kept, at most 120.
+                                  For how many months the last sound backup of each month is kept, at most 120.
                                   Defaults to 0.
                                 format: int32
                                 maximum: 120.0
@@ -3073,8 +3073,8 @@ spec:
                               weeks:
                                 default: 0
                                 description: >-
-                                  For how many weeks the first backup of each week is kept, at most 260. A week
-                                  starts on Monday. Defaults to 0.
+                                  For how many weeks the last sound backup of each week is kept, at most 260. A
+                                  week starts on Monday. Defaults to 0.
                                 format: int32
                                 maximum: 260.0
                                 minimum: 0.0
@@ -3956,8 +3956,8 @@ spec:
                 properties:
                   days:
                     description: >-
-                      For how many days the first backup of each day in UTC is kept, at most 366.
-                      Defaults to 0.
+                      For how many days the last sound backup of each day in UTC is kept, at most
+                      366. Defaults to 0.
                     format: int32
                     maximum: 366.0
                     minimum: 0.0
@@ -3965,7 +3965,7 @@ spec:
                     type: integer
                   months:
                     description: >-
-                      For how many months the first backup of each month is kept, at most 120.
+                      For how many months the last sound backup of each month is kept, at most 120.
                       Defaults to 0.
                     format: int32
                     maximum: 120.0
@@ -3974,8 +3974,8 @@ spec:
                     type: integer
                   weeks:
                     description: >-
-                      For how many weeks the first backup of each week is kept, at most 260. A week
-                      starts on Monday. Defaults to 0.
+                      For how many weeks the last sound backup of each week is kept, at most 260. A
+                      week starts on Monday. Defaults to 0.
                     format: int32
                     maximum: 260.0
                     minimum: 0.0

@@ -175,7 +175,7 @@ pub async fn site(
     let owner = Owner::of(entries, site.as_ref().map(live_site), purges);
     // Entries that are not due are kept regardless of their Backups.
     let due = entries.iter().filter(|entry| {
-        let tiers = archives::tiers_until(entry, &owner).map(|(_, until)| until);
+        let tiers = archives::tiers_until(entry, &kept.archives, &owner).map(|(_, until)| until);
         tiers.chain(entry.keep_until_time).all(|until| until < now)
     });
     let names = due.map(|entry| entry.backup.clone()).collect();

@@ -98,8 +98,15 @@ pub async fn compare(
         return Ok((summary, None));
     }
     let Some(last) = predecessor(store, job).await? else { return Ok((summary, None)) };
-    // The backup of another history is no loss, and a hold would keep data that is meant to be erased.
-    if !is_own(store, job, &last).await? {
+    // A hold would keep data that is meant to be erased. An empty start may be a mistake, so it gets one.
+    let is_own = is_own(store, job, &last).await?;
+    if !is_own
+        && store
+            .lineage(&last.site.id, None)
+            .await?
+            .purge_of(last.time)
+            .is_some_and(|it| it.time >= last.time)
+    {
         return Ok((summary, None));
     }
     let mut before = summary_of(store, &last, entry).await?;
@@ -141,7 +148,10 @@ pub async fn compare(
             time: fuller.time,
             objects: fuller.as_backup().objects,
             reason: reason.to_string(),
-            message: format!("backup {} {detail}. {repair}", entry.backup),
+            message: match job.history.owns(fuller.time) {
+                true => format!("backup {} {detail}. {repair}", entry.backup),
+                false => format!("backup {} is from a Site that started empty", entry.backup),
+            },
         };
         if locations.insert(fuller.location.clone()) {
             store.hold(&Hold::new(&fuller.site.id, &fuller.location, held.clone())).await?;
@@ -170,6 +180,35 @@ pub async fn is_worse_than_default(
         new,
         Past { entry: default, summary: &summary_of(store, default, entry).await? },
     ))
+}
+
+/// Records which held backups a new one covers, so that their loss is repaired. Returns whether it covers all.
+pub async fn compare_held(
+    store: &Store,
+    job: &Job,
+    entry: &mut CatalogueEntry,
+    tally: &Tally,
+) -> Result<bool, StoreError> {
+    let holds = store.extra_retention(&layout::site_directory(&entry.site.id)).await?.holds;
+    let summary = &entry.summary.clone().unwrap_or_default();
+
+    let mut covers_all = true;
+    for hold in holds {
+        let Some(held) = readable(store.entry_of(&hold.location).await)?.flatten() else {
+            continue;
+        };
+        if !is_own(store, job, &held).await? {
+            continue;
+        }
+
+        let new = New { entry, summary, claims: &tally.claims, rules: &job.claim_rules };
+        let past = Past { entry: &held, summary: &summary_of(store, &held, entry).await? };
+        match decide::has_other_damage(new, past) {
+            true => covers_all = false,
+            false => entry.covers_holds.push(hold.location),
+        }
+    }
+    Ok(covers_all)
 }
 
 /// Whether an earlier backup is from the Site's history. The Site's status covers its own lifetime.

@@ -84,7 +84,11 @@ fn readable<T>(found: Documents<T>, refused: &mut Vec<StoreError>) -> Vec<T> {
 
 impl Query {
     pub(crate) fn print(&self, records: Records) -> Result<()> {
-        let subject = self.id.as_deref().map(|id| id.strip_prefix("site/").unwrap_or(id));
+        let subject = self.id.as_deref().map(|id| {
+            id.strip_prefix("site/")
+                .or(id.strip_prefix(crate::kinds::format::ID_PREFIX))
+                .unwrap_or(id)
+        });
         let rows = records.rows(subject, self.since);
         let text = match self.output {
             Format::Json => serde_json::to_string_pretty(&rows)? + "\n",

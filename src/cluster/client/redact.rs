@@ -71,6 +71,15 @@ fn safe_message(status: &Value, code: u16, content: Content) -> Option<String> {
         return None;
     }
 
+    // The App controller takes any other 500 for an outage.
+    if code == 500
+        && (message.contains("typed patch") || message.contains("field not declared in schema"))
+    {
+        return Some(format!(
+            "failed to create typed patch object, so a field is unknown or has the wrong type; {HIDDEN}"
+        ));
+    }
+
     let causes = status["details"]["causes"].as_array().into_iter().flatten();
     let fields = Vec::from_iter(causes.filter_map(|it| it["field"].as_str())).join(", ");
     let refused =
@@ -96,7 +105,7 @@ mod tests {
                 "vault",
             ),
             (422, r#"Secret "db" is invalid: patch: Invalid value: "s3cret""#, "422"),
-            (500, "failed to create typed patch object: got s3cret", "500"),
+            (500, "failed to create typed patch object: got s3cret", "typed patch"),
             (500, "etcdserver: request is too large", "too large"),
             (403, "exceeded quota: secrets", "quota"),
         ] {

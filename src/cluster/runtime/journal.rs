@@ -1,7 +1,9 @@
 //! Lets an undo wait until the journal of deletions is in the store.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::objects::gaps::Position;
@@ -13,6 +15,9 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
 const UNUSED_TIMEOUT: Duration = Duration::from_secs(3);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The journal has long since read the older ones.
+const MAX_REPAIRED: usize = 10_000;
+
 #[derive(Default)]
 pub struct JournalProgress {
     /// When the last successful flush began, and what the store has covered since.
@@ -21,9 +26,40 @@ pub struct JournalProgress {
     pub flush: Notify,
     /// Makes each watch check whether it lags.
     pub catch_up: watch::Sender<()>,
+    /// The versions that a Restore has overwritten. The removal of a field leaves no field manager.
+    repaired: parking_lot::Mutex<VecDeque<String>>,
+}
+
+fn version_name(object: &Value) -> String {
+    format!("{}{}", object["metadata"]["uid"], object["metadata"]["resourceVersion"])
 }
 
 impl JournalProgress {
+    /// Marks `live` before the write, because the watch event may arrive before the response.
+    pub(crate) async fn repair<T>(
+        &self,
+        live: &Value,
+        write: impl Future<Output = T>,
+        has_written: impl FnOnce(&T) -> bool,
+    ) -> T {
+        let name = version_name(live);
+        self.repaired.lock().push_front(name.clone());
+        let result = write.await;
+
+        let mut repaired = self.repaired.lock();
+        if !has_written(&result)
+            && let Some(index) = repaired.iter().position(|it| *it == name)
+        {
+            repaired.remove(index);
+        }
+        repaired.truncate(MAX_REPAIRED);
+        result
+    }
+
+    pub(crate) fn was_repaired(&self, previous: &Value) -> bool {
+        self.repaired.lock().contains(&version_name(previous))
+    }
+
     pub(crate) fn publish(&self, began: Instant, coverage: Coverage) {
         self.stored.send_replace(Some((began, coverage)));
     }

@@ -3,17 +3,17 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Keeps the first complete backup of each day, week and month for longer than the Site's `keepSeconds`.
+/// Keeps the last sound backup of each day, week and month for longer than the Site's `keepSeconds`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KeepBackups {
-    /// For how many days the first backup of each day in UTC is kept, at most 366. Defaults to 0.
+    /// For how many days the last sound backup of each day in UTC is kept, at most 366. Defaults to 0.
     #[schemars(range(min = 0, max = 366))]
     pub days: i32,
-    /// For how many weeks the first backup of each week is kept, at most 260. A week starts on Monday. Defaults to 0.
+    /// For how many weeks the last sound backup of each week is kept, at most 260. A week starts on Monday. Defaults to 0.
     #[schemars(range(min = 0, max = 260))]
     pub weeks: i32,
-    /// For how many months the first backup of each month is kept, at most 120. Defaults to 0.
+    /// For how many months the last sound backup of each month is kept, at most 120. Defaults to 0.
     #[schemars(range(min = 0, max = 120))]
     pub months: i32,
 }

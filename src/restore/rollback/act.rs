@@ -99,12 +99,21 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             }
             Ok(())
         }
+        // The undo takes the backup when its other objects are back too.
+        (Effect::BackUp, _) if facts.is_part_of_undo() => Ok(()),
         (Effect::BackUp, Some(site)) => {
             let default = default_location(&context.store, &site.spec.id).await.ok().flatten();
-            // An undo and a rescue name no backup, and repair nothing that the default one lacks.
-            let is_safety =
+            let is_from_default =
                 facts.restore.spec.source.sites.as_ref().is_some_and(|it| it.at_time.is_none())
                     || default.as_ref() == facts.plan().map(|plan| &plan.location);
+            // If the default backup does not know a volume from the recycle bin, it has saved the damage.
+            let mut volumes = facts.plan().into_iter().flat_map(|plan| &plan.volumes);
+            let named = facts.restore.spec.rollback.iter().flat_map(|it| &it.claims);
+            let is_unknown = volumes.any(|it| {
+                it.volume != it.backup_volume
+                    && named.clone().any(|of| of.volume.is_some() && of.volume == it.volume)
+            });
+            let is_safety = is_from_default && !is_unknown;
             let keep = site.spec.backup.as_ref().map_or(KEEP_SECONDS, |backup| backup.keep_seconds);
             let backup =
                 backups::new(site, "after", &context.uid, ctx.now().plus_seconds(keep), is_safety);

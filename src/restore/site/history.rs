@@ -32,6 +32,7 @@ impl RestoreContext {
         lineage: &Lineage,
         time: Time,
         live: Option<&Site>,
+        is_adopting: bool,
     ) -> Option<(Reason, String)> {
         if self.include_purged || lineage.current().owns(time) {
             return None;
@@ -40,7 +41,9 @@ impl RestoreContext {
         let purge = lineage.purge_of(time).filter(|purge| purge.time >= time);
         let tenant = purge.and_then(|purge| purge.details.tenant.as_ref());
         let successor = live.filter(|site| {
-            is_in_service(site) || tenant.is_some_and(|name| *name != site.spec.tenant.name)
+            is_adopting
+                || is_in_service(site)
+                || tenant.is_some_and(|name| *name != site.spec.tenant.name)
         });
         if self.names_request && successor.is_none() {
             return None;
@@ -70,7 +73,7 @@ impl RestoreContext {
 
         let lineage =
             self.store.lineage(&site.id, Some(&live)).await.map_err(|it| store_error(&it))?;
-        match self.history_refusal(&lineage, source.entry.time, Some(&live)) {
+        match self.history_refusal(&lineage, source.entry.time, Some(&live), false) {
             Some((reason, why)) => Err(SourceError::Refused(reason, why)),
             None => Ok(source),
         }
@@ -92,7 +95,14 @@ impl RestoreContext {
         }
 
         let time = self.backup_time(job).await?;
-        if let Some((reason, why)) = self.history_refusal(&lineage, time, live) {
+        // `adopt` names a tenant after its namespace, so two tenants can look the same.
+        let unnamed =
+            live.filter(|site| site.metadata.name.as_ref() == Some(&site.spec.tenant.name));
+        let existing =
+            self.namespaces(&unnamed.map(Site::namespace_names).unwrap_or_default()).await?;
+        let is_adopting =
+            existing.iter().flatten().any(|it| it.metadata.deletion_timestamp.is_none());
+        if let Some((reason, why)) = self.history_refusal(&lineage, time, live, is_adopting) {
             return Err(Interrupted::failed(job, reason, why));
         }
 

@@ -4,6 +4,7 @@ pub mod affected;
 pub mod app;
 pub mod attempt;
 pub mod changes;
+mod closing;
 pub mod context;
 pub mod crd_defaults;
 pub mod create;
@@ -107,6 +108,9 @@ impl RestoreContext {
             attempt = self.conclude(job, &plan, progress, attempt).await;
             plan.notices.extend(results::mixed_notices(job, &plan, &progress.volumes));
             plan.notices.extend(mounts::unconfirmed_notices(&plan, &progress.volumes));
+        }
+        if let Ok(verified) = &attempt {
+            attempt = Box::pin(self.back_up_repair(job, &plan, verified)).await.and(attempt);
         }
         (attempt, plan.notices)
     }

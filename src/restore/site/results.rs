@@ -164,6 +164,7 @@ impl RestoreContext {
         let history = self.provider(job).history().await?;
         let is_fuller = |it: &&Hold| {
             history.owns(it.backup.time)
+                && !entry.covers_holds.contains(&it.location)
                 && it.backup.time < entry.time
                 && it.backup.reason == Reason::VolumeLost.as_str()
         };

@@ -71,17 +71,9 @@ impl RestoreContext {
         // Try all objects first, so that one refusal changes none.
         let (tried, missing) = self.overwrite_all(writer, job, plan, None).await?;
         let api: Api<Backup> = Api::all(self.cluster.client.clone());
-        let backup = |when, is_safety| {
-            backups::new(
-                site,
-                when,
-                &self.uid,
-                self.created.plus_seconds(SAFETY_SECONDS),
-                is_safety,
-            )
-        };
+        let until = self.created.plus_seconds(SAFETY_SECONDS);
         // A Backup of no volumes runs no hook, snapshot or copy, which the damage could break.
-        let mut before = backup("before", true);
+        let mut before = backups::new(site, "before", &self.uid, until, true);
         before.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), String::new());
         let name = before.name_any();
         let Some(before) = api.get_opt(&name).await? else {
@@ -116,16 +108,6 @@ impl RestoreContext {
             saved => saved?,
         };
         let (reverted, _) = self.overwrite_all(writer, job, plan, Some(&saved)).await?;
-        let default = backups::default_location(&self.store, &job.site.id).await;
-        let default = default.map_err(|error| Interrupted::unreadable(job, &error))?;
-        // The other objects of an undo are still missing.
-        if !self.options.is_undo {
-            create_if_absent(
-                &api,
-                &backup("after", default.as_ref() == Some(&job.backup.location)),
-            )
-            .await?;
-        }
         let source = match self.options.is_undo {
             true => "the recycle bin".to_owned(),
             false => format!("backup {}", job.backup.name),
@@ -220,7 +202,10 @@ impl RestoreContext {
                 let desired = DesiredObject::new(item, entry, &plan.name);
                 let mode =
                     saved.map_or(Mode::DryRun, |it| Mode::Write(it.changed.get(&key).copied()));
-                match undo_change(writer, planned, kind, &desired, &live, mode).await? {
+                let write = Box::pin(undo_change(writer, planned, kind, &desired, &live, mode));
+                let has_written =
+                    |it: &_| saved.is_some() && matches!(it, &Ok(Outcome::Overwritten));
+                match self.cluster.journal.repair(&live, write, has_written).await? {
                     Outcome::Equal => {}
                     Outcome::Overwritten => differing.push(key),
                     Outcome::Refused(why) => refused.push(plan.notice(&key, Reason::Conflict, why)),
@@ -252,7 +237,13 @@ impl RestoreContext {
                 return Err(failed(why.to_owned()));
             }
             let desired = DesiredObject::new(item, entry, &plan.name);
-            match writer.overwrite(kind, &desired, &live, saved.is_none()).await {
+            let write = Box::pin(writer.overwrite(kind, &desired, &live, saved.is_none()));
+            match self
+                .cluster
+                .journal
+                .repair(&live, write, |it| saved.is_some() && it.is_ok())
+                .await
+            {
                 Ok(_) if saved.is_none() => differing.push(key),
                 Ok(_) => {
                     writer.return_fields(kind, &desired.entry, &live).await?;

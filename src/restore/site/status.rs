@@ -187,10 +187,11 @@ impl RestoreContext {
             return None;
         }
         let lineage = self.store.lineage(&job.site.id, None).await.ok();
-        let is_of_purged = lineage.as_ref().is_none_or(|lineage| {
-            let history = lineage.current();
-            lineage.purges.iter().any(|it| it.uid == job.site.uid || history.owns(it.time))
-        });
+        let is_of_purged =
+            lineage.as_ref().map_or(self.include_purged || self.names_request, |lineage| {
+                let history = lineage.current();
+                lineage.purges.iter().any(|it| it.uid == job.site.uid || history.owns(it.time))
+            });
         if is_of_purged {
             self.record_restored(job).await;
         }

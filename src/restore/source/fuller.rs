@@ -92,15 +92,27 @@ async fn held_notice(
     chosen: &Chosen,
 ) -> Result<Option<RestoreFailure>, StoreError> {
     let site = &chosen.site;
-    let hold = holds.iter().rfind(|hold| {
+    let is_older = |hold: &&Hold| {
         hold.site_id == site.id
             && hold.backup.time <= chosen.time
             && is_unused(chosen, &hold.location)
-    });
-    let Some(Hold { backup: held, .. }) = hold else { return Ok(None) };
-    if !store.lineage(&site.id, None).await?.of(chosen.time).owns(held.time) {
+    };
+    let older: Vec<_> = holds.iter().filter(is_older).collect();
+    if older.is_empty() {
         return Ok(None);
     }
+
+    let history = store.lineage(&site.id, None).await?.of(chosen.time);
+    let covered = store
+        .entry_of(&chosen.backup.location)
+        .await?
+        .map(|it| it.covers_holds)
+        .unwrap_or_default();
+    let has_more =
+        |hold: &&Hold| history.owns(hold.backup.time) && !covered.contains(&hold.location);
+    let Some(Hold { backup: held, .. }) = older.into_iter().rfind(has_more) else {
+        return Ok(None);
+    };
 
     let message = format!(
         "this Restore uses backup {}. The older backup {} is more complete: {}",

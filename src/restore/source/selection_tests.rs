@@ -39,6 +39,8 @@ fn entry(id: &str, name: &str, hour: u32, apps: &[CataloguedApp]) -> CatalogueEn
         failed: vec![],
         safety: None,
         tiers: Default::default(),
+        keeps_previous: false,
+        covers_holds: vec![],
         resource_versions: None,
         changed_objects: None,
         keep_until_time: None,

@@ -7,12 +7,10 @@ use serde_json::Value;
 
 use super::data::CataloguedData;
 use super::storage::{CataloguedSnapshot, Storage};
-use super::tiers::Tiers;
+use super::tiers::{Tier, Tiers};
 use crate::cluster::objects::disks::sets::ClaimSet;
 use crate::cluster::objects::exclusions;
-use crate::kinds::{
-    BackupPurpose, ChangedObjects, KeepBackups, PlanBackup, ReadVersions, Tenant, Time,
-};
+use crate::kinds::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
@@ -84,6 +82,12 @@ pub struct CatalogueEntry {
     pub safety: Option<Safety>,
     #[serde(default, skip_serializing_if = "Tiers::is_empty")]
     pub tiers: Tiers,
+    /// Whether a change caused it, so that the backup before it may be the only one without damage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_previous: bool,
+    /// The locations of the held backups of which it lacks nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub covers_holds: Vec<String>,
 }
 
 /// What a safety backup saves. It is never the default source of a restore.
@@ -252,17 +256,20 @@ impl CatalogueEntry {
             && self.purpose != BackupPurpose::BeforeDeletion
     }
 
-    /// Whether this backup says which tiers the `next` one has to fill. After a clock was set back, a
-    /// backup from the future does not.
-    pub fn passes_tiers_to(&self, next: &Self) -> bool {
-        self.can_have_tiers() && self.time <= next.time
-    }
-
-    /// Returns the tiers of this backup, given the newest one that passes tiers to it. A Site with a new
-    /// UID starts afresh, because a purge may have ended the tiers of its predecessor.
-    pub fn tiers_after(&self, previous: Option<&Self>, policy: KeepBackups) -> Tiers {
-        let previous = previous.filter(|it| it.site.uid == self.site.uid);
-        Tiers::assign(policy, self.time, previous.map(|it| (it.time, &it.tiers)))
+    /// Whether this backup takes the place of another one in a tier. A Site with a new UID starts afresh,
+    /// because a purge may have ended the tiers of its predecessor.
+    pub fn displaces(&self, other: &Self, tier: Tier) -> bool {
+        let [own, others] = [self, other].map(|it| it.tiers.keep_until.get(&tier));
+        let is_better = match self.tiers.candidate.zip(other.tiers.candidate) {
+            Some((own, others)) if own != others => own > others,
+            // A policy that was lowered does not shorten the earlier promise.
+            Some(_) => (self.time, &self.location) > (other.time, &other.location) && own >= others,
+            None => false,
+        };
+        is_better
+            && own.is_some()
+            && self.site.uid == other.site.uid
+            && tier.period(self.time) == tier.period(other.time)
     }
 
     /// Returns the PVCs and dumps of which this backup has a copy or its own snapshot. A PVC can occur twice.

@@ -1,6 +1,6 @@
-//! Decides which backups are the daily, weekly and monthly ones. Pure.
+//! Says how long a daily, weekly or monthly backup is kept. Pure.
 //!
-//! The result is written into the catalogue entry. Expiry never reads the policy, because a rebuilt
+//! Every catalogue entry has these times. Expiry never reads the policy, because a rebuilt
 //! cluster may not have it yet.
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub enum Tier {
 
 impl Tier {
     /// Returns the first day of the period that contains this time.
-    fn period(self, time: Time) -> NaiveDate {
+    pub(super) fn period(self, time: Time) -> NaiveDate {
         let date = time.utc().date_naive();
         match self {
             Self::Daily => date,
@@ -48,30 +48,33 @@ impl Tier {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Tiers {
-    /// The tiers whose current period has its backup, which is this one or an earlier one. The next
-    /// backup therefore needs no older entry.
-    pub filled: Vec<Tier>,
+    /// If set, the tiers apply only until a better backup of the same period exists. Release 0.5.0 gave
+    /// them to the first backup for good.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub candidate: Option<Candidate>,
     /// Until when each tier keeps this backup.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub keep_until: BTreeMap<Tier, Time>,
 }
 
-impl Tiers {
-    /// Returns the tiers of a backup from `time`, given the time and the tiers of the previous one.
-    pub fn assign(policy: KeepBackups, time: Time, previous: Option<(Time, &Self)>) -> Self {
-        let mut tiers = Self::default();
-        for tier in [Tier::Daily, Tier::Weekly, Tier::Monthly] {
-            let Some(until) = tier.until(policy, time) else { continue };
-            let is_filled = previous.is_some_and(|(earlier, of_earlier)| {
-                of_earlier.filled.contains(&tier) && tier.period(earlier) == tier.period(time)
-            });
+/// A later variant is the better backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Candidate {
+    /// It lacks something that a held backup has.
+    Lossy,
+    Sound,
+}
 
-            tiers.filled.push(tier);
-            if !is_filled {
-                tiers.keep_until.insert(tier, until);
-            }
-        }
-        tiers
+impl Tiers {
+    /// Returns the tiers of a backup from `time`.
+    pub fn assign(policy: KeepBackups, time: Time, is_sound: bool) -> Self {
+        let tiers = [Tier::Daily, Tier::Weekly, Tier::Monthly].into_iter();
+        let keep_until: BTreeMap<_, _> =
+            tiers.filter_map(|tier| Some((tier, tier.until(policy, time)?))).collect();
+
+        let candidate = if is_sound { Candidate::Sound } else { Candidate::Lossy };
+        Self { candidate: (!keep_until.is_empty()).then_some(candidate), keep_until }
     }
 
     pub fn is_empty(&self) -> bool {

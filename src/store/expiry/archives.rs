@@ -117,8 +117,8 @@ pub fn reasons(
             (KeptFor::PendingClaim, awaited.contains(location)),
             (KeptFor::Unreadable, has_unreadable || needed.extra.unreadable.contains(location)),
         ];
-        let tiers =
-            tiers_until(entry, owner).map(|(tier, until)| (KeptFor::Tier(tier), until >= now));
+        let tiers = tiers_until(entry, archives, owner)
+            .map(|(tier, until)| (KeptFor::Tier(tier), until >= now));
         rules
             .into_iter()
             .chain(tiers)
@@ -185,12 +185,7 @@ fn last_backups<'a>(
     owner: &Owner,
     counts: impl Fn(&CatalogueEntry) -> bool,
 ) -> BTreeSet<&'a str> {
-    let is_complete = |entry: &CatalogueEntry| {
-        let objects =
-            |f: &ArchiveFile| f.location == entry.objects_archive() && f.size == entry.bytes;
-        let own = |f: &ArchiveFile| f.location == entry.location;
-        archives.files.iter().any(objects) && archives.files.iter().any(own)
-    };
+    let is_complete = |entry: &CatalogueEntry| has_archive(entry, archives);
     let mut last: BTreeMap<&str, &CatalogueEntry> = BTreeMap::new();
     for entry in archives.listing.entries.iter().filter(|entry| is_complete(entry) && counts(entry))
     {
@@ -230,6 +225,27 @@ fn last_backups<'a>(
     last
 }
 
+fn has_archive(entry: &CatalogueEntry, archives: &SiteArchives) -> bool {
+    let objects = |f: &ArchiveFile| f.location == entry.objects_archive() && f.size == entry.bytes;
+    let own = |f: &ArchiveFile| f.location == entry.location;
+    archives.files.iter().any(objects) && archives.files.iter().any(own)
+}
+
+/// A backup was current until the change that caused the next one, so it lasts as long as that one.
+fn kept_by_successor(
+    entry: &CatalogueEntry,
+    archives: &SiteArchives,
+    owner: &Owner,
+) -> Option<Time> {
+    let is_regular = |it: &&CatalogueEntry| it.safety.is_none() && it.failed.is_empty();
+    let entries = &archives.listing.entries;
+    let next =
+        entries[entries.partition_point(|it| it.time <= entry.time)..].iter().find(is_regular)?;
+
+    let is_purged = owner.last_purge.is_some_and(|purge| entry.time <= purge);
+    next.keep_until_time.filter(|_| next.keeps_previous && is_regular(&entry) && !is_purged)
+}
+
 /// Returns the latest of all retention times that apply to a backup. `None` means forever.
 pub fn kept_until(
     entry: &CatalogueEntry,
@@ -238,14 +254,25 @@ pub fn kept_until(
     needed: &Needed,
 ) -> Option<Time> {
     let retained = retained_until(entry, archives, owner, needed)?;
-    Some(tiers_until(entry, owner).map(|(_, until)| until).fold(retained, Time::max))
+    Some(tiers_until(entry, archives, owner).map(|(_, until)| until).fold(retained, Time::max))
 }
 
 /// Returns until when each of its tiers keeps a backup.
-pub fn tiers_until(entry: &CatalogueEntry, owner: &Owner) -> impl Iterator<Item = (Tier, Time)> {
+pub fn tiers_until(
+    entry: &CatalogueEntry,
+    archives: &SiteArchives,
+    owner: &Owner,
+) -> impl Iterator<Item = (Tier, Time)> {
     let purge = owner.last_purge.filter(|purge| entry.time <= *purge);
     let end = purge.map(|purge| purge.plus_seconds(TIERS_AFTER_PURGE_SECONDS));
-    let tiers = entry.tiers.keep_until.iter();
+    // The next backup is usually the one that displaces it.
+    let entries = &archives.listing.entries;
+    let (earlier, later) = entries.split_at(entries.partition_point(|it| it.time <= entry.time));
+    let is_displaced = move |tier| {
+        later.iter().chain(earlier).any(|it| it.displaces(entry, tier) && has_archive(it, archives))
+    };
+
+    let tiers = entry.tiers.keep_until.iter().filter(move |(tier, _)| !is_displaced(**tier));
     tiers.map(move |(tier, until)| (*tier, end.unwrap_or(*until).min(*until)))
 }
 
@@ -270,10 +297,11 @@ fn retained_until(
     let keep = owner.live_site.as_ref().and_then(|(_, keep)| *keep);
     let by_site = keep.map(|seconds| entry.time.plus_seconds(seconds));
     let raised = needed.extra.keep_until.get(&entry.location).copied();
-    [entry.keep_until_time, backup.copied().flatten(), raised, after_purge, by_site]
+    let own = [entry.keep_until_time, backup.copied().flatten(), raised, after_purge, by_site]
         .into_iter()
         .flatten()
-        .max()
+        .max()?;
+    kept_by_successor(entry, archives, owner).max(Some(own))
 }
 
 /// Returns whether an archive is from a failed attempt or is partly deleted.

@@ -6,7 +6,7 @@ use super::archives::{Needed, expired, kept_only_by_tiers, kept_until, reasons};
 use super::{Owner, Purges};
 use crate::kinds::{KeepBackups, Time};
 use crate::store::fixtures::catalogued;
-use crate::store::{ArchiveFile, CatalogueEntry, Identity, Safety, SiteArchives};
+use crate::store::{ArchiveFile, CatalogueEntry, Identity, Safety, SiteArchives, Tiers};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -28,8 +28,7 @@ fn entry(uid: &str, time: Time) -> CatalogueEntry {
 fn add(store: &mut SiteArchives, policy: KeepBackups, mut entry: CatalogueEntry) {
     let entries = &mut store.listing.entries;
     if entry.can_have_tiers() {
-        let previous = entries.iter().rfind(|it| it.passes_tiers_to(&entry));
-        entry.tiers = entry.tiers_after(previous, policy);
+        entry.tiers = Tiers::assign(policy, entry.time, true);
     }
 
     let location = entry.location.clone();
@@ -74,7 +73,9 @@ fn every_period_keeps_a_backup_despite_missed_runs_and_clock_changes() {
                 _ => {
                     for (format, seconds) in tiers {
                         let period = now.utc().format(format).to_string();
-                        promised.entry(period).or_insert((now, now.plus_seconds(seconds)));
+                        let promise = (now, now.plus_seconds(seconds));
+                        let last = promised.entry(period).or_insert(promise);
+                        *last = promise.max(*last);
                     }
                 }
             }
@@ -103,7 +104,7 @@ fn every_period_keeps_a_backup_despite_missed_runs_and_clock_changes() {
 }
 
 #[test]
-fn a_tier_that_is_turned_on_takes_the_next_backup() {
+fn a_tier_keeps_the_last_backup_that_was_taken_while_it_was_on() {
     let mut store = SiteArchives::default();
     let daily = KeepBackups { days: 7, ..KeepBackups::default() };
     let off = KeepBackups::default();
@@ -111,8 +112,38 @@ fn a_tier_that_is_turned_on_takes_the_next_backup() {
         add(&mut store, policy, entry("u1", day(0).plus_seconds(hour * HOUR)));
     }
 
-    let expected = ["", "Daily", "Weekly,Monthly", "", "LastBackup"];
+    let expected = ["", "", "", "Daily,Weekly,Monthly", "LastBackup"];
     assert_eq!(explain(&store, &Owner::default(), day(3)), expected);
+}
+
+#[test]
+fn neither_a_lossy_nor_a_missing_backup_takes_a_tier_and_recorded_tiers_stay() {
+    let mut store = SiteArchives::default();
+    for number in [0, 1, 2, 3, 4, 40] {
+        add(&mut store, POLICY, entry("u1", day(number)));
+    }
+    let released =
+        serde_json::json!({"filled": ["daily", "monthly"], "keepUntil": {"monthly": day(365)}});
+    store.listing.entries[0].tiers = serde_json::from_value(released).unwrap();
+    store.listing.entries[3].tiers = Tiers::assign(POLICY, day(3), false);
+    store.files.remove(4);
+
+    assert_eq!(explain(&store, &Owner::default(), day(99))[..4], ["Monthly", "", "Monthly", ""]);
+}
+
+#[test]
+fn a_backup_on_change_keeps_its_predecessor_as_long_as_itself() {
+    let mut store = SiteArchives::default();
+    for (number, keeps_previous) in [(0, false), (1, false), (50, true)] {
+        add(
+            &mut store,
+            KeepBackups::default(),
+            CatalogueEntry { keeps_previous, ..entry("u1", day(number)) },
+        );
+    }
+
+    assert_eq!(explain(&store, &Owner::default(), day(52))[..2], ["", "Retention"]);
+    assert_eq!(explain(&store, &Owner::default(), day(53)), ["", "", "LastBackup"]);
 }
 
 #[test]
@@ -128,7 +159,7 @@ fn a_tier_never_shortens_the_retention() {
 
     let until = |entry| kept_until(entry, &store, &Owner::default(), &Needed::default());
     let all: Vec<_> = store.listing.entries.iter().map(until).collect();
-    assert_eq!(all, [None, Some(day(900)), Some(day(9))]);
+    assert_eq!(all, [None, Some(day(900)), Some(day(368))]);
 }
 
 #[test]
@@ -159,8 +190,7 @@ fn a_tier_keeps_a_shared_archive_but_retains_no_volume() {
     let objects_location = Some(day(0).to_string());
     add(&mut store, KeepBackups::default(), entry("u1", day(0)));
     add(&mut store, POLICY, CatalogueEntry { objects_location, ..entry("u1", day(2)) });
-    add(&mut store, POLICY, entry("u1", day(3)));
-
+    add(&mut store, KeepBackups::default(), entry("u1", day(3)));
     let owner = Owner::default();
     assert_eq!(explain(&store, &owner, day(99)), ["SharedArchive", "Monthly", "LastBackup"]);
     let only_by_tiers =

@@ -83,7 +83,12 @@ async fn previews_and_reverts_without_surprises() {
         assert_eq!(outcome(&diff, object)["outcome"], expected);
     }
     assert_eq!(outcome(&diff, "Secret/acme/payment")["message"], "data.key");
-    office.run("oncall", "diff acme --backup nope", 1, &["no backup named", "backup ls acme"]);
+    office.run(
+        "oncall",
+        "diff acme --backup nope",
+        1,
+        &["no backup named", "backup ls id/site-4711"],
+    );
     office.run("auditor", "diff acme", 1, &["reprieve-restorer"]);
     office.run("auditor", "backup ls acme", 0, &[&good, "only the Backup objects"]);
 

@@ -26,6 +26,12 @@ async fn a_monthly_backup_outlives_its_cluster_and_its_policy() {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }
     for name in ["first", "second", "third"] {
+        // The third backup has no tiers, so that it does not hide which one the tiers keep.
+        if name == "third" {
+            owner
+                .kubectl(r#"patch dpol default --type=merge -p {"spec":{"keepBackups":null}}"#)
+                .expect_ok();
+        }
         let until = Time::from(Utc::now() + TimeDelta::days(2));
         let backup = json!({
             "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name},
@@ -42,7 +48,7 @@ async fn a_monthly_backup_outlives_its_cluster_and_its_policy() {
     let oncall = PluginUser(cluster.sandbox.user("oncall", &[]).unwrap());
     let listed = oncall.expect_line("backup ls site-1", 0, &["KEPT FOR"]);
     let reasons: Vec<_> = listed.split_whitespace().filter(|it| it.contains("Retention")).collect();
-    assert_eq!(reasons, ["Retention,LastBackup", "Retention", "Retention,Daily,Weekly,Monthly"]);
+    assert_eq!(reasons, ["Retention,LastBackup", "Retention,Daily,Weekly,Monthly", "Retention"]);
 
     drop(cluster.operator);
     let rebuilt = Sandbox::for_test(REPRIEVE).await.unwrap();
@@ -50,7 +56,7 @@ async fn a_monthly_backup_outlives_its_cluster_and_its_policy() {
     let url = cluster.sandbox.store_url();
     let store = Store::open(&url).await.unwrap();
     let housekeeper = Housekeeper::with(&rebuilt, &rebuilt.operator_kubeconfig(), store).await;
-    for (days, expected) in [(40, "first third"), (364, "first third"), (367, "third")] {
+    for (days, expected) in [(40, "second third"), (364, "second third"), (367, "third")] {
         housekeeper.run_after_days(days).await;
 
         let files = paths_below(url.trim_start_matches("file://").as_ref());

@@ -107,7 +107,14 @@ impl World {
     fn cancel(&mut self, site: usize, request: &str) {
         self.cluster.cancel(request);
         self.wait_until_active(site);
-        // A backup that the request has started must not appear in the middle of a later step.
+        self.wait_for_backups(site);
+        if self.random.bool() {
+            self.back_up(site);
+        }
+    }
+
+    /// A backup that a request or a repair has started must not appear in the middle of a later step.
+    pub fn wait_for_backups(&mut self, site: usize) {
         self.cluster.admin.wait_until("bkp", "no Backup in progress", |all| {
             let has_ended = |backup: &Value| {
                 has_archive(backup) || backup["status"]["completionTime"].is_string()
@@ -115,8 +122,5 @@ impl World {
             all.is_object() && elements(&all["items"]).iter().all(has_ended)
         });
         self.scan_catalogue(site);
-        if self.random.bool() {
-            self.back_up(site);
-        }
     }
 }

@@ -24,7 +24,7 @@ pub struct Tenant {
     pub id: String,
     /// The start of each value that this tenant writes.
     pub marker: String,
-    /// The archives of earlier tenants with this name.
+    /// The archives that no restore may choose: safety backups, and those of earlier tenants.
     pub foreign: Vec<String>,
     pub state: State,
     /// Empty unless the Site is intact.
@@ -95,7 +95,11 @@ impl Tenant {
             let is_new = self.backups.iter().all(|known| known.location != location)
                 && self.foreign.iter().all(|known| known != location);
             if is_new && text(&entry["format"]).starts_with("reprieve.dev/catalogue/") {
-                self.backups.push(StoredBackup::read(store, location, keys));
+                let backup = StoredBackup::read(store, location, keys);
+                match entry["safety"].is_null() {
+                    true => self.backups.push(backup),
+                    false => self.foreign.push(backup.location),
+                }
             }
         }
         self.backups.sort_by_key(|backup| backup.time);

@@ -131,6 +131,7 @@ impl World {
         ended(&self.cluster.admin, &again);
         self.wait_until_active(site);
         self.expect_cluster_matches_model();
+        self.wait_for_backups(site);
         if self.random.bool() {
             self.back_up(site);
         }

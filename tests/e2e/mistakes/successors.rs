@@ -69,7 +69,7 @@ impl World {
         tenant.objects.extend(before);
         let command = format!("undo --site={} --since={since} --changes --yes", tenant.id);
         self.run_twice(&command, 0);
-        self.back_up(site);
+        self.wait_for_backups(site);
     }
 
     fn run_twice(&self, command: &str, code: i32) {

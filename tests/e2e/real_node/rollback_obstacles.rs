@@ -79,7 +79,8 @@ async fn a_rollback_always_ends() {
     );
 
     step("a cancel ends a rollback that cannot create the PVC again");
-    let repair = format!("bin restore site-acme --volume {}", stage.volume_of("acme", "files").0);
+    let repair =
+        format!("bin restore id/site-acme --volume {}", stage.volume_of("acme", "files").0);
     let denied = interrupt(&|| set_quota("0"));
     stage.patch(&format!("restore/{denied}"), r#"{"spec":{"cancel":true}}"#);
     expect_condition(&ended(&denied), "Succeeded", &["False", "exceeded quota", &repair]);

@@ -87,8 +87,9 @@ pub async fn adopt(
         if live.metadata.deletion_timestamp.is_some() {
             continue;
         }
-        // An undo covers Sites that nobody has named, and an empty namespace can be anybody's.
-        if context.options.is_undo && !opts_in(&live, job) {
+        // These cover Sites that nobody has named, and an empty namespace can be anybody's.
+        let is_replaced = plan.recorded_namespaces.iter().any(|it| it.name == name);
+        if (context.options.is_undo || context.whole_store && is_replaced) && !opts_in(&live, job) {
             continue;
         }
         if !opts_in(&live, job)

@@ -9,6 +9,7 @@ use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::routine::{Lifetime, PULL_SECRET};
 use crate::cluster::objects::third_party::{Controller, Member, Roles};
 use crate::kinds::{Time, names};
+use crate::restore::objects::created_by_us;
 use crate::store::Entry;
 
 /// The type of the Secrets in which Helm records the revisions of a release.
@@ -63,6 +64,8 @@ pub struct Version {
     /// Whether an App or a controller derives it from another object.
     pub is_controlled: bool,
     pub is_pull_secret: bool,
+    /// Whether a Restore has created or overwritten it.
+    pub is_restored: bool,
     pub body: Body,
 }
 
@@ -120,6 +123,7 @@ impl Version {
             uses: vec![],
             ordinals: first..first.saturating_add(live["spec"]["replicas"].as_i64().unwrap_or(1)),
             is_pull_secret: live["type"] == PULL_SECRET,
+            is_restored: created_by_us(live, ""),
             is_controlled: is_controlled(live),
             claim_templates: claim_templates(live),
             instance: Instance::of(live),

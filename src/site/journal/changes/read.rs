@@ -120,7 +120,9 @@ impl Reader {
         // Scaling and the removal of a field leave no time in the object.
         let written = change.written.filter(|time| !is_busy && Some(*time) > last_write(previous));
         let time = written.into_iter().fold(change.record.time, Time::min);
-        let is_repair = !is_busy && change.own_write > own_write(previous);
+        let is_repair = !is_busy
+            && (change.own_write > own_write(previous)
+                || self.recorder.ctx.journal.was_repaired(previous));
         let content = if is_repair { bin::REPAIRS } else { change.record.content };
         let record = Record { time, content, ..change.record.clone() };
 

@@ -87,6 +87,8 @@ fn catalogue_entry(backup: &str, written: &Written) -> CatalogueEntry {
         failed: vec![],
         safety: None,
         tiers: Default::default(),
+        keeps_previous: false,
+        covers_holds: vec![],
         purpose: BackupPurpose::Manual,
         time: header(backup).time,
         location: written.location.clone(),

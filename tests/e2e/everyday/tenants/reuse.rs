@@ -26,7 +26,9 @@ async fn a_new_tenant_gets_nothing_of_the_purged_one_with_its_id() {
         );
     };
 
-    office.create_site("acme", "site-1", "New Corp");
+    office.kubectl("create namespace acme");
+    office.kubectl("annotate namespace acme reprieve.dev/adopt=acme");
+    office.create_site("acme", "site-1", "acme");
     office.wait_for_site("acme", "AwaitingRestore");
     expect_apart("restore request leaving --yes", 3);
     office.kubectl("annotate site acme reprieve.dev/start-empty=true");
@@ -47,6 +49,7 @@ async fn a_new_tenant_gets_nothing_of_the_purged_one_with_its_id() {
     expect_apart("bin restore acme --yes", 1);
     expect_apart("bin restore acme --volume=acme-disk --yes", 3);
     office.run("oncall", "bin ls acme", 0, &["earlier Site"]);
+    office.run("oncall", "bin restore acme --volume=acme-disk --include-purged --dry-run", 0, &[]);
 
     office.run("oncall", "restore request leaving --include-purged --yes", 0, &[]);
     assert_eq!(office.password_in("acme"), "of-acme");
@@ -59,11 +62,13 @@ async fn a_new_tenant_gets_nothing_of_the_purged_one_with_its_id() {
     for (user, command) in [
         ("lawyer", "legal-hold acme --reason=case"),
         ("oncall", "undo --site=acme"),
+        ("oncall", "explain acme"),
         ("oncall", "restore site acme --yes"),
         ("alice", "request site acme --reason=ended --yes"),
     ] {
         office.run(user, command, 1, &["site/acme or id/site-1", "site/other or id/acme"]);
     }
+    office.run("oncall", "undo --site=site/site-1", 1, &["no Site has the name"]);
     office.kubectl("create secret generic db -n other --from-literal=password=of-other");
     office.kubectl("delete secret db -n other");
     let listed = office.json("oncall", "undo --site=id/acme");
@@ -104,9 +109,8 @@ async fn a_namespace_that_was_created_again_is_not_filled() {
     office.run("oncall", "restore site site-3 --yes", 3, &["earlier Site"]);
     office.run("oncall", "bin restore cork --volume=cork-disk --yes", 3, &["earlier Site"]);
     office.run("oncall", "backup cork", 0, &[]);
-    assert!(
-        office.admin.get("site cork")["status"]["heldBackups"].as_array().is_none_or(Vec::is_empty)
-    );
+    let held = office.wait_for_condition("site cork", "LossDetected", "earlier Site");
+    assert!(!held.contains("restore site"), "{held}");
     assert!(!office.has("secret db -n cork") && !office.has("pvc data-db-0 -n cork"));
 
     let message = office.wait_for_condition("site acme", "Ready", "release this Site");

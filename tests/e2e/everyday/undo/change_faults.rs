@@ -107,7 +107,7 @@ async fn a_compacted_history_is_a_named_gap() {
     );
     office.admin.wait_until("site acme", "the compaction", |_| !office.admin.kubectl(&read).ok);
     office.restart_operator().await;
-    office.run("oncall", &undo, 3, &["compacted its history", "kubectl reprieve diff acme"]);
+    office.run("oncall", &undo, 3, &["compacted its history", "kubectl reprieve diff site/acme"]);
 
     office
         .kubectl(r#"patch dpol default --type=merge -p {"spec":{"recycleBin":{"changes":false}}}"#);

@@ -47,7 +47,9 @@ async fn an_undo_restores_a_lost_namespace_with_its_last_values() {
     }
 
     assert_eq!(office.admin.get("namespace acme")["metadata"]["labels"]["tier"], "gold");
-    assert_eq!(office.admin.get("site acme")["status"]["lastBackup"], Value::Null);
+    office.admin.wait_until("site acme", "the closing backup", |it: &Value| {
+        it["status"]["lastBackup"]["name"].as_str().is_some_and(|name| name.contains("-after-"))
+    });
     for site in ["bolt", "cork"] {
         office.kubectl(&format!("wait --for=condition=Ready app/shop -n {site} --timeout=90s"));
     }

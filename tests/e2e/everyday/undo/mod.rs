@@ -7,6 +7,7 @@ mod busy_fleet;
 mod change_faults;
 mod changes;
 mod churn;
+mod closing;
 mod from_backup;
 mod incomplete;
 mod journal;

@@ -92,3 +92,18 @@ async fn what_a_reverted_workload_needs_comes_back_first() {
         });
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_that_only_removes_a_field_is_not_undone() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    office.set("settings", "good");
+    let undo = undo_from_now();
+    office.kubectl("label configmap settings -n acme wrong=true");
+
+    // A relative period starts later each time that the command runs.
+    for undo in [undo, undo_from_now()] {
+        office.run("oncall", &format!("{undo} --changes --yes"), 0, &[]);
+        let live = office.admin.get("configmap settings -n acme");
+        assert!(live["metadata"]["labels"]["wrong"].is_null(), "{live}");
+    }
+}

@@ -13,6 +13,8 @@ pub struct Facts<'a> {
     pub changes: Vec<&'a Version>,
     /// The version that the undo of deletions has chosen.
     pub deleted: Option<&'a Version>,
+    /// The deletions of its successors, oldest first.
+    pub deleted_again: Vec<&'a Version>,
     pub live: Option<Live>,
     /// When the journal first paused for this object, if that pause lasted beyond `since`.
     pub busy_since: Option<Time>,
@@ -65,6 +67,7 @@ pub enum Cause {
     Repair,
     State,
     Suspension,
+    NewVolume,
 }
 
 impl Cause {
@@ -74,12 +77,15 @@ impl Cause {
             Self::Added => {
                 "they were both created and deleted after sinceTime (to restore one anyway, name it with --object)"
             }
-            Self::Repair => "an earlier Restore has repaired them (to reverse that, add --repairs)",
+            Self::Repair => {
+                "an earlier Restore has repaired them (to go back anyway, add --repairs)"
+            }
             Self::State => {
                 "stateful software has recorded these values about its data, which is newer"
             }
-            Self::Suspension => {
-                "they were suspended, which stays so (to resume one, name it with --object)"
+            Self::Suspension => "they were suspended, which stays so until you resume them",
+            Self::NewVolume => {
+                "their replicas have started again on new volumes (to swap an earlier volume in, name its PVC with --object)"
             }
             Self::LastState => "a deleted database or App needs its last state",
             Self::Controlled => {
@@ -107,7 +113,7 @@ pub fn decide<'a>(facts: &Facts<'a>) -> Verdict<'a> {
     let changes = facts.changes[count..].to_vec();
     let repair = facts.changes[..count].last().filter(|it| it.origin == Origin::Repair);
     let deleted =
-        facts.deleted.filter(|it| repair.is_some_and(|repair| it.revision > repair.revision));
+        facts.deletions().find(|it| repair.is_some_and(|repair| it.revision > repair.revision));
     let Some(next) = changes.first().copied().or(deleted) else {
         return Verdict::Omit(Cause::Repair);
     };
@@ -133,7 +139,9 @@ fn decide_from_start<'a>(facts: &Facts<'a>) -> Verdict<'a> {
 
     // A database and a dependent come back with whatever they belong to.
     let is_part = |it: &Version| it.member.is_some() || it.roles.is_some() || !it.owners.is_empty();
-    if !facts.existed(target) && !facts.is_named && facts.deleted.is_some_and(|it| !is_part(it)) {
+    // What a Restore has created is older than its timestamp, and a volume may have data.
+    let is_added = |it: &Version| !is_part(it) && !it.is_restored && it.volume.is_none();
+    if !facts.existed(target) && !facts.is_named && facts.deleted.is_some_and(is_added) {
         return Verdict::Omit(Cause::Added);
     }
 
@@ -161,7 +169,7 @@ impl<'a> Facts<'a> {
         let mut start = 0;
         for run in self.changes.chunk_by(|one, next| one.origin == next.origin) {
             let end = start + run.len();
-            let deleted = self.deleted.filter(|it| it.instance == run[run.len() - 1].instance);
+            let deleted = self.deletions().find(|it| it.instance == run[run.len() - 1].instance);
             let next = self.changes.get(end).copied().or(deleted);
             let result = next.map_or(live.map(|it| it.content), |it| it.content);
 
@@ -186,11 +194,16 @@ impl<'a> Facts<'a> {
         if is_recreated { Some(self.changes.len()) } else { repaired }
     }
 
+    pub fn deletions(&self) -> impl Iterator<Item = &'a Version> {
+        self.deleted.into_iter().chain(self.deleted_again.iter().copied())
+    }
+
     /// Returns the last version that was written up to this time, unless that is the live one.
     pub fn version_at(&self, time: Time) -> Option<&'a Version> {
-        let all = self.changes.iter().copied().chain(self.deleted);
+        let all = self.changes.iter().copied().chain(self.deletions());
         let current = all.filter(|it| it.seen >= time && it.instance.created < Some(time));
-        current.min_by_key(|it| it.revision).or(self.deleted)
+        let ended = self.deletions().filter(|it| it.instance.created < Some(time)).last();
+        current.min_by_key(|it| it.revision).or(ended).or(self.deleted)
     }
 
     fn is_late(&self, time: Time) -> bool {
@@ -262,6 +275,7 @@ mod tests {
             until: None,
             changes: vec![&first, &second],
             deleted: None,
+            deleted_again: vec![],
             live: live(0, 99, false),
             busy_since: None,
             has_later_gap: false,
@@ -270,7 +284,19 @@ mod tests {
         };
         let replaced = || Facts { deleted: Some(&last), live: live(41, 99, false), ..base() };
 
+        let later_repair = Version { origin: Origin::Repair, ..version(41, 45) };
+        let again = Facts {
+            changes: vec![&later_repair],
+            deleted_again: vec![&successor],
+            live: live(51, 99, false),
+            ..replaced()
+        };
+        assert_eq!(again.version_at(at(55)).map(|it| it.seen), Some(at(50)));
+        let recreated = Version { is_restored: true, ..version(41, 50) };
+
         for (facts, expected) in [
+            (again, "overwrite 50"),
+            (Facts { changes: vec![], deleted: Some(&recreated), live: None, ..base() }, "Nothing"),
             (base(), "overwrite 20"),
             (Facts { changes: vec![&repair], is_named: true, ..base() }, "Omit(Repair)"),
             (Facts { changes: vec![&repair], reverses_repairs: true, ..base() }, "overwrite 35"),

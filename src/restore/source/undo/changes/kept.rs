@@ -32,7 +32,7 @@ pub async fn find(
 ) -> Result<Option<Kept>> {
     let Workloads { undo, archives, .. } = *workloads;
     let key = &target.key;
-    let last = match (live, facts.deleted) {
+    let last = match (live, facts.deletions().last()) {
         (Some(live), _) => live.clone(),
         (None, Some(deleted)) if deleted.revision != target.revision => {
             archives.load(undo.store, deleted).await?

@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use self::decide::{Facts, Live, Verdict, decide};
+use self::decide::{Cause, Facts, Live, Verdict, decide};
 pub use self::planned::Planned;
 use self::recorded::Recorded;
 use self::workloads::{KINDS_MAX_AGE, Workloads};
 use super::archives::Archives;
 use super::decide::{Selected, is_named};
-use super::facts::{Body, Instance, Version};
+use super::facts::{Body, Instance, Origin, Version};
 use super::failures;
 use super::fleet::Undo;
 use crate::cluster::client::request;
@@ -40,10 +40,19 @@ pub async fn plan<'a>(
     undo: &Undo<'_>,
     site: &Site,
     recorded: &'a Recorded,
-    archives: &Archives,
+    archives: &'a Archives,
     selected: &mut Selected<'a>,
 ) -> Result<Planned> {
-    let claims: Vec<_> = selected.restored.iter().copied().filter(|it| it.key.is_pvc()).collect();
+    let mut claims = vec![];
+    for claim in selected.restored.iter().filter(|it| it.key.is_pvc() && undo.is_selected(&it.key))
+    {
+        let live = read_live(undo, site, &claim.key).await?;
+        claims.extend(live.is_none_or(|it| !created_by_us(&it, "")).then_some(*claim));
+    }
+    let mut deletions = BTreeMap::<_, Vec<_>>::new();
+    for version in archives.versions.iter().filter(|it| it.origin == Origin::Deletion) {
+        deletions.entry(&version.key).or_default().push(version);
+    }
     let lost = undo.namespaces.lost_by(site);
     let mut workloads = Workloads::new(undo, archives);
     let mut chosen: BTreeMap<_, _> = selected.restored.drain(..).map(|it| (&it.key, it)).collect();
@@ -59,7 +68,20 @@ pub async fn plan<'a>(
     for key in keys {
         let live = read_live(undo, site, key).await?;
         let deleted = chosen.get(key).or(selected.renewed.get(key)).copied();
-        let facts = observe(undo, site, recorded, key, deleted, live.as_ref()).await?;
+        let mut facts = observe(undo, site, recorded, key, deleted, live.as_ref()).await?;
+        let is_later = |it: &&&Version| deleted.is_some_and(|first| it.revision > first.revision);
+        facts.deleted_again.extend(deletions.get(key).into_iter().flatten().filter(is_later));
+
+        // A StatefulSet that was scaled in and out again looks unchanged.
+        if let Some(set) = facts.changes.first().filter(|it| !it.claim_templates.is_empty()) {
+            let needs = needs::find(&mut workloads, &facts, set).await?;
+            for claim in needs.iter().filter(|it| it.is_pvc() && !chosen.contains_key(it)) {
+                if read_live(undo, site, claim).await?.is_some_and(|it| !created_by_us(&it, "")) {
+                    planned.leave(claim, Cause::NewVolume);
+                }
+            }
+        }
+
         let target = match decide(&facts) {
             Verdict::Recreate(version) | Verdict::Overwrite(version) => version,
             Verdict::Nothing => continue,
@@ -126,6 +148,7 @@ async fn observe<'a>(
         until,
         changes: recorded.versions.get(key).into_iter().flatten().collect(),
         deleted,
+        deleted_again: vec![],
         live: live.map(|it| Live {
             instance: Instance::of(it),
             content: Content::of(it),

@@ -1,0 +1,100 @@
+//! Ends a repair with a backup, because the newest one may have saved the damage.
+
+use kube::{Api, ResourceExt};
+
+use super::attempt::Interrupted;
+use super::context::RestoreContext;
+use super::namespaces::belongs_to;
+use crate::cluster::create_if_absent;
+use crate::kinds::{Reason, Site, VerifiedSite, check, default_keep_seconds, names};
+use crate::restore::archive::Plan;
+use crate::restore::backups;
+use crate::restore::job::{Job, JobScope};
+use crate::store::CatalogueEntry;
+
+/// How the closing backup relates to the one that restores use by default.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Closing {
+    /// The default backup is from after the accident.
+    ReplacesDamage,
+    /// It becomes the default unless it lacks something.
+    Regular,
+    /// The default backup is good, and other parts of the Site may still be damaged.
+    Safety,
+}
+
+impl RestoreContext {
+    /// Starts the backup. The Restore does not wait for it.
+    pub async fn back_up_repair(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        verified: &VerifiedSite,
+    ) -> Result<(), Interrupted> {
+        let is_drill = matches!(job.scope, JobScope::Drill { .. });
+        if is_drill || self.whole_store || self.store.check_writable().is_err() {
+            return Ok(());
+        }
+
+        let default =
+            async { self.store.site_catalogue(&job.site.id).await?.default_backup().await };
+        let default = default.await.map_err(|error| Interrupted::unreadable(job, &error))?;
+        let Some(closing) = self.closing(job, plan, verified, default.as_ref()) else {
+            return Ok(());
+        };
+        let Some(site) = self.live(job).await? else { return Ok(()) };
+        if check::is_scratch(&site) || !self.has_namespaces(&site).await? {
+            return Ok(());
+        }
+
+        let keep =
+            site.spec.backup.as_ref().map_or_else(default_keep_seconds, |it| it.keep_seconds);
+        let until = self.cluster.now().plus_seconds(keep);
+        let mut backup = backups::new(&site, "after", &self.uid, until, closing == Closing::Safety);
+        if closing == Closing::ReplacesDamage {
+            backup.annotations_mut().remove(names::ANNOTATION_REPAIR);
+        }
+        create_if_absent(&Api::all(self.cluster.client.clone()), &backup).await?;
+        Ok(())
+    }
+
+    fn closing(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        verified: &VerifiedSite,
+        default: Option<&CatalogueEntry>,
+    ) -> Option<Closing> {
+        let is_complete = verified.left_out == 0;
+        if self.options.is_undo {
+            let is_whole = is_complete
+                && self.selection.include.is_empty()
+                && self.selection.exclude.is_empty();
+            return Some(match default {
+                Some(default) if Some(default.time) < plan.index.time => Closing::Safety,
+                Some(_) if is_whole => Closing::ReplacesDamage,
+                _ => Closing::Regular,
+            });
+        }
+
+        let is_from_default =
+            job.earlier.is_empty() && default.is_some_and(|it| it.location == job.backup.location);
+        let has_reverted = plan.notices.iter().any(|it| it.reason == Reason::Reverted.as_str());
+        match is_from_default {
+            // The default backup has everything that was only created.
+            true => has_reverted.then_some(Closing::Safety),
+            // The Restore that supplies the rest needs the same backups as this one.
+            false => (is_complete || has_reverted).then_some(Closing::Regular),
+        }
+    }
+
+    /// A Site that has lost a namespace cannot be backed up.
+    async fn has_namespaces(&self, site: &Site) -> Result<bool, Interrupted> {
+        let all = self.namespaces(&site.namespace_names()).await?;
+        Ok(all.iter().all(|live| {
+            live.as_ref().is_some_and(|it| {
+                it.metadata.deletion_timestamp.is_none() && belongs_to(it, &site.name_any())
+            })
+        }))
+    }
+}
