@@ -361,6 +361,7 @@ fn new_failures(old: &RestoreStatus, new: &RestoreStatus) -> Vec<EventRecord> {
 fn describe_failure(failure: &RestoreFailure) -> String {
     let RestoreFailure { site, object, message, .. } = failure;
     match (site.as_str(), object) {
+        ("", None) => message.clone(),
         (site, None) => format!("site {site}: {message}"),
         ("", Some(object)) => format!("{object}: {message}"),
         (site, Some(object)) => format!("site {site}, {object}: {message}"),

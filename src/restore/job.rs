@@ -38,6 +38,9 @@ pub struct Overwrite {
     /// The deleted objects that must be back before it is overwritten.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<ObjectKey>,
+    /// The PVCs whose earlier data its state describes. It goes back only together with them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<ObjectKey>,
 }
 
 /// An older backup of the same ID. The Site may have had a different UID at that time.

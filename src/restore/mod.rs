@@ -214,6 +214,7 @@ impl Reconciler {
             references: Arc::default(),
             data: restore.spec.data.clone().unwrap_or_default(),
             movers: self.movers.clone(),
+            preview_rollback: |context, it| Box::pin(rollback::preview(context, it)),
         }
     }
 

@@ -21,7 +21,9 @@ use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
 use crate::restore::rollback;
 use crate::restore::site::app::restrict_to_app;
 use crate::restore::site::attempt::Interrupted;
-use crate::restore::site::changes::{Mode, Outcome, undo_change, unrestorable_need};
+use crate::restore::site::changes::{
+    Mode, Outcome, undo_change, unrestorable_need, unswappable_volume,
+};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::revert::NO_PVC;
@@ -137,6 +139,12 @@ pub async fn site(
                 (Refuse, it.message.clone())
             }
             (Some(seen), _) if seen.same => (Unchanged, String::new()),
+            (Some(_), _)
+                if let Some(planned) = job.overwrites.get(&key)
+                    && let Some(why) = unswappable_volume(planned, &swapped) =>
+            {
+                (Refuse, why)
+            }
             (_, Err(WriteError::Failed(_, why) | WriteError::Retry(_, why))) => (Refuse, why),
             (Some(_), Ok(kind)) => preview.existing(kind, &desired).await?,
             (None, _) if purged.contains(&key) => {

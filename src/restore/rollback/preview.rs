@@ -1,21 +1,15 @@
 //! Plans the rollback of an undo without creating it.
 
-use std::collections::BTreeMap;
-
 use super::decide::decide;
 use super::observe::observe;
 use super::outcome::claim_label;
 use crate::cluster::Result;
 use crate::kinds::{ConditionType, Conditions, Restore, RollbackClaim};
-use crate::restore::site::context::RestoreContext;
+use crate::restore::site::context::{RestoreContext, RollbackPreview};
 use crate::restore::source;
 use crate::restore::volume::facts::Options;
 
-/// Returns what would happen to each PVC, or why the rollback would be refused.
-pub async fn preview(
-    context: &RestoreContext,
-    rollback: Restore,
-) -> Result<BTreeMap<String, Result<String, String>>> {
+pub async fn preview(context: &RestoreContext, rollback: Restore) -> Result<RollbackPreview> {
     let context = &RestoreContext { options: Options::of(&rollback), ..context.clone() };
     let facts = observe(context, source::Facts::of(rollback), vec![]).await?;
     let status = decide(&facts, context.cluster.now()).status;

@@ -4,6 +4,7 @@ use serde_json::Value;
 use serde_json::value::to_raw_value;
 
 use super::attempt::Interrupted;
+use super::context::RollbackPreview;
 use crate::cluster::describe;
 use crate::cluster::is_conflict;
 use crate::cluster::objects::discovery::Kind;
@@ -43,9 +44,23 @@ pub fn unrestorable_need(planned: &Overwrite, plan: &Plan) -> Option<String> {
             && plan.item(need).is_none()
             && plan.claims.lacks_data(&need.claim_name(), VolumeSource::Empty)
     };
-    planned.needs.iter().find(is_lost).map(|claim| format!(
-"not changed back, because it needs {claim}, which this undo does not restore. Restore that PVC \
-             first, or set acceptDataLoss"))
+    planned.needs.iter().find(is_lost).map(|claim| {
+        format!(
+            "not changed back, because it needs {claim}, which this undo does not restore. Restore \
+             that PVC first, or set acceptDataLoss"
+        )
+    })
+}
+
+/// Returns why recorded state must not go back, because its volumes would not.
+pub fn unswappable_volume(planned: &Overwrite, swap: &RollbackPreview) -> Option<String> {
+    planned.volumes.iter().find_map(|claim| {
+        let why = swap.get(&claim.claim_name())?.as_ref().err()?;
+        Some(format!(
+            "not changed back, because it describes the data of {claim}, which cannot get its \
+             earlier volume: {why}"
+        ))
+    })
 }
 
 /// Returns an object of the plan that must exist before this one goes back, and does not yet.

@@ -2,11 +2,11 @@
 
 use kube::{Api, ResourceExt};
 
-use super::attempt::Interrupted;
+use super::attempt::{Attempt, AttemptProgress, Interrupted};
 use super::context::RestoreContext;
 use super::namespaces::belongs_to;
 use crate::cluster::create_if_absent;
-use crate::kinds::{Reason, Site, VerifiedSite, check, default_keep_seconds, names};
+use crate::kinds::{Reason, Site, check, default_keep_seconds, names};
 use crate::restore::archive::Plan;
 use crate::restore::backups;
 use crate::restore::job::{Job, JobScope};
@@ -23,13 +23,37 @@ enum Closing {
     Safety,
 }
 
+/// What an attempt has done to a Site.
+#[derive(Clone, Copy)]
+pub struct Repair {
+    is_complete: bool,
+    has_reverted: bool,
+}
+
+impl Repair {
+    /// Returns nothing for an attempt that goes on, or that has failed without overwriting anything.
+    pub fn of(attempt: &Attempt, plan: &Plan, progress: &AttemptProgress) -> Option<Self> {
+        let of_writes = progress.created.iter().flat_map(|it| &it.notices);
+        let mut notices = plan.notices.iter().chain(of_writes);
+        let has_reverted = notices.any(|it| it.reason == Reason::Reverted.as_str());
+
+        match attempt {
+            Ok(verified) => Some(Self { is_complete: verified.left_out == 0, has_reverted }),
+            Err(Interrupted::Failed(_)) if has_reverted => {
+                Some(Self { is_complete: false, has_reverted })
+            }
+            Err(_) => None,
+        }
+    }
+}
+
 impl RestoreContext {
     /// Starts the backup. The Restore does not wait for it.
     pub async fn back_up_repair(
         &self,
         job: &Job,
         plan: &Plan,
-        verified: &VerifiedSite,
+        repair: Repair,
     ) -> Result<(), Interrupted> {
         let is_drill = matches!(job.scope, JobScope::Drill { .. });
         if is_drill || self.whole_store || self.store.check_writable().is_err() {
@@ -39,7 +63,7 @@ impl RestoreContext {
         let default =
             async { self.store.site_catalogue(&job.site.id).await?.default_backup().await };
         let default = default.await.map_err(|error| Interrupted::unreadable(job, &error))?;
-        let Some(closing) = self.closing(job, plan, verified, default.as_ref()) else {
+        let Some(closing) = self.closing(job, plan, repair, default.as_ref()) else {
             return Ok(());
         };
         let Some(site) = self.live(job).await? else { return Ok(()) };
@@ -62,10 +86,9 @@ impl RestoreContext {
         &self,
         job: &Job,
         plan: &Plan,
-        verified: &VerifiedSite,
+        Repair { is_complete, has_reverted }: Repair,
         default: Option<&CatalogueEntry>,
     ) -> Option<Closing> {
-        let is_complete = verified.left_out == 0;
         if self.options.is_undo {
             let is_whole = is_complete
                 && self.selection.include.is_empty()
@@ -79,7 +102,6 @@ impl RestoreContext {
 
         let is_from_default =
             job.earlier.is_empty() && default.is_some_and(|it| it.location == job.backup.location);
-        let has_reverted = plan.notices.iter().any(|it| it.reason == Reason::Reverted.as_str());
         match is_from_default {
             // The default backup has everything that was only created.
             true => has_reverted.then_some(Closing::Safety),

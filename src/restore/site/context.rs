@@ -1,10 +1,11 @@
 //! Holds what the sites of one Restore share: access to the cluster and the backup store, the
 //! Restore's options, and common lookups.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
@@ -72,7 +73,14 @@ pub struct RestoreContext {
     pub references: Arc<Mutex<HashMap<ObjectKey, (Instant, bool)>>>,
     pub data: RestoreData,
     pub movers: Option<Movers>,
+    pub preview_rollback: PreviewRollback,
 }
+
+/// What would happen to each PVC of a rollback, or why it would be refused.
+pub type RollbackPreview = BTreeMap<String, Result<String, String>>;
+
+/// It is passed in, because rollbacks build on this module.
+pub type PreviewRollback = fn(&RestoreContext, Restore) -> BoxFuture<'_, Result<RollbackPreview>>;
 
 impl RestoreContext {
     pub async fn open<'a>(

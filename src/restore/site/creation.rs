@@ -4,10 +4,12 @@ use std::collections::HashSet;
 use std::sync::atomic::AtomicI64;
 
 use super::attempt::{AttemptProgress, Created, Interrupted};
+use super::changes::CHANGED_AGAIN;
 use super::context::RestoreContext;
 use super::create::create;
 use super::namespaces;
 use super::revert::Reverted;
+use super::swap::has_resumed;
 use super::verify::find_existing;
 use crate::kinds::{Reason, Site};
 use crate::restore::archive::Plan;
@@ -76,6 +78,12 @@ impl Creation<'_> {
         let Reverted { keys: reverted, notices: of_reverts, refused } = reverted;
         notices.extend(of_reverts);
         taken.extend(refused);
+        for (key, planned) in &job.overwrites {
+            if has_resumed(&progress.swaps, planned) {
+                let object = plan.object_label(key);
+                taken.retain(|it| it.object != object || it.message != CHANGED_AGAIN);
+            }
+        }
 
         // `check_taken` has verified these. They may differ from the archive in their routine fields.
         for key in job.overwrites.keys().filter(|key| seen.contains_key(key)) {

@@ -47,6 +47,7 @@ use crate::restore::archive::Plan;
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::owners;
 use attempt::{Attempt, AttemptProgress, Created, Interrupted, Prepared};
+use closing::Repair;
 use context::RestoreContext;
 use creation::Creation;
 use namespaces::{NamespaceState, NamespaceStates, adopted, terminating};
@@ -109,8 +110,8 @@ impl RestoreContext {
             plan.notices.extend(results::mixed_notices(job, &plan, &progress.volumes));
             plan.notices.extend(mounts::unconfirmed_notices(&plan, &progress.volumes));
         }
-        if let Ok(verified) = &attempt {
-            attempt = Box::pin(self.back_up_repair(job, &plan, verified)).await.and(attempt);
+        if let Some(repair) = Repair::of(&attempt, &plan, progress) {
+            attempt = Box::pin(self.back_up_repair(job, &plan, repair)).await.and(attempt);
         }
         (attempt, plan.notices)
     }

@@ -7,8 +7,10 @@ use kube::{Api, ResourceExt};
 use serde_json::Value;
 
 use super::attempt::Interrupted;
-use super::changes::{Mode, Outcome, missing_need, undo_change, unrestorable_need};
-use super::context::RestoreContext;
+use super::changes::{
+    Mode, Outcome, missing_need, undo_change, unrestorable_need, unswappable_volume,
+};
+use super::context::{RestoreContext, RollbackPreview};
 use super::undo::is_regenerated;
 use super::verify::find_existing;
 use crate::cluster::create_if_absent;
@@ -68,8 +70,9 @@ impl RestoreContext {
         if !self.revert && job.overwrites.is_empty() {
             return Ok(Reverted::default());
         }
+        let swap = &Box::pin(self.preview_swap(writer, job, plan)).await?;
         // Try all objects first, so that one refusal changes none.
-        let (tried, missing) = self.overwrite_all(writer, job, plan, None).await?;
+        let (tried, missing) = self.overwrite_all(writer, job, plan, swap, None).await?;
         let api: Api<Backup> = Api::all(self.cluster.client.clone());
         let until = self.created.plus_seconds(SAFETY_SECONDS);
         // A Backup of no volumes runs no hook, snapshot or copy, which the damage could break.
@@ -107,7 +110,7 @@ impl RestoreContext {
             }
             saved => saved?,
         };
-        let (reverted, _) = self.overwrite_all(writer, job, plan, Some(&saved)).await?;
+        let (reverted, _) = self.overwrite_all(writer, job, plan, swap, Some(&saved)).await?;
         let source = match self.options.is_undo {
             true => "the recycle bin".to_owned(),
             false => format!("backup {}", job.backup.name),
@@ -172,6 +175,7 @@ impl RestoreContext {
         writer: &ObjectWriter<'_>,
         job: &Job,
         plan: &Plan,
+        swap: &RollbackPreview,
         saved: Option<&Saved>,
     ) -> Result<(Reverted, usize), Interrupted> {
         let mut refused = vec![];
@@ -186,7 +190,8 @@ impl RestoreContext {
                 continue;
             };
             if let Some(planned) = job.overwrites.get(&key) {
-                let mut obstacle = unrestorable_need(planned, plan);
+                let mut obstacle =
+                    unrestorable_need(planned, plan).or_else(|| unswappable_volume(planned, swap));
                 if saved.is_some()
                     && let Some(need) = missing_need(writer, planned, plan).await?
                 {

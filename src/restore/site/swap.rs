@@ -6,7 +6,9 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use super::attempt::{Interrupted, Seen};
-use super::context::RestoreContext;
+use super::changes::unswappable_volume;
+use super::context::{RestoreContext, RollbackPreview};
+use super::verify::find_existing;
 use super::volumes::claim_key;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::digest::digest_of;
@@ -16,7 +18,8 @@ use crate::kinds::{
     ConditionType, Conditions, Reason, Restore, RestoreFailure, RollbackClaim, names,
 };
 use crate::restore::archive::Plan;
-use crate::restore::job::{Job, failure};
+use crate::restore::job::{Job, Overwrite, failure};
+use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::volumes::wanted;
 use crate::restore::volume::decide::needs_rebinding;
 
@@ -24,6 +27,8 @@ use crate::restore::volume::decide::needs_rebinding;
 const MAX_CLAIMS: usize = 32;
 /// A rollback is refused while controllers still react to the deletion, so it is repeated with growing pauses.
 const MAX_RETRIES: usize = 4;
+/// For the same reason, a refused preview is final only after this time.
+const SETTLE_SECONDS: i64 = 30;
 
 fn outcome(rollback: &Restore) -> (bool, String) {
     let conditions = rollback.status.as_ref().map(|it| &it.conditions);
@@ -123,6 +128,32 @@ impl RestoreContext {
         Ok(exists.then(|| serde_json::from_value(rollback).expect("a valid Restore")))
     }
 
+    /// Plans the next rollback if recorded state depends on it. That state is written first, so that
+    /// the Pods find it when they start on their earlier volumes.
+    pub async fn preview_swap(
+        &self,
+        writer: &ObjectWriter<'_>,
+        job: &Job,
+        plan: &Plan,
+    ) -> Result<RollbackPreview, Interrupted> {
+        if job.overwrites.values().all(|it| it.volumes.is_empty()) {
+            return Ok(RollbackPreview::new());
+        }
+        let seen = find_existing(writer, plan).await?;
+        let Some(swap) = self.next_swap(job, plan, &seen, 0).await? else {
+            return Ok(RollbackPreview::new());
+        };
+
+        let preview = (self.preview_rollback)(self, swap).await?;
+        let refusal = job.overwrites.values().find_map(|it| unswappable_volume(it, &preview));
+        match refusal {
+            Some(why) if self.cluster.now().seconds_since(self.created) < SETTLE_SECONDS => {
+                Err(Interrupted::Waiting(Reason::RollingBack, why))
+            }
+            _ => Ok(preview),
+        }
+    }
+
     /// Returns once no PVC needs a rollback, or the remaining ones have been refused for good.
     pub async fn swap_claims(
         &self,
@@ -168,6 +199,14 @@ impl RestoreContext {
         create_if_absent(&Api::all(self.cluster.client.clone()), &next).await?;
         Err(Interrupted::Waiting(Reason::RollingBack, outcome(&next).1))
     }
+}
+
+/// Whether these rollbacks have started Pods on the volumes that an object describes. Their software
+/// has maintained the object since then.
+pub fn has_resumed(swaps: &[Restore], planned: &Overwrite) -> bool {
+    let done = swaps.iter().filter(|swap| outcome(swap).0).flat_map(|swap| &swap.spec.rollback);
+    let mut claims = done.flat_map(|it| &it.claims);
+    claims.any(|it| planned.volumes.contains(&claim_key(&it.claim)))
 }
 
 /// Returns the workloads that these rollbacks have stopped and started, as `Kind/namespace/name`.

@@ -1,8 +1,9 @@
 //! Demo step 7: a script deletes objects inside Sites, the circuit breaker stops it, and one command reverses that.
 
+use std::process::Output;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use kube::api::{Api, Patch};
 use serde_json::{Value, json};
 
@@ -38,10 +39,7 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
     stage.show.command("admin", &format!("kubectl {SCRIPT} -n $site   # for five Sites"));
     let mut refusals = vec![];
     for site in &stage.five {
-        let mut kubectl =
-            stage.sandbox.command(stage.sandbox.kubectl(), &stage.sandbox.admin_kubeconfig());
-        kubectl.args(SCRIPT.split(' ')).args(["-n", site]);
-        let output = tokio::process::Command::from(kubectl).output().await?;
+        let output = kubectl(stage, SCRIPT, site).await?;
         refusals.extend(
             String::from_utf8_lossy(&output.stderr)
                 .lines()
@@ -85,9 +83,11 @@ async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Re
     stage
         .show
         .command("admin", "kubectl patch secret db -n $site   # a wrong password, for five Sites");
-    for secret in &when_ready(stage, &secrets).await? {
-        untyped::patch(&stage.admin, secret, json!({ "stringData": { "password": "wrong" } }))
-            .await?;
+    // The sandbox's own client has the operator's field manager, so its writes would count as repairs.
+    for site in &stage.five {
+        let patch = r#"patch secret db -p {"stringData":{"password":"wrong"}}"#;
+        let output = kubectl(stage, patch, site).await?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     stage.run_plugin("carol", &["undo", &since, "--changes", "--yes"]).await?;
 
@@ -99,6 +99,13 @@ async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Re
         secrets.len(),
         back,
     )
+}
+
+async fn kubectl(stage: &Scenario<'_>, args: &str, namespace: &str) -> Result<Output> {
+    let sandbox = &stage.sandbox;
+    let mut kubectl = sandbox.command(sandbox.kubectl(), &sandbox.admin_kubeconfig());
+    kubectl.args(args.split(' ')).args(["-n", namespace]);
+    Ok(tokio::process::Command::from(kubectl).output().await?)
 }
 
 async fn set_breaker(stage: &Scenario<'_>, settings: Value) -> Result<()> {

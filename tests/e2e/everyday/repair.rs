@@ -157,9 +157,13 @@ async fn previews_and_reverts_without_surprises() {
     assert!(admin.try_get("cm gone -n acme").is_err());
     admin.kubectl("wait --for=condition=Verified backups --all --timeout=60s").expect_ok();
     let listed = office.json("oncall", "backup ls site-4711 --store");
-    let [_, before, first] = &listed["backups"].as_array().expect("backups")[..] else {
+    // The backups before and after the revert can be from the same second.
+    let [newer @ .., first] = &listed["backups"].as_array().expect("backups")[..] else {
         panic!("{listed:#}")
     };
+    assert_eq!(newer.len(), 2, "{listed:#}");
+    let is_before = |it: &&Value| it["name"].to_string().contains("-before-");
+    let before = newer.iter().find(is_before).expect("the backup before the revert");
     assert_eq!(first["name"], good);
     assert!(before["loss"].as_str().is_some_and(|it| it.contains("objects only")), "{before}");
     let before = before["name"].as_str().expect("a name");

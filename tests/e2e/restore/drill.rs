@@ -465,7 +465,8 @@ impl Fixture {
         self.admin.kubectl(&format!("get rst {run}")).expect_error(&["NotFound"]);
     }
 
-    /// Simulates an exhausted quota by rejecting all Secrets in scratch namespaces.
+    /// Simulates an exhausted quota by rejecting all Secrets in scratch namespaces. The operator names
+    /// the policy, but hides its message about a Secret.
     fn reject_secrets(&self) {
         let policy = "
 apiVersion: admissionregistration.k8s.io/v1
@@ -511,15 +512,11 @@ spec: {policyName: no-room, validationActions: [Deny]}
             .create(&drill("large", json!({"sample": {"backupRefs": [{"name": "acme-1"}]}})))
             .expect_ok();
         let live = self.ended("large", 1);
-        expect_condition(
-            &live,
-            "Drilled",
-            &["False DrillFailed", "0 of 1", "exceeded quota: secrets"],
-        );
+        expect_condition(&live, "Drilled", &["False DrillFailed", "0 of 1", "no-room"]);
         let failures = &last_run(&live)["failures"];
         assert!(failures.to_string().contains("CreateFailed"), "{failures}");
         let backup = self.admin.get("bkp acme-1");
-        expect_condition(&backup, "Drilled", &["False DrillFailed", "exceeded quota"]);
+        expect_condition(&backup, "Drilled", &["False DrillFailed", "no-room"]);
         self.admin.kubectl("get namespace drill-by-hand").expect_ok();
         self.allow_secrets();
     }
@@ -665,7 +662,7 @@ spec: {policyName: no-room, validationActions: [Deny]}
         let failed = alice.wait_until("dreq ended", "reason DrillFailed", |live| {
             condition(live, "BackedUp").contains("DrillFailed")
         });
-        expect_condition(&failed, "BackedUp", &["False DrillFailed", "exceeded quota: secrets"]);
+        expect_condition(&failed, "BackedUp", &["False DrillFailed", "no-room"]);
         // Wait much longer than the requested retention window.
         std::thread::sleep(Duration::from_secs(20));
         let failed = self.admin.get("dreq ended");

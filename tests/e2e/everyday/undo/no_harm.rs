@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::changes::last_command;
-use super::{Office, undo_from_now};
+use super::{DATABASE, Office, undo_from_now};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undo_keeps_state_repairs_and_the_responders_work() {
@@ -14,7 +14,7 @@ async fn an_undo_keeps_state_repairs_and_the_responders_work() {
         ));
     };
     let lock = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {
-        "name": "db-lock", "annotations": {"leader": "db-1", "standby": "db-0", "ttl": "30"},
+        "name": "db-lock", "annotations": {"leader": "db-1", "standby": "db-0", "ttl": "20"},
     }});
     office
         .admin
@@ -22,6 +22,8 @@ async fn an_undo_keeps_state_repairs_and_the_responders_work() {
         .expect_ok();
     office.kubectl("create cronjob cleanup -n acme --image=good --schedule=@yearly");
     office.set("pruned", "good");
+    let wider = undo_from_now();
+    annotate("pipeline", "ttl=30");
 
     let undo = undo_from_now();
     office.set_password("acme", "bad");
@@ -36,6 +38,7 @@ async fn an_undo_keeps_state_repairs_and_the_responders_work() {
     office.kubectl(r#"patch cronjob cleanup -n acme -p {"spec":{"suspend":true}}"#);
     office.kubectl("delete configmap added pruned -n acme");
     let cron_job = || office.admin.get("cronjob cleanup -n acme")["spec"].take();
+    let lock = || office.admin.get("cm db-lock -n acme")["metadata"]["annotations"].take();
     for command in [&undo, &undo, &too_late] {
         office.run("oncall", &format!("{command} --changes --yes"), 0, &[]);
 
@@ -43,10 +46,7 @@ async fn an_undo_keeps_state_repairs_and_the_responders_work() {
             (office.password("acme"), office.value("pruned")),
             ("of-acme".into(), json!("good"))
         );
-        assert_eq!(
-            office.admin.get("cm db-lock -n acme")["metadata"]["annotations"],
-            json!({"leader": "db-0", "ttl": "30"})
-        );
+        assert_eq!(lock(), json!({"leader": "db-0", "ttl": "30"}));
         assert_eq!(cron_job()["suspend"], true);
         assert_eq!(
             cron_job()["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["image"],
@@ -55,8 +55,61 @@ async fn an_undo_keeps_state_repairs_and_the_responders_work() {
         assert!(!office.has("configmap added -n acme"));
     }
 
+    // The kept fields do not hide how far the first undo went back.
+    office.run("oncall", &format!("{wider} --changes --object=configmap/db-lock --yes"), 0, &[]);
+    assert_eq!(lock(), json!({"leader": "db-0", "ttl": "20"}));
     office.run("oncall", &format!("{undo} --changes --object=cronjob/cleanup --yes"), 0, &[]);
     assert_eq!(cron_job()["suspend"], false);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn recorded_state_goes_back_only_with_its_volumes() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    let record = |system: &str| {
+        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {
+            "name": "db-config", "annotations": {"system": system},
+        }});
+        let apply = "apply --server-side -n acme --field-manager=elector -f -";
+        office.admin.with_input(apply, &object.to_string()).expect_ok();
+    };
+    let state = || {
+        let system = &office.admin.get("cm db-config -n acme")["metadata"]["annotations"]["system"];
+        let volume = &office.admin.get("pvc data-db-0 -n acme")["spec"]["volumeName"];
+        json!([system, volume])
+    };
+    record("first");
+
+    // A sync recreates the database on an empty disk, and someone opens a shell on that.
+    let undo = undo_from_now() + " --changes";
+    office.kubectl("delete sts,pvc --all -n acme");
+    office
+        .admin
+        .wait_until("pv acme-disk", "its release", |it| it["status"]["phase"] == "Released");
+    let second = DATABASE.replace("TENANT-disk", "second").replace("Handle: TENANT", "Handle: two");
+    office.admin.apply(&second.replace("TENANT", "acme")).expect_ok();
+    office.admin.wait_until("sts db -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
+    undo_from_now();
+    record("second");
+    let shell = json!({"apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": "debug", "namespace": "acme"},
+        "spec": {
+            "containers": [{"name": "shell", "image": "shell"}],
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}}],
+        },
+    });
+    office.admin.create(&shell).expect_ok();
+
+    for flag in ["--dry-run", "--yes"] {
+        office.run("oncall", &format!("{undo} {flag}"), 3, &["describes the data", "Pod debug"]);
+        assert_eq!(state(), json!(["second", "second"]));
+    }
+
+    office.kubectl("delete pod debug -n acme");
+    for _ in 0..2 {
+        office.run("oncall", &format!("{undo} --yes"), 0, &[]);
+        assert_eq!(state(), json!(["first", "acme-disk"]));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,5 +32,6 @@ async fn every_acknowledged_row_is_there_after_an_undo() {
     }
     assert_eq!(stage.admin.get("secret payment -n acme")["data"]["key"], "YWJj");
     assert!(empty != disks[0] && stage.stored("volumes").contains(&empty.1));
-    assert!(stage.admin.get("backups")["items"][0].is_null());
+    let backups = stage.admin.kubectl("get backups -o name").expect_ok().to_owned();
+    assert!(backups.lines().all(|it| it.contains("-after-")), "no backup was needed: {backups}");
 }

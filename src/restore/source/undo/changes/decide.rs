@@ -1,5 +1,7 @@
 //! Decides what an undo of changes does with one name. Pure.
 
+use std::ops::Range;
+
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::{Content, is_always_routine};
 use crate::kinds::{Time, names};
@@ -16,6 +18,8 @@ pub struct Facts<'a> {
     /// The deletions of its successors, oldest first.
     pub deleted_again: Vec<&'a Version>,
     pub live: Option<Live>,
+    /// The earlier repairs that went back to a version of the period, but kept some later fields.
+    pub adjusted: Vec<Adjusted>,
     /// When the journal first paused for this object, if that pause lasted beyond `since`.
     pub busy_since: Option<Time>,
     /// Whether changes after `until` may be unrecorded.
@@ -23,6 +27,20 @@ pub struct Facts<'a> {
     /// Whether the user has given its name.
     pub is_named: bool,
     pub reverses_repairs: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Adjusted {
+    pub result: Content,
+    pub earlier: Content,
+}
+
+/// Consecutive writes of Reprieve to one object.
+pub struct Repair<'a> {
+    /// Its positions in [`Facts::changes`].
+    pub changes: Range<usize>,
+    /// What it has written, unless that is the live object.
+    pub result: Option<&'a Version>,
 }
 
 #[derive(Clone)]
@@ -162,26 +180,22 @@ impl<'a> Facts<'a> {
         let is_from_period = |result: Content, before: &[&Version]| {
             let deleted = self.deleted.filter(|_| live.is_some());
             let mut known = before.iter().chain(&deleted).filter_map(|it| it.content);
-            known.any(|it| !result.differs_from(&it, live.is_some_and(|it| it.is_autoscaled)))
+            known.any(|earlier| {
+                !result.differs_from(&earlier, live.is_some_and(|it| it.is_autoscaled))
+                    || self.adjusted.contains(&Adjusted { result, earlier })
+            })
         };
 
         let mut repaired = None;
-        let mut start = 0;
-        for run in self.changes.chunk_by(|one, next| one.origin == next.origin) {
-            let end = start + run.len();
-            let deleted = self.deletions().find(|it| it.instance == run[run.len() - 1].instance);
-            let next = self.changes.get(end).copied().or(deleted);
-            let result = next.map_or(live.map(|it| it.content), |it| it.content);
-
+        for Repair { changes, result } in self.repairs() {
+            let result = result.map_or(live.map(|it| it.content), |it| it.content);
             let first = repaired.unwrap_or(0);
-            if run[0].origin == Origin::Repair
-                && !result.is_some_and(|it| {
-                    start > first && is_from_period(it, &self.changes[first..=start])
-                })
-            {
-                repaired = Some(end);
+            let is_within = result.is_some_and(|it| {
+                changes.start > first && is_from_period(it, &self.changes[first..=changes.start])
+            });
+            if !is_within {
+                repaired = Some(changes.end);
             }
-            start = end;
         }
 
         // A repair that has created the object again has left no change.
@@ -192,6 +206,22 @@ impl<'a> Facts<'a> {
                 && !is_from_period(live.content, &self.changes)
         });
         if is_recreated { Some(self.changes.len()) } else { repaired }
+    }
+
+    pub fn repairs(&self) -> Vec<Repair<'a>> {
+        let mut all = vec![];
+        let mut start = 0;
+        for run in self.changes.chunk_by(|one, next| one.origin == next.origin) {
+            let end = start + run.len();
+            if run[0].origin == Origin::Repair {
+                let deleted =
+                    self.deletions().find(|it| it.instance == run[run.len() - 1].instance);
+                let result = self.changes.get(end).copied().or(deleted);
+                all.push(Repair { changes: start..end, result });
+            }
+            start = end;
+        }
+        all
     }
 
     pub fn deletions(&self) -> impl Iterator<Item = &'a Version> {
@@ -277,6 +307,7 @@ mod tests {
             deleted: None,
             deleted_again: vec![],
             live: live(0, 99, false),
+            adjusted: vec![],
             busy_since: None,
             has_later_gap: false,
             is_named: false,
@@ -292,6 +323,8 @@ mod tests {
             ..replaced()
         };
         assert_eq!(again.version_at(at(55)).map(|it| it.seen), Some(at(50)));
+        let [result, earlier] = [99, 30].map(|value| version(0, value).content.unwrap());
+        let kept_some = Adjusted { result, earlier };
         let recreated = Version { is_restored: true, ..version(41, 50) };
 
         for (facts, expected) in [
@@ -301,6 +334,10 @@ mod tests {
             (Facts { changes: vec![&repair], is_named: true, ..base() }, "Omit(Repair)"),
             (Facts { changes: vec![&repair], reverses_repairs: true, ..base() }, "overwrite 35"),
             (Facts { changes: vec![&second, &repair], ..base() }, "Omit(Repair)"),
+            (
+                Facts { changes: vec![&second, &repair], adjusted: vec![kept_some], ..base() },
+                "overwrite 30",
+            ),
             (Facts { changes: vec![&repair, &last], ..base() }, "overwrite 40"),
             (
                 Facts {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::decide::{Cause, Facts};
+use super::decide::{Adjusted, Cause, Facts};
 use super::state::{self, Workload};
 use super::workloads::{Workloads, may_write};
 use crate::cluster::Result;
@@ -10,7 +10,7 @@ use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::{entries, program};
-use crate::cluster::objects::routine::changes::{copy_field, differing_leaves};
+use crate::cluster::objects::routine::changes::{Content, copy_field, differing_leaves};
 use crate::cluster::objects::third_party::suspensions;
 use crate::kinds::Time;
 use crate::restore::source::undo::facts::Version;
@@ -22,6 +22,13 @@ pub struct Kept {
     pub cause: Cause,
 }
 
+#[derive(Default)]
+pub struct Adjustment {
+    pub kept: Option<Kept>,
+    /// The PVCs whose earlier data the recorded state fits, if that goes back too.
+    pub volumes: Vec<ObjectKey>,
+}
+
 /// `claims` are the PVCs that the undo restores.
 pub async fn find(
     workloads: &mut Workloads<'_>,
@@ -29,7 +36,7 @@ pub async fn find(
     target: &Version,
     live: Option<&Value>,
     claims: &[&Version],
-) -> Result<Option<Kept>> {
+) -> Result<Adjustment> {
     let Workloads { undo, archives, .. } = *workloads;
     let key = &target.key;
     let last = match (live, facts.deletions().last()) {
@@ -37,7 +44,7 @@ pub async fn find(
         (None, Some(deleted)) if deleted.revision != target.revision => {
             archives.load(undo.store, deleted).await?
         }
-        (None, _) => return Ok(None),
+        (None, _) => return Ok(Adjustment::default()),
     };
 
     let suspended = if facts.is_named { vec![] } else { suspensions(key, &last) };
@@ -46,29 +53,71 @@ pub async fn find(
         its.extend(workloads.beside(key).await?.iter().filter(|it| it.has(key, &last)));
     }
     if suspended.is_empty() && its.is_empty() {
-        return Ok(None);
+        return Ok(Adjustment::default());
     }
 
     let earlier = &archives.load(undo.store, target).await?;
     let mut object = earlier.clone();
     suspended.iter().for_each(|field| copy_field(&last, &mut object, field));
     let mut cause = (object != *earlier).then_some(Cause::Suspension);
+    if its.is_empty() {
+        return Ok(Adjustment { kept: cause.map(|cause| Kept { object, cause }), volumes: vec![] });
+    }
 
-    let current = &match rewind_time(undo, &its, claims).and_then(|time| facts.version_at(time)) {
-        Some(version) => archives.load(undo.store, version).await?,
-        None => last,
-    };
     let is_writable = may_write(undo.ctx, &its, key).await?;
-    let state = state::Facts { key, earlier, current, workloads: &its, is_writable };
-    for field in
-        differing_leaves(&canonical_form(earlier.clone()), &canonical_form(current.clone()))
-    {
-        if !its.is_empty() && state.is_state(&field) {
-            copy_field(current, &mut object, &field);
-            cause = Some(Cause::State);
+    let state_of = |current: &Value| {
+        let state = state::Facts { key, earlier, current, workloads: &its, is_writable };
+        let [before, after] = [earlier, current].map(|it| canonical_form(it.clone()));
+        let mut fields = differing_leaves(&before, &after);
+        fields.retain(|field| state.is_state(field));
+        fields
+    };
+
+    let mut volumes = vec![];
+    let mut current = last;
+    if let Some(version) = rewind_time(undo, &its, claims).and_then(|time| facts.version_at(time)) {
+        let rewound = archives.load(undo.store, version).await?;
+        if !state_of(&current).is_empty() {
+            let theirs =
+                claims.iter().filter(|claim| its.iter().any(|it| it.has_claim(&claim.key)));
+            volumes.extend(theirs.map(|claim| claim.key.clone()));
+        }
+        current = rewound;
+    }
+    for field in state_of(&current) {
+        copy_field(&current, &mut object, &field);
+        cause = Some(Cause::State);
+    }
+    Ok(Adjustment { kept: cause.map(|cause| Kept { object, cause }), volumes })
+}
+
+/// Finds the earlier repairs of an object that have kept some fields. Their results are in no version
+/// of the period, although they went back to one.
+pub async fn of_repairs(
+    workloads: &mut Workloads<'_>,
+    facts: &Facts<'_>,
+    live: Option<&Value>,
+) -> Result<Vec<Adjusted>> {
+    let Workloads { undo, archives, .. } = *workloads;
+    let unnamed = Facts { is_named: false, ..facts.clone() };
+
+    let mut all = vec![];
+    for repair in facts.repairs() {
+        let written = match (repair.result, live) {
+            (Some(version), _) => archives.load(undo.store, version).await?,
+            (None, Some(live)) => live.clone(),
+            (None, None) => continue,
+        };
+        let result = Content::of(&written);
+
+        for version in facts.changes[..repair.changes.start].iter().chain(&facts.deleted) {
+            let kept = find(workloads, &unnamed, version, Some(&written), &[]).await?.kept;
+            if kept.is_some_and(|it| Content::of(&it.object) == result) {
+                all.extend(version.content.map(|earlier| Adjusted { result, earlier }));
+            }
         }
     }
-    Ok(cause.map(|cause| Kept { object, cause }))
+    Ok(all)
 }
 
 /// Returns the moment to which the undo takes all volumes of these workloads back, if it does.

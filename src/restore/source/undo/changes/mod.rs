@@ -71,6 +71,7 @@ pub async fn plan<'a>(
         let mut facts = observe(undo, site, recorded, key, deleted, live.as_ref()).await?;
         let is_later = |it: &&&Version| deleted.is_some_and(|first| it.revision > first.revision);
         facts.deleted_again.extend(deletions.get(key).into_iter().flatten().filter(is_later));
+        facts.adjusted = kept::of_repairs(&mut workloads, &facts, live.as_ref()).await?;
 
         // A StatefulSet that was scaled in and out again looks unchanged.
         if let Some(set) = facts.changes.first().filter(|it| !it.claim_templates.is_empty()) {
@@ -98,9 +99,8 @@ pub async fn plan<'a>(
             }
         };
 
-        if let Some(kept) =
-            kept::find(&mut workloads, &facts, target, live.as_ref(), &claims).await?
-        {
+        let adjustment = kept::find(&mut workloads, &facts, target, live.as_ref(), &claims).await?;
+        if let Some(kept) = adjustment.kept {
             planned.leave(key, kept.cause);
             if facts.live.as_ref().is_some_and(|it| it.has(&Content::of(&kept.object))) {
                 chosen.remove(key);
@@ -119,7 +119,7 @@ pub async fn plan<'a>(
         planned.needed.extend(needs.clone());
         chosen.insert(key, target);
         if let Some((live, summary)) = live.zip(facts.live) {
-            planned.overwrite(key, &live, summary.is_autoscaled, needs);
+            planned.overwrite(key, &live, summary.is_autoscaled, needs, adjustment.volumes);
         }
     }
     selected.routine.retain(|(key, class)| *class != Routine::Renewal || !chosen.contains_key(key));
@@ -156,6 +156,7 @@ async fn observe<'a>(
             is_autoscaled,
             is_restored: created_by_us(it, ""),
         }),
+        adjusted: vec![],
         busy_since: recorded.busy.get(key).copied(),
         has_later_gap: recorded.gaps.iter().any(is_later),
         is_named: is_named(undo.include, key),

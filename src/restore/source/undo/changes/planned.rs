@@ -38,9 +38,11 @@ impl Planned {
         live: &Value,
         is_autoscaled: bool,
         needs: Vec<ObjectKey>,
+        volumes: Vec<ObjectKey>,
     ) {
         let fingerprint = fingerprint(live, is_autoscaled);
-        self.overwrites.insert(key.clone(), Overwrite { fingerprint, is_autoscaled, needs });
+        self.overwrites
+            .insert(key.clone(), Overwrite { fingerprint, is_autoscaled, needs, volumes });
         if let Some(tool) = deploying_tool(live) {
             self.deployed.entry(tool.to_owned()).or_default().push(key.clone());
         }
