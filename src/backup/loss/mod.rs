@@ -203,11 +203,9 @@ pub async fn compare_held(
 
         let new = New { entry, summary, claims: &tally.claims, rules: &job.claim_rules };
         let past = Past { entry: &held, summary: &summary_of(store, &held, entry).await? };
-        // Objects are compared by their number, so without a restore they may have been generated anew.
-        let is_restored = job.last_restore.as_ref().is_some_and(|it| it.verified_time >= held.time);
-        match is_restored && !decide::has_other_damage(new, past) {
-            true => entry.covers_holds.push(hold.location),
-            false => covers_all = false,
+        match decide::has_other_damage(new, past) {
+            true => covers_all = false,
+            false => entry.covers_holds.push(hold.location),
         }
     }
     Ok(covers_all)

@@ -17,6 +17,8 @@ pub struct BackupIndex {
     open: HashMap<String, String>,
     /// Those of them that are backups on change.
     on_change: HashSet<String>,
+    /// Those of them that are safety backups.
+    safety: HashSet<String>,
     grown: HashSet<String>,
     is_complete: bool,
 }
@@ -37,6 +39,11 @@ impl BackupIndex {
 
     pub fn is_saving_changes(&self, site: &str) -> bool {
         self.on_change.iter().any(|backup| self.open.get(backup).is_some_and(|it| it == site))
+    }
+
+    /// Whether a Site has an unfinished Backup that restores may soon use by default.
+    pub fn awaits_default(&self, site: &str) -> bool {
+        self.open.iter().any(|(backup, of)| of == site && !self.safety.contains(backup))
     }
 
     /// Returns the Backups of each Site for which one has finished since the last call.
@@ -76,6 +83,9 @@ impl BackupIndex {
                 if backup.labels().contains_key(names::LABEL_ON_CHANGE) {
                     self.on_change.insert(backup.name_any());
                 }
+                if backup.is_safety() {
+                    self.safety.insert(backup.name_any());
+                }
             }
         }
     }
@@ -84,6 +94,7 @@ impl BackupIndex {
         let name = backup.name_any();
         self.open.remove(&name);
         self.on_change.remove(&name);
+        self.safety.remove(&name);
 
         let site = &backup.spec.site_ref.name;
         let Some(rows) = self.ended.get_mut(site) else { return };

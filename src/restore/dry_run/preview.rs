@@ -141,7 +141,7 @@ pub async fn site(
             (Some(seen), _) if seen.same => (Unchanged, String::new()),
             (Some(_), _)
                 if let Some(planned) = job.overwrites.get(&key)
-                    && let Some(why) = unswappable_volume(planned, &swapped) =>
+                    && let Some(why) = unswappable_volume(planned, &plan, &swapped) =>
             {
                 (Refuse, why)
             }

@@ -53,9 +53,16 @@ pub fn unrestorable_need(planned: &Overwrite, plan: &Plan) -> Option<String> {
 }
 
 /// Returns why recorded state must not go back, because its volumes would not.
-pub fn unswappable_volume(planned: &Overwrite, swap: &RollbackPreview) -> Option<String> {
+pub fn unswappable_volume(
+    planned: &Overwrite,
+    plan: &Plan,
+    swap: &RollbackPreview,
+) -> Option<String> {
     planned.volumes.iter().find_map(|claim| {
-        let why = swap.get(&claim.claim_name())?.as_ref().err()?;
+        let why = match plan.item(claim) {
+            Some(_) => swap.get(&claim.claim_name())?.as_ref().err()?,
+            None => "this undo leaves it out",
+        };
         Some(format!(
             "not changed back, because it describes the data of {claim}, which cannot get its \
              earlier volume: {why}"

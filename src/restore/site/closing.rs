@@ -23,6 +23,15 @@ enum Closing {
     Safety,
 }
 
+/// The backup that restores would use without a closing one.
+#[derive(Clone, Copy)]
+enum Newest<'a> {
+    None,
+    Stored(&'a CatalogueEntry),
+    /// It may have read the damage before the repair.
+    Running,
+}
+
 /// What an attempt has done to a Site.
 #[derive(Clone, Copy)]
 pub struct Repair {
@@ -60,12 +69,18 @@ impl RestoreContext {
             return Ok(());
         }
 
+        // In this order, a backup that ends meanwhile is not missed.
+        let is_running = self.cluster.backups.lock().awaits_default(&job.site.name);
         let default =
             async { self.store.site_catalogue(&job.site.id).await?.default_backup().await };
         let default = default.await.map_err(|error| Interrupted::unreadable(job, &error))?;
-        let Some(closing) = self.closing(job, plan, repair, default.as_ref()) else {
-            return Ok(());
+        let newest = match (is_running, &default) {
+            (true, _) => Newest::Running,
+            (false, Some(entry)) => Newest::Stored(entry),
+            (false, None) => Newest::None,
         };
+        let Some(closing) = self.closing(job, plan, repair, newest) else { return Ok(()) };
+
         let Some(site) = self.live(job).await? else { return Ok(()) };
         if check::is_scratch(&site) || !self.has_namespaces(&site).await? {
             return Ok(());
@@ -87,21 +102,21 @@ impl RestoreContext {
         job: &Job,
         plan: &Plan,
         Repair { is_complete, has_reverted }: Repair,
-        default: Option<&CatalogueEntry>,
+        newest: Newest<'_>,
     ) -> Option<Closing> {
         if self.options.is_undo {
             let is_whole = is_complete
                 && self.selection.include.is_empty()
                 && self.selection.exclude.is_empty();
-            return Some(match default {
-                Some(default) if Some(default.time) < plan.index.time => Closing::Safety,
-                Some(_) if is_whole => Closing::ReplacesDamage,
+            return Some(match newest {
+                Newest::Stored(entry) if Some(entry.time) < plan.index.time => Closing::Safety,
+                Newest::Stored(_) | Newest::Running if is_whole => Closing::ReplacesDamage,
                 _ => Closing::Regular,
             });
         }
 
-        let is_from_default =
-            job.earlier.is_empty() && default.is_some_and(|it| it.location == job.backup.location);
+        let is_from_default = job.earlier.is_empty()
+            && matches!(newest, Newest::Stored(it) if it.location == job.backup.location);
         match is_from_default {
             // The default backup has everything that was only created.
             true => has_reverted.then_some(Closing::Safety),

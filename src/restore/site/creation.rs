@@ -9,7 +9,7 @@ use super::context::RestoreContext;
 use super::create::create;
 use super::namespaces;
 use super::revert::Reverted;
-use super::swap::has_resumed;
+use super::swap::{has_resumed, held_back};
 use super::verify::find_existing;
 use crate::kinds::{Reason, Site};
 use crate::restore::archive::Plan;
@@ -41,6 +41,14 @@ impl Creation<'_> {
         // The Secrets come first, because a swap starts the workloads that read them.
         let mut notices = vec![];
         let mut reverted = context.revert_named(writer, job, site, plan).await?;
+
+        let held_back = held_back(job, plan, &reverted.refused, &progress.swaps);
+        for claim in held_back.iter().filter(|key| key.is_pvc()) {
+            let why =
+                "not restored, because the state that describes its data was not changed back";
+            notices.push(plan.notice(claim, Reason::ChangesNotUndone, why.to_owned()));
+        }
+        held_back.iter().for_each(|key| plan.leave_out(key));
 
         let mut seen = find_existing(writer, plan).await?;
         let swapped = context.swap_claims(job, plan, &seen, &progress.swaps).await?;
@@ -96,7 +104,7 @@ impl Creation<'_> {
         // The workloads may not start until these are resolved.
         progress.wait_expired |= !taken.is_empty() || !swapped.failures.is_empty();
         created.refused.extend(swapped.failures.into_iter().chain(taken));
-        created.unswapped = swapped.left_out;
+        created.unswapped = [swapped.left_out, held_back].concat();
         created.left_out.extend(purged);
         for (key, grant) in plan.index.grants.iter().filter(|(key, _)| plan.item(key).is_some()) {
             let is_new =

@@ -190,8 +190,8 @@ impl RestoreContext {
                 continue;
             };
             if let Some(planned) = job.overwrites.get(&key) {
-                let mut obstacle =
-                    unrestorable_need(planned, plan).or_else(|| unswappable_volume(planned, swap));
+                let mut obstacle = unrestorable_need(planned, plan)
+                    .or_else(|| unswappable_volume(planned, plan, swap));
                 if saved.is_some()
                     && let Some(need) = missing_need(writer, planned, plan).await?
                 {

@@ -145,7 +145,7 @@ impl RestoreContext {
         };
 
         let preview = (self.preview_rollback)(self, swap).await?;
-        let refusal = job.overwrites.values().find_map(|it| unswappable_volume(it, &preview));
+        let refusal = job.overwrites.values().find_map(|it| unswappable_volume(it, plan, &preview));
         match refusal {
             Some(why) if self.cluster.now().seconds_since(self.created) < SETTLE_SECONDS => {
                 Err(Interrupted::Waiting(Reason::RollingBack, why))
@@ -199,6 +199,21 @@ impl RestoreContext {
         create_if_absent(&Api::all(self.cluster.client.clone()), &next).await?;
         Err(Interrupted::Waiting(Reason::RollingBack, outcome(&next).1))
     }
+}
+
+/// Returns the PVCs whose recorded state could not go back, with their workloads. They stay as they
+/// are, so that the next undo can take both back.
+pub fn held_back(
+    job: &Job,
+    plan: &Plan,
+    refused: &[RestoreFailure],
+    swaps: &[Restore],
+) -> Vec<ObjectKey> {
+    let is_refused = |key| refused.iter().any(|it| it.object == plan.object_label(key));
+    let stuck =
+        job.overwrites.iter().filter(|(key, it)| is_refused(key) && !has_resumed(swaps, it));
+    let claims: Vec<_> = stuck.flat_map(|(_, planned)| planned.volumes.clone()).collect();
+    with_workloads(plan, &claims)
 }
 
 /// Whether these rollbacks have started Pods on the volumes that an object describes. Their software

@@ -61,7 +61,7 @@ pub struct Tiers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Candidate {
-    /// It may lack something that a held backup has.
+    /// It lacks something that a held backup has.
     Lossy,
     Sound,
 }

@@ -68,7 +68,7 @@ async fn recorded_state_goes_back_only_with_its_volumes() {
     let Some(office) = Office::with_databases(&["acme"]).await else { return };
     let record = |system: &str| {
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {
-            "name": "db-config", "annotations": {"system": system},
+            "name": "db-config", "annotations": {"system": system}, "labels": {"chart": "shop"},
         }});
         let apply = "apply --server-side -n acme --field-manager=elector -f -";
         office.admin.with_input(apply, &object.to_string()).expect_ok();
@@ -78,21 +78,31 @@ async fn recorded_state_goes_back_only_with_its_volumes() {
         let volume = &office.admin.get("pvc data-db-0 -n acme")["spec"]["volumeName"];
         json!([system, volume])
     };
+    let recreate = |disk: &str| {
+        office.kubectl("delete sts/db pvc/data-db-0 -n acme");
+        office
+            .admin
+            .wait_until("pv acme-disk", "its release", |it| it["status"]["phase"] == "Released");
+        let manifests = DATABASE
+            .replace("TENANT-disk", disk)
+            .replace("Handle: TENANT", &format!("Handle: {disk}"));
+        office.admin.apply(&manifests.replace("TENANT", "acme")).expect_ok();
+        office.admin.wait_until("sts db -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
+        undo_from_now();
+        record(disk);
+    };
     record("first");
+
+    // Another workload of the same chart keeps its volume.
+    office.admin.apply(include_str!("standalone_pod.yaml")).expect_ok();
+    office.kubectl("label pod debug -n acme chart=shop");
+    office.admin.wait_until("pv notes", "bound", |it| it["status"]["phase"] == "Bound");
 
     // A sync recreates the database on an empty disk, and someone opens a shell on that.
     let undo = undo_from_now() + " --changes";
-    office.kubectl("delete sts,pvc --all -n acme");
-    office
-        .admin
-        .wait_until("pv acme-disk", "its release", |it| it["status"]["phase"] == "Released");
-    let second = DATABASE.replace("TENANT-disk", "second").replace("Handle: TENANT", "Handle: two");
-    office.admin.apply(&second.replace("TENANT", "acme")).expect_ok();
-    office.admin.wait_until("sts db -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
-    undo_from_now();
-    record("second");
+    recreate("second");
     let shell = json!({"apiVersion": "v1", "kind": "Pod",
-        "metadata": {"name": "debug", "namespace": "acme"},
+        "metadata": {"name": "shell", "namespace": "acme"},
         "spec": {
             "containers": [{"name": "shell", "image": "shell"}],
             "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}}],
@@ -101,15 +111,26 @@ async fn recorded_state_goes_back_only_with_its_volumes() {
     office.admin.create(&shell).expect_ok();
 
     for flag in ["--dry-run", "--yes"] {
-        office.run("oncall", &format!("{undo} {flag}"), 3, &["describes the data", "Pod debug"]);
+        office.run("oncall", &format!("{undo} {flag}"), 3, &["describes the data", "Pod shell"]);
         assert_eq!(state(), json!(["second", "second"]));
     }
 
-    office.kubectl("delete pod debug -n acme");
+    office.kubectl("delete pod shell -n acme");
     for _ in 0..2 {
         office.run("oncall", &format!("{undo} --yes"), 0, &[]);
         assert_eq!(state(), json!(["first", "acme-disk"]));
     }
+
+    // This time, the old volume is gone before the undo.
+    let undo = undo_from_now() + " --changes";
+    recreate("third");
+    office.run("owner", "bin empty acme --volume=acme-disk --yes", 0, &[]);
+    office.admin.wait_until("pv acme-disk", "its release", |it| {
+        it["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+    });
+    office.kubectl("delete pv acme-disk");
+    office.run("oncall", &format!("{undo} --yes"), 3, &["stateful software"]);
+    assert_eq!(state(), json!(["third", "third"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -198,14 +198,21 @@ impl<'a> Facts<'a> {
             }
         }
 
-        // A repair that has created the object again has left no change.
-        let is_recreated = live.zip(self.deleted).is_some_and(|(live, deleted)| {
-            live.is_restored
-                && can_overwrite(&deleted.key)
-                && self.changes.iter().all(|it| it.instance != live.instance)
-                && !is_from_period(live.content, &self.changes)
+        // A repair that has created the object again has left no change, so its result is the first
+        // version of the new instance.
+        let recreated = live.zip(self.deleted).and_then(|(live, deleted)| {
+            let first = self.changes.iter().position(|it| it.instance == live.instance);
+            let (is_restored, result) = match first.map(|index| self.changes[index]) {
+                Some(version) => (version.is_restored, version.content?),
+                None => (live.is_restored, live.content),
+            };
+
+            let count = first.unwrap_or(self.changes.len());
+            let is_new = live.instance != deleted.instance && can_overwrite(&deleted.key);
+            (is_restored && is_new && !is_from_period(result, &self.changes[..count]))
+                .then_some(count)
         });
-        if is_recreated { Some(self.changes.len()) } else { repaired }
+        recreated.max(repaired)
     }
 
     pub fn repairs(&self) -> Vec<Repair<'a>> {
@@ -348,6 +355,7 @@ mod tests {
                 "overwrite 20",
             ),
             (Facts { live: restored(5), ..replaced() }, "Omit(Repair)"),
+            (Facts { changes: vec![&recreated], live: restored(6), ..replaced() }, "overwrite 50"),
             (Facts { live: restored(40), ..replaced() }, "overwrite 20"),
             (Facts { since: at(0), live: None, ..replaced() }, "Omit(Added)"),
             (Facts { live: live(0, 20, false), ..base() }, "Nothing"),

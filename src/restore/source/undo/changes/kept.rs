@@ -50,7 +50,8 @@ pub async fn find(
     let suspended = if facts.is_named { vec![] } else { suspensions(key, &last) };
     let mut its: Vec<&Workload> = vec![];
     if entries(&last).any(|entry| program(entry).is_some()) {
-        its.extend(workloads.beside(key).await?.iter().filter(|it| it.has(key, &last)));
+        let all = workloads.beside(key).await?;
+        its.extend(all.iter().filter(|it| it.tie_to(key, &last).is_some()));
     }
     if suspended.is_empty() && its.is_empty() {
         return Ok(Adjustment::default());
@@ -74,12 +75,15 @@ pub async fn find(
     };
 
     let mut volumes = vec![];
+    let closest = state::closest(&its, key, &last);
     let mut current = last;
-    if let Some(version) = rewind_time(undo, &its, claims).and_then(|time| facts.version_at(time)) {
+    if let Some(version) =
+        rewind_time(undo, &closest, claims).and_then(|time| facts.version_at(time))
+    {
         let rewound = archives.load(undo.store, version).await?;
         if !state_of(&current).is_empty() {
             let theirs =
-                claims.iter().filter(|claim| its.iter().any(|it| it.has_claim(&claim.key)));
+                claims.iter().filter(|claim| closest.iter().any(|it| it.has_claim(&claim.key)));
             volumes.extend(theirs.map(|claim| claim.key.clone()));
         }
         current = rewound;

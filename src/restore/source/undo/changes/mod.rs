@@ -47,7 +47,10 @@ pub async fn plan<'a>(
     for claim in selected.restored.iter().filter(|it| it.key.is_pvc() && undo.is_selected(&it.key))
     {
         let live = read_live(undo, site, &claim.key).await?;
-        claims.extend(live.is_none_or(|it| !created_by_us(&it, "")).then_some(*claim));
+        // A PVC that was created again keeps its new volume if the old one is gone.
+        let has_volume = claim.volume.iter().any(|it| undo.disks.volumes.contains_key(it));
+        let goes_back = live.is_none_or(|it| has_volume && !created_by_us(&it, ""));
+        claims.extend(goes_back.then_some(*claim));
     }
     let mut deletions = BTreeMap::<_, Vec<_>>::new();
     for version in archives.versions.iter().filter(|it| it.origin == Origin::Deletion) {

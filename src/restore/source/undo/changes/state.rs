@@ -55,16 +55,37 @@ impl Workload {
             && (self.uses.contains(claim) || self.claim_templates.iter().any(is_from))
     }
 
-    /// Whether an object belongs to it by a label, an owner or its name.
-    pub fn has(&self, key: &ObjectKey, object: &Value) -> bool {
-        let labels = &object["metadata"]["labels"];
+    /// Returns how an object belongs to it, if it does.
+    pub fn tie_to(&self, key: &ObjectKey, object: &Value) -> Option<Tie> {
         let is_related = |owner: &ObjectKey| *owner == self.key || self.owners.contains(owner);
+        if self.owners.contains(key) || owners_of(object).iter().any(is_related) {
+            return Some(Tie::Owner);
+        }
+        if key.name.strip_prefix(&self.key.name).is_some_and(|rest| rest.starts_with('-')) {
+            return Some(Tie::Name(self.key.name.len()));
+        }
 
-        self.labels.iter().any(|(name, value)| labels[name] == *value)
-            || self.owners.contains(key)
-            || owners_of(object).iter().any(is_related)
-            || key.name.strip_prefix(&self.key.name).is_some_and(|rest| rest.starts_with('-'))
+        let labels = &object["metadata"]["labels"];
+        let shared = self.labels.iter().filter(|(name, value)| labels[name] == **value).count();
+        (shared > 0).then_some(Tie::Labels(shared))
     }
+}
+
+/// A greater one is closer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tie {
+    /// They share this number of labels.
+    Labels(usize),
+    /// The object's name starts with the workload's, which has this length.
+    Name(usize),
+    Owner,
+}
+
+/// Returns the workloads whose data an object describes. A chart's other workloads share only a part of
+/// its name or labels.
+pub fn closest<'a>(all: &[&'a Workload], key: &ObjectKey, object: &Value) -> Vec<&'a Workload> {
+    let best = all.iter().map(|it| it.tie_to(key, object)).max().flatten();
+    all.iter().copied().filter(|it| it.tie_to(key, object) == best).collect()
 }
 
 pub struct Facts<'a> {
@@ -149,7 +170,7 @@ mod tests {
             let [earlier, current] = &[before, after].map(|manager| object(name, manager));
             let key = &ObjectKey::of(current).unwrap();
             let facts = Facts { key, earlier, current, workloads: &[&set], is_writable };
-            assert!(set.has(key, current));
+            assert!(set.tie_to(key, current).is_some());
             assert_eq!(
                 facts.is_state(&["data".into(), "leader".into()]),
                 expected,
