@@ -17,16 +17,20 @@
 //! 5. `store`: the archive format and the backup store.
 //! 6. `snapshots`: the CSI snapshots that the operator creates and deletes.
 //! 7. `data`: the gateway and the Jobs that move volume data to and from the store.
-//! 8. `site`, `deletion`, `backup`, `restore`, `drill` and `check`: the controllers, which do not import
-//!    each other. Most have the phases `observe` (reads), `decide` (pure) and `act` (writes).
-//! 9. `notify`: notifications and tenant status pages.
-//! 10. `cli`: the operator's commands.
-//! 11. `kubectl`: the plugin `kubectl reprieve`.
-//! 12. `sandbox`: the local test cluster and the demo.
+//! 8. `fleet`: the watch cache of Sites, Apps, namespaces and volumes.
+//! 9. `recycle_bin`, `breaker` and `adoption`, then `journal` and `legal_hold`: the protections.
+//! 10. `site`, `deletion`, `backup`, `restore`, `drill` and `check`: the controllers, which do not import
+//!     each other. Most have the phases `observe` (reads), `decide` (pure) and `act` (writes).
+//! 11. `notify`: notifications and tenant status pages.
+//! 12. `cli`: the operator's commands. `cli/run/tasks.rs` starts every controller and loop.
+//! 13. `kubectl`: the plugin `kubectl reprieve`.
+//! 14. `sandbox`: the local test cluster and the demo.
 
+pub(crate) mod adoption;
 pub mod api;
 #[doc(hidden)]
 pub mod backup;
+pub(crate) mod breaker;
 #[doc(hidden)]
 pub mod check;
 #[doc(hidden)]
@@ -39,16 +43,20 @@ pub mod data;
 pub mod deletion;
 #[doc(hidden)]
 pub mod drill;
+pub(crate) mod fleet;
 #[doc(hidden)]
 pub mod guard;
 #[doc(hidden)]
 pub mod hold;
 pub(crate) mod hooks;
+pub(crate) mod journal;
 #[doc(hidden)]
 pub mod kinds;
 #[doc(hidden)]
 pub mod kubectl;
+pub(crate) mod legal_hold;
 pub(crate) mod notify;
+pub(crate) mod recycle_bin;
 #[doc(hidden)]
 pub mod restore;
 #[cfg(feature = "sandbox")]

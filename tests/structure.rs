@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 /// The top-level modules. Each may import the earlier ones. Modules on one line may not import each
 /// other.
-const ORDER: [&[&str]; 12] = [
+const ORDER: [&[&str]; 15] = [
     &["kinds"],
     &["guard", "api"],
     &["cluster"],
@@ -16,6 +16,9 @@ const ORDER: [&[&str]; 12] = [
     &["store"],
     &["snapshots"],
     &["data"],
+    &["fleet"],
+    &["recycle_bin", "breaker", "adoption"],
+    &["journal", "legal_hold"],
     &["site", "deletion", "backup", "restore", "drill", "check"],
     &["notify"],
     &["cli"],
@@ -41,14 +44,16 @@ const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
 const PURE: &[&str] = &[
+    "adoption/plan",
     "backup/claim",
     "backup/data/plan",
     "backup/expiry/history_limit",
     "backup/loss/data",
-    "backup/retained_volumes/blockers",
     "backup/snapshots/plan",
+    "breaker/hit",
     "cli/history/rows",
     "cluster/client/limit_algorithm",
+    "cluster/objects/activity",
     "cluster/objects/defaults",
     "cluster/objects/disks/class",
     "cluster/objects/disks/data",
@@ -56,7 +61,6 @@ const PURE: &[&str] = &[
     "cluster/objects/ended_backup",
     "cluster/objects/gaps",
     "cluster/objects/holder",
-    "cluster/objects/activity",
     "cluster/objects/legal_holds",
     "cluster/objects/third_party",
     "data/gateway/request",
@@ -70,6 +74,8 @@ const PURE: &[&str] = &[
     "drill/outcome",
     "drill/run",
     "drill/timing",
+    "fleet/rows",
+    "fleet/table",
     "hold/gate",
     "hold/marks",
     "hold/provenance",
@@ -82,6 +88,7 @@ const PURE: &[&str] = &[
     "notify/status",
     "notify/text",
     "notify/topics",
+    "recycle_bin/release/blockers",
     "restore/archive",
     "restore/dry_run/tally",
     "restore/estimate",
@@ -103,14 +110,10 @@ const PURE: &[&str] = &[
     "restore/verdict",
     "restore/volume/claim",
     "restore/volume/wording",
-    "site/adoption/plan",
     "site/app/status",
     "site/awaiting_restore",
-    "site/breaker/hit",
     "site/lost_namespace",
     "site/retiring",
-    "site/watch/rows",
-    "site/watch/table",
     "snapshots/objects",
     "store/catalogue/tiers",
     "store/documents/earlier_owners",
@@ -601,10 +604,10 @@ fn every_file_has_a_module_comment() {
 
 /// The modules that set the conditions of each kind.
 const WRITERS: [(&str, &[&str]); 8] = [
-    ("Site", &["site", "backup", "restore"]),
+    ("Site", &["site", "backup", "restore", "legal_hold", "adoption", "deletion"]),
     ("App", &["site"]),
     ("DeletionRequest", &["deletion"]),
-    ("DeletionPolicy", &["deletion", "site"]),
+    ("DeletionPolicy", &["deletion", "site", "breaker", "adoption"]),
     ("Backup", &["backup", "drill", "kinds"]),
     ("Restore", &["restore"]),
     ("RestoreDrill", &["drill"]),

@@ -3,10 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use super::erasure;
 use super::expiry::{self, Swept, sweep, sweep_ordered};
-use super::retention::periodic;
-use super::{erasure, retained_volumes, store_watch};
 use crate::cluster::{Context, Loop, Result, Shutdown, repeat};
+use crate::recycle_bin::release::sweep::release_unneeded;
 use crate::snapshots::cleanup;
 use crate::store::Store;
 
@@ -18,18 +18,8 @@ const PERIOD: Duration = Duration::from_secs(6 * 3600);
 const ORDER_PAUSE: Duration = Duration::from_secs(5);
 
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {
-    let sweeps = Sweeps {
-        ctx: ctx.clone(),
-        store: store.clone(),
-        due: Instant::now() + INITIAL_DELAY,
-        is_ordered: false,
-    };
-    tokio::join!(
-        repeat(ctx.clone(), sweeps, down.clone()),
-        periodic::run(ctx.clone(), store.clone(), down.clone()),
-        store_watch::run(ctx.clone(), store.clone(), down.clone()),
-        retained_volumes::due::run(&ctx, &store, down),
-    );
+    let due = Instant::now() + INITIAL_DELAY;
+    repeat(ctx.clone(), Sweeps { ctx, store, due, is_ordered: false }, down).await;
 }
 
 struct Sweeps {
@@ -90,7 +80,7 @@ async fn run_with(
     }
 
     let swept = Box::pin(sweep).await;
-    let released = retained_volumes::sweep::release_unneeded(ctx, store).await;
+    let released = release_unneeded(ctx, store, expiry::NAME).await;
     let recorded = erasure::record_all(ctx, store).await;
     swept.and(released).and(recorded).and(cleaned)
 }

@@ -2,11 +2,10 @@
 //! backup store and verifies the archive. It also takes the CSI snapshots of the Site's PVCs, and
 //! copies their data to the store.
 //!
-//! This module also runs backup schedules, expires backups and releases retained volumes.
+//! This module also has the loops that start backups, on a schedule and on change, and that expire them.
 //!
 //! It must not change a Site except for the backup fields of its status. It deletes only Backups,
-//! archives, repositories and snapshots that are not needed. It must not revert the reclaim policy of a retained volume
-//! that a backup, a PVC or a DeletionRequest may still need.
+//! archives, repositories and snapshots that are not needed.
 
 mod act;
 mod batch;
@@ -23,12 +22,12 @@ mod hooks;
 pub mod housekeeping;
 mod loss;
 mod observe;
-mod retained_volumes;
-mod retention;
+pub(crate) mod on_change;
+pub mod retention;
 mod runner;
-mod schedule;
+pub mod schedule;
 mod snapshots;
-mod store_watch;
+pub(crate) mod store_watch;
 mod unchanged;
 mod wakeups;
 mod watch;
@@ -81,21 +80,11 @@ pub async fn run(
     let wakeups = wakeups.run(down.clone());
 
     let batches = Arc::new(Batches::of(controller.store()));
-    let runner = Arc::new(Runner::new(ctx.clone(), store.clone(), max_snapshots, movers));
-    let trimmed = expiry::trim::run(ctx.clone(), store.clone(), down.clone());
-    let scheduled = schedule::run(ctx.clone(), down.clone());
-    let swept = housekeeping::run(ctx.clone(), store.clone(), down.clone());
+    let runner = Arc::new(Runner::new(ctx.clone(), store, max_snapshots, movers));
     let backups = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {
         reconcile(runner.clone(), batches.clone(), backup)
     });
-    spawn_all([
-        backups.boxed(),
-        scheduled.boxed(),
-        swept.boxed(),
-        trimmed.boxed(),
-        wakeups.boxed(),
-    ])
-    .await;
+    spawn_all([backups.boxed(), wakeups.boxed()]).await;
 }
 
 async fn reconcile(

@@ -19,7 +19,7 @@ use crate::store::{Purge, Store};
 /// The retry interval while the store or the API server is unavailable.
 const RETRY: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(ctx: Context, store: Store, down: Shutdown) {
+pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let work = async {
         while let Err(error) = compare(&ctx, &store).await {
             tracing::warn!(%error, "cannot compare the purge records with the live entities");

@@ -6,14 +6,15 @@
 
 mod act;
 pub mod decide;
-mod etcd_rollback;
+pub(crate) mod etcd_rollback;
 pub mod facts;
 mod gates;
 mod ledger;
 pub(crate) mod metrics;
 mod observe;
 pub mod plan;
-mod policy_controller;
+pub(crate) mod policy_controller;
+pub(crate) mod scheduled;
 #[cfg(test)]
 mod tests;
 mod unmanage;
@@ -21,7 +22,6 @@ mod unmanage;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use kube::ResourceExt;
 use kube::api::{Api, PartialObjectMeta};
 use kube::core::DeserializeGuard;
@@ -35,9 +35,7 @@ use self::metrics::{RequestMetrics, set_state_time};
 use self::observe::Memory;
 use crate::cluster::runtime::history;
 use crate::cluster::runtime::metrics::{Kind, RequestCounts};
-use crate::cluster::{
-    Context, Error, Result, Shutdown, chain, drive, spawn_all, watch_guard, write_status,
-};
+use crate::cluster::{Context, Error, Result, Shutdown, chain, drive, write_status};
 use crate::kinds::{Backup, ConditionStatus, Conditions, DeletionRequest, RequestState, names};
 use crate::store::Store;
 use crate::store::history::RequestRecord;
@@ -47,16 +45,6 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const CONFLICT_DELAY: Duration = Duration::from_millis(200);
 
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {
-    spawn_all([
-        run_requests(ctx.clone(), store.clone(), down.clone()).boxed(),
-        policy_controller::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        etcd_rollback::run(ctx.clone(), store, down.clone()).boxed(),
-        watch_guard(ctx, down).boxed(),
-    ])
-    .await;
-}
-
-async fn run_requests(ctx: Context, store: Store, down: Shutdown) {
     let requests: Api<DeserializeGuard<DeletionRequest>> = Api::all(ctx.client.clone());
     let backups: Api<PartialObjectMeta<Backup>> = Api::all(ctx.client.clone());
     let controller = Controller::new(requests, watcher::Config::default());

@@ -20,7 +20,7 @@ use crate::store::{Store, StoredPolicy, policies};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(ctx: Context, store: Store, down: Shutdown) {
+pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let policies: Api<DeserializeGuard<DeletionPolicy>> = Api::all(ctx.client.clone());
     let controller = Controller::new(policies, watcher::Config::default());
     let context = ctx.clone();

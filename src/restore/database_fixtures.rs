@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::cluster::objects::key::ObjectKey;
+use crate::journal::facts::{Body, Origin, Version};
 use crate::kinds::Time;
-use crate::restore::source::undo::facts::{Body, Origin, Version};
 
 pub fn at(seconds: i64) -> Time {
     Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)

@@ -22,13 +22,13 @@ use super::manifests::documents;
 use super::wait::wait_until;
 use crate::cli::install;
 use crate::guard;
+use crate::journal::record;
 use crate::kinds::DeletionPolicy;
 use crate::kinds::DeletionRequest;
 use crate::kinds::names::DEFAULT_POLICY;
 use crate::kinds::names::{
     ANNOTATION_REQUESTED_BY, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER,
 };
-use crate::site::journal;
 
 const POLICY: &str = include_str!("../../deploy/sandbox/policy.yaml");
 const TEN_YEARS: i64 = 315_360_000;
@@ -170,7 +170,7 @@ impl Sandbox {
     /// undo fails for a Site that is older than that.
     pub async fn wait_for_journal(&self) -> Result<()> {
         let is_recording = || async {
-            let coverage = journal::saved::load(&self.admin).await.unwrap_or_default();
+            let coverage = record::saved::load(&self.admin).await.unwrap_or_default();
             coverage.policies.contains_key(DEFAULT_POLICY)
                 && coverage.kinds.values().all(|watch| watch.is_unused || !watch.version.is_empty())
         };

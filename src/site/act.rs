@@ -9,12 +9,12 @@ use serde_json::json;
 
 use super::decision::Effect;
 use super::facts::{Facts, NamespaceFacts};
-use super::observe::read_namespace;
-use super::watch::rows::{Account, NamespaceRow};
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, create_if_absent, is_conflict,
     patch_if_unchanged, set_finalizer,
 };
+use crate::fleet::read_namespace;
+use crate::fleet::rows::{Account, NamespaceRow};
 use crate::hold::write::apply_edit;
 use crate::kinds::{Site, names};
 

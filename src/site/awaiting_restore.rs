@@ -143,8 +143,8 @@ pub fn await_restore(
 
 #[cfg(test)]
 mod tests {
-    use super::super::watch::rows::{Account, NamespaceRow};
     use super::*;
+    use crate::fleet::rows::{Account, NamespaceRow};
     use serde_json::Value;
 
     fn site(metadata: Value, status: Value) -> Site {

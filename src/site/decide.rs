@@ -9,12 +9,13 @@ use kube::ResourceExt;
 use super::awaiting_restore::{await_restore, has_start_empty_annotation};
 use super::decision::{Decision, Effect, Problem, WAIT_INTERVAL, duplicate_id, why_paused};
 use super::facts::TerminatingClaim;
-use super::facts::{Count, Facts, NamespaceFacts};
+use super::facts::{Facts, NamespaceFacts};
 use super::lost_namespace::{accepts_loss, lost};
 use super::protection::decide as protection;
-use super::watch::rows::{Account, NamespaceRow};
 use super::{history, hook_validation};
 use crate::cluster::EventRecord;
+use crate::fleet::facts::Count;
+use crate::fleet::rows::{Account, NamespaceRow};
 use crate::hold::volumes::describe_terminating;
 use crate::kinds::format::counted;
 use crate::kinds::{

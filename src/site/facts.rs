@@ -1,11 +1,12 @@
 //! The observed state that a Site decision is based on.
 
-use super::watch::rows::{Account, NamespaceRow};
 use crate::cluster::EntityRef;
 use crate::cluster::objects::disks::volume::Volume;
+use crate::fleet::facts::Count;
+use crate::fleet::rows::{Account, NamespaceRow};
 use crate::hold::workload::Edit;
 use crate::hooks::RejectedHook;
-use crate::kinds::{Inventory, Site, Time};
+use crate::kinds::{Site, Time};
 
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -68,13 +69,6 @@ pub struct FailedRestore {
     /// The object that failed, if the failure concerns one.
     pub object: Option<String>,
     pub why: String,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum Count {
-    /// The last count is still current, or a new count is pending.
-    Unchanged,
-    New(Inventory),
 }
 
 #[derive(Clone, Debug)]

@@ -12,8 +12,8 @@ use kube::ResourceExt;
 use parking_lot::Mutex;
 
 use super::facts::{Facts, HookCheck};
-use super::watch::rows::Account;
 use crate::cluster::{Context, EventRecord};
+use crate::fleet::rows::Account;
 use crate::hooks::check;
 use crate::kinds::format::counted;
 use crate::kinds::{

@@ -5,33 +5,24 @@
 //! purged or being restored. `recreate` handles deletes that bypassed the guard.
 
 mod act;
-pub(crate) mod adoption;
 pub mod app;
 mod awaiting_restore;
 mod backup_lookup;
-pub(crate) mod bin;
-pub(crate) mod breaker;
 mod decide;
 mod decision;
 mod facts;
 mod failed_restores;
 mod history;
 mod hook_validation;
-mod inventory;
-pub(crate) mod journal;
-mod legal_hold;
 mod lost_namespace;
 mod observe;
-pub(crate) mod on_change;
 mod owners;
 pub(crate) mod protection;
 pub mod recreate;
 mod retiring;
-mod scheduled;
 mod terminating;
-mod used_crds;
-mod warn_mode;
-mod watch;
+pub(crate) mod used_crds;
+pub(crate) mod warn_mode;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,11 +36,11 @@ use self::backup_lookup::BackupLookup;
 use self::decision::{Effect, why_paused};
 use self::failed_restores::FailedRestores;
 use self::hook_validation::HookChecker;
-use self::inventory::Inventories;
-use self::watch::{Fleet, OWN_WRITE_DELAY};
 use crate::cluster::{
     Context, During, LastWritten, Result, Shutdown, drive, spawn_all, write_status,
 };
+use crate::fleet::inventory::Inventories;
+use crate::fleet::{Controllers, Fleet, OWN_WRITE_DELAY};
 use crate::kinds::Site;
 use crate::store::Store;
 
@@ -60,59 +51,29 @@ const LOOKUP_RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_ROUNDS: usize = 3;
 
 /// Runs the Site and App controllers until shutdown.
-pub async fn run(ctx: Context, store: Store, down: Shutdown) {
-    let (fleet, controllers) = Fleet::start(&ctx, &down);
-    let inventories = Inventories::new(ctx.metrics.shrunk_sites());
+pub(crate) async fn run(
+    ctx: Context,
+    store: Store,
+    fleet: Fleet,
+    controllers: Controllers,
+    inventories: Inventories,
+    down: Shutdown,
+) {
     ctx.metrics.of::<protection::ProtectionMetrics>().watch(Some(controllers.sites.store()));
-    let holds = legal_hold::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
-    let scheduled = scheduled::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
-    let adoption = adoption::auto::run(ctx.clone(), store.clone(), fleet.clone(), down.clone());
-    let suspects = Arc::<breaker::Suspects>::default();
-    let breaker = breaker::run(ctx.clone(), fleet.clone(), suspects.clone(), down.clone());
-    let journal = journal::run(
-        ctx.clone(),
-        store.clone(),
-        fleet.clone(),
-        inventories.clone(),
-        suspects,
-        down.clone(),
-    );
     let reconciler = Reconciler {
         ctx: ctx.clone(),
         fleet: fleet.clone(),
-        inventories: inventories.clone(),
+        inventories,
         written: LastWritten::default(),
-        backup_lookup: BackupLookup::new(store.clone()),
+        backup_lookup: BackupLookup::new(store),
         failed_restores: FailedRestores::default(),
         hook_checker: HookChecker::default(),
     };
     let sites = drive("site", controllers.sites, ctx.clone(), TIMEOUT, down.clone(), move |site| {
         reconciler.clone().reconcile(site)
     });
-    let apps = app::run(ctx.clone(), fleet.clone(), controllers.apps, down.clone());
-    let bin = bin::run(ctx.clone(), fleet.clone(), down.clone());
-    let crds = used_crds::run(ctx.clone(), fleet.clone(), inventories.clone(), down.clone());
-    let monitor = protection::monitor::run(ctx.clone(), fleet.clone(), down.clone());
-    let warn_mode = warn_mode::run(ctx.clone(), fleet.clone(), down.clone());
-    let on_change =
-        on_change::run(ctx.clone(), store, fleet.clone(), inventories.clone(), down.clone());
-    let counted = inventory::run(ctx, fleet, inventories, down);
-    spawn_all([
-        sites.boxed(),
-        apps.boxed(),
-        counted.boxed(),
-        on_change.boxed(),
-        holds.boxed(),
-        adoption.boxed(),
-        scheduled.boxed(),
-        bin.boxed(),
-        breaker.boxed(),
-        crds.boxed(),
-        journal.boxed(),
-        monitor.boxed(),
-        warn_mode.boxed(),
-    ])
-    .await;
+    let apps = app::run(ctx, fleet, controllers.apps, down);
+    spawn_all([sites.boxed(), apps.boxed()]).await;
 }
 
 #[derive(Clone)]

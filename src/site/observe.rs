@@ -6,11 +6,10 @@ use kube::{Api, ResourceExt};
 use super::decision::why_paused;
 use super::facts::{Facts, HookCheck, Loss, NamespaceFacts, StoreLookup};
 use super::failed_restores::FailedRestores;
-use super::inventory::{Inventories, Size};
 use super::owners;
-use super::watch::Fleet;
-use super::watch::rows::NamespaceRow;
 use crate::cluster::{Context, During, Result, escape_selector_value};
+use crate::fleet::inventory::{Inventories, Size};
+use crate::fleet::{Fleet, read_namespace};
 use crate::guard::Mode;
 use crate::kinds::{Backup, NamespaceRef, Site, names};
 
@@ -103,12 +102,6 @@ fn is_lost(recorded: &[NamespaceRef], namespace: &NamespaceFacts) -> bool {
     before.is_some_and(|before| {
         namespace.live.as_ref().is_none_or(|live| live.uid != before.uid || live.terminating)
     })
-}
-
-pub async fn read_namespace(ctx: &Context, name: &str) -> Result<Option<NamespaceRow>> {
-    let api: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(ctx.client.clone());
-    let live = api.get_metadata_opt(name).await.during(format!("read namespace {name}"))?;
-    Ok(live.map(|live| NamespaceRow::of(&live.metadata)))
 }
 
 async fn newest_backup(ctx: &Context, site: &Site) -> Result<Option<String>> {

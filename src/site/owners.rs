@@ -8,8 +8,8 @@ use std::time::Duration;
 use kube::Api;
 use kube::api::DynamicObject;
 
-use super::watch::rows::Owner;
 use crate::cluster::{Context, During, Result};
+use crate::fleet::rows::Owner;
 
 /// Maximum age of the discovery cache.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(300);

@@ -2,12 +2,12 @@
 //! stop.
 
 use super::facts::{Facts, TerminatingClaim};
-use super::watch::Fleet;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::exclusions::is_derived;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Result};
+use crate::fleet::Fleet;
 use crate::hold::volumes::{bound_to, retain};
 use crate::kinds::Time;
 

@@ -8,9 +8,9 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::inventory::Inventories;
-use super::watch::Fleet;
 use crate::cluster::{Context, During, Loop, Result, Shutdown, repeat};
+use crate::fleet::Fleet;
+use crate::fleet::inventory::Inventories;
 use crate::kinds::{Time, names};
 
 const TICK: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ struct UsedCrds {
     applied: Option<Wanted>,
 }
 
-pub(super) async fn run(ctx: Context, fleet: Fleet, inventories: Inventories, down: Shutdown) {
+pub async fn run(ctx: Context, fleet: Fleet, inventories: Inventories, down: Shutdown) {
     let crds = UsedCrds { ctx: ctx.clone(), fleet, inventories, was_on: false, applied: None };
     repeat(ctx, crds, down).await;
 }

@@ -8,14 +8,14 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
-use super::observe::read_namespace;
-use super::watch::Fleet;
 use crate::cluster::objects::activity::is_due_to_retire;
 use crate::cluster::objects::legal_holds::shows_hold;
 use crate::cluster::objects::untyped;
 use crate::cluster::{
     Context, Error, EventRecord, Loop, Result, Shutdown, list_where, repeat, set_finalizer,
 };
+use crate::fleet::Fleet;
+use crate::fleet::read_namespace;
 use crate::guard::Mode;
 use crate::kinds::{App, Reason, Site, names};
 
@@ -28,7 +28,7 @@ struct WarnMode {
     requested: HashSet<String>,
 }
 
-pub(super) async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
+pub async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
     if ctx.guard_mode != Mode::Warn {
         return;
     }

@@ -44,7 +44,6 @@
 pub mod archive;
 mod args;
 mod backend;
-pub mod bin;
 pub mod catalogue;
 mod crypto;
 pub mod data;
@@ -57,6 +56,7 @@ pub mod expiry;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub mod former_sites;
+pub mod journal;
 pub mod layout;
 mod ownership;
 mod pages;

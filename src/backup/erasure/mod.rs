@@ -11,7 +11,6 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use self::decide::Remains;
-use super::expiry;
 use crate::cluster::objects::disks::snapshot_lists::content_kind;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::runtime::own_lists::{PAGE, requests};
@@ -22,6 +21,7 @@ use crate::cluster::{
 use crate::kinds::format::{counted, site_argument};
 use crate::kinds::{DeletionRequest, Erased, Reason, TargetKind, Time, names};
 use crate::store::erasure::{Erasure, FORMAT, PurgedSite};
+use crate::store::expiry;
 use crate::store::{Purge, Store, StoreError, emptied, layout};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(60);

@@ -7,10 +7,10 @@ use crate::cluster::objects::disks::snapshots::Content;
 use crate::data::generations::is_given_up;
 use crate::kinds::Time;
 use crate::snapshots::objects::is_deletable;
-use crate::store::bin::BinFile;
 use crate::store::erasure::PurgedSite;
 use crate::store::expiry::archives::{Needed, Verdict, expired};
 use crate::store::expiry::{Owner, Purges};
+use crate::store::journal::BinFile;
 use crate::store::{CatalogueEntry, CataloguedSnapshot, Repository, SiteArchives};
 
 /// The permission to remove something. Only [`decide`] can construct one.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::cluster::objects::disks::snapshots::Content;
-use crate::store::bin::BinFile;
 use crate::store::erasure::PurgedSite;
 use crate::store::expiry::Owner;
 use crate::store::expiry::archives::Needed;
+use crate::store::journal::BinFile;
 use crate::store::{Generation, SiteArchives};
 
 /// Everything of one ID that can be removed. It is read before the [`Needs`], so that they cover all of it.

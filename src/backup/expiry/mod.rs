@@ -7,7 +7,7 @@ mod decide;
 mod facts;
 mod history_limit;
 mod observe;
-pub(super) mod trim;
+pub mod trim;
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ use futures::{StreamExt, stream};
 
 use self::decide::{Removal, Target, decide, may_remove};
 use self::facts::Kept;
-pub use self::observe::time;
 use self::observe::{Fleet, Open, Pass, expiry_error};
 use crate::cluster::{Context, Error, Result};
 use crate::kinds::Time;
+use crate::store::expiry::time;
 use crate::store::{CatalogueEntry, Store};
 
 /// The loop under whose name the failures of a sweep are recorded.

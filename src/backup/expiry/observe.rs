@@ -10,7 +10,7 @@ use super::facts::{Kept, Needs};
 use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::runtime::own_lists::{backups, backups_of, open_requests, requests};
-use crate::cluster::{Context, Error, Result, api_server_time, by_name, find_by_id};
+use crate::cluster::{Context, Error, Result, by_name, find_by_id};
 use crate::data::generations::is_given_up;
 use crate::kinds::{Backup, EntityPhase, Site, TargetKind, Time};
 use crate::snapshots::cleanup;
@@ -22,11 +22,6 @@ use crate::store::{Generation, Store, emptied, layout};
 
 pub fn expiry_error(error: impl ToString) -> Error {
     Error::other("check for expired backups", error)
-}
-
-pub async fn time(ctx: &Context, operation: &str) -> Result<Time> {
-    let api_server = api_server_time(&ctx.client).await?;
-    archives::time(ctx.now(), api_server).map_err(|why| Error::other(operation, why))
 }
 
 /// Reads the purges from the ledger, which outlasts the cluster, and from finished

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::readable;
 use crate::cluster::objects::routine::{Evidence, Lifetime, Routine, classify};
 use crate::cluster::objects::third_party::Member;
-use crate::store::{CatalogueEntry, Expected, Store, StoreError, Summary, bin, layout};
+use crate::store::{CatalogueEntry, Expected, Store, StoreError, Summary, journal, layout};
 
 /// A PVC whose deletion is in a later file of the journal counts as lost.
 const MAX_FILES: usize = 1000;
@@ -30,7 +30,7 @@ pub async fn deleted_claims(
     let files = store.bin_files(&layout::site_directory(&last.site.id)).await;
     let mut files = readable(files)?.unwrap_or_default();
     files.retain(|it| {
-        it.content == bin::JOURNAL && it.site_uid == last.site.uid && it.time >= last.time
+        it.content == journal::JOURNAL && it.site_uid == last.site.uid && it.time >= last.time
     });
     files.truncate(MAX_FILES);
     for file in files {

@@ -12,16 +12,16 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
 use super::manual::{create, refusals, table, without_sources};
+use crate::adoption::act::MANAGER;
+use crate::adoption::decide::{Step, decide};
+use crate::adoption::observe;
+use crate::adoption::plan::{Candidate, Known, Plan, Rules, missing_owner, plan};
 use crate::cli::permissions::require;
 use crate::cli::terminal::confirm;
 use crate::cli::text::printable;
 use crate::cluster::{During, is_conflict};
 use crate::kinds::format::{counted, quoted};
 use crate::kinds::{DeletionPolicy, Reason, names};
-use crate::site::adoption::act::MANAGER;
-use crate::site::adoption::decide::{Step, decide};
-use crate::site::adoption::observe;
-use crate::site::adoption::plan::{Candidate, Known, Plan, Rules, missing_owner, plan};
 use crate::store::former_sites::FormerSites;
 
 const POLL: Duration = Duration::from_millis(500);

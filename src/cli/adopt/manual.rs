@@ -4,11 +4,11 @@ use anyhow::{Context as _, Result, anyhow};
 use kube::{Client, ResourceExt};
 use serde_json::{Value, json};
 
+use crate::adoption::act::{self, opt_in_patch};
+use crate::adoption::plan::{Candidate, Plan};
 use crate::cluster::Error;
 use crate::kinds::format::{counted, quoted};
 use crate::kinds::{Site, names};
-use crate::site::adoption::act::{self, opt_in_patch};
-use crate::site::adoption::plan::{Candidate, Plan};
 
 /// Drops the error's source chain, because its message already contains the causes.
 pub fn without_sources(error: Error) -> anyhow::Error {

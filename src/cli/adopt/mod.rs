@@ -10,6 +10,8 @@ use k8s_openapi::api::core::v1::Namespace;
 use serde_json::json;
 
 use self::manual::{create, manifests, refusals, table, without_sources};
+use crate::adoption::observe;
+use crate::adoption::plan::{Rules, is_add_on, plan};
 use crate::cli::files::yaml;
 use crate::cli::kubeconfig::Connection;
 use crate::cli::permissions::require;
@@ -17,8 +19,6 @@ use crate::cli::terminal::{confirm, listen_for_interrupts};
 use crate::cluster::runtime::schedule::Schedule;
 use crate::kinds::format::{counted, quoted};
 use crate::kinds::{AdoptionRule, Site, names};
-use crate::site::adoption::observe;
-use crate::site::adoption::plan::{Rules, is_add_on, plan};
 
 /// Arguments of `reprieve adopt`.
 #[derive(Debug, clap::Args)]

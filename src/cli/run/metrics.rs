@@ -2,17 +2,17 @@
 //! leadership term.
 
 use super::ownership::StoreMetrics;
+use crate::backup::on_change::OnChangeMetrics;
+use crate::breaker::metrics::BreakerMetrics;
 use crate::cluster::Metrics;
 use crate::data::metrics::DataMetrics;
 use crate::deletion::metrics::RequestMetrics;
 use crate::drill::metrics::DrillMetrics;
 use crate::hooks::HookMetrics;
+use crate::journal::record::metrics::JournalMetrics;
 use crate::notify::metrics::MessageMetrics;
+use crate::recycle_bin::retain::metrics::BinMetrics;
 use crate::restore::metrics::RestoreMetrics;
-use crate::site::bin::metrics::BinMetrics;
-use crate::site::breaker::metrics::BreakerMetrics;
-use crate::site::journal::metrics::JournalMetrics;
-use crate::site::on_change::OnChangeMetrics;
 use crate::site::protection::ProtectionMetrics;
 
 /// Returns a registry with every metric at its initial value.

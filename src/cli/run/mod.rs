@@ -9,33 +9,30 @@ mod installation;
 mod keys_secret;
 pub(super) mod metrics;
 mod ownership;
+mod tasks;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use futures::FutureExt;
 use kube::{Client, Config};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
 use self::args::LogFormat;
 use self::health::{Readiness, Stage};
-use self::initial::Initial;
 use self::ownership::StoreMetrics;
+use self::tasks::Settings;
 use crate::cli::kubeconfig;
 use crate::cluster::client::concurrency_limit::Limiter;
 use crate::cluster::client::fence::{Term, client_without_retries, fenced_client, limited_client};
 use crate::cluster::runtime::leader_election::{self, Attempt, Elector};
-use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown, spawn_all};
-use crate::data::{self, MoverSettings, Movers};
+use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown};
+use crate::data;
 use crate::guard::Mode;
-use crate::notify::PageSettings;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
-use crate::{backup, check, deletion, drill, notify, restore, site};
 
 pub use self::args::Args;
 
@@ -45,8 +42,6 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(4);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 const START_RETRY: Duration = Duration::from_secs(1);
 const STARTUP_CHECK_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the controllers wait for the first ownership check. A cancel must work without the store.
-const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit code for invalid flags, the same as clap's.
 const USAGE: u8 = 2;
 
@@ -150,20 +145,6 @@ async fn run(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The flags that individual controllers need.
-#[derive(Clone)]
-struct Settings {
-    pages: Option<PageSettings>,
-    takeover_after: Duration,
-    keys_secret: Option<String>,
-    max_snapshots: u16,
-    mover: Option<Box<MoverSettings>>,
-    data_movers: u16,
-    restic: PathBuf,
-    initial_drill: Option<Box<Initial>>,
-    initial_policy: Option<Box<Initial>>,
-}
-
 struct Operator {
     /// The unfenced client, for startup checks and the Lease.
     client: Client,
@@ -263,7 +244,7 @@ impl Operator {
         ctx.guard_mode = self.guard_mode;
         self.metrics.lease_held.set(1);
         self.ready.set(Stage::Running);
-        let mut controllers = ControllerTasks(tokio::spawn(run_controllers(
+        let mut controllers = ControllerTasks(tokio::spawn(tasks::run_all(
             ctx,
             self.store.clone(),
             self.settings.clone(),
@@ -299,34 +280,6 @@ impl Drop for ControllerTasks {
     fn drop(&mut self) {
         self.0.abort();
     }
-}
-
-async fn run_controllers(ctx: Context, store: Store, settings: Settings, down: Shutdown) {
-    let Settings { pages, takeover_after, keys_secret, max_snapshots, initial_drill, .. } =
-        settings;
-    let movers = settings.mover.map(|mover| {
-        Movers::new(ctx.clone(), store.clone(), *mover, settings.data_movers, settings.restic)
-    });
-    let mut owner = ownership::Controller::new(&ctx, &store, takeover_after);
-    let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
-    spawn_all([
-        owner.run(pause, down.clone()).boxed(),
-        installation::run(ctx.clone(), movers.is_some(), down.clone()).boxed(),
-        keys_secret::label(ctx.clone(), keys_secret, down.clone()).boxed(),
-        site::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        site::recreate::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        deletion::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        backup::run(ctx.clone(), store.clone(), max_snapshots, movers.clone(), down.clone())
-            .boxed(),
-        restore::run(ctx.clone(), store.clone(), movers.clone(), down.clone()).boxed(),
-        check::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        data::cleanup::run(movers, down.clone()).boxed(),
-        drill::run(ctx.clone(), store.clone(), down.clone()).boxed(),
-        initial::create(ctx.clone(), store.clone(), initial_drill, down.clone()).boxed(),
-        initial::create(ctx.clone(), store.clone(), settings.initial_policy, down.clone()).boxed(),
-        notify::run(ctx, store, pages, down).boxed(),
-    ])
-    .await;
 }
 
 /// Returns a unique name for this process: the Pod or host name with a random suffix.

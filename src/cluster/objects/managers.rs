@@ -39,6 +39,25 @@ pub fn own_entry(object: &Value) -> Option<&Value> {
     entries(object).find(|it| it["manager"] == names::FIELD_MANAGER && it["subresource"].is_null())
 }
 
+/// Whether a `managedFields` entry comes from the operator's create request.
+pub fn is_ours(entry: &Value) -> bool {
+    entry["manager"] == names::FIELD_MANAGER
+        && entry["operation"] == "Update"
+        && entry["subresource"].is_null()
+}
+
+/// Whether a restore wrote this `managedFields` entry. See `restore/archive/transform.rs`.
+pub fn was_restored(entry: &Value) -> bool {
+    entry["time"].is_null() && entry["subresource"].is_null()
+}
+
+/// Whether the operator created the object at or after `since`, so that any difference arose later.
+/// `since` is an RFC 3339 time in UTC, as the API server writes it.
+pub fn created_by_us(live: &Value, since: &str) -> bool {
+    let created = live["metadata"]["creationTimestamp"].as_str().unwrap_or_default();
+    created >= since && entries(live).any(|entry| is_ours(entry) || was_restored(entry))
+}
+
 pub fn owns(entry: &Value, field: &[String]) -> bool {
     field.iter().try_fold(&entry["fieldsV1"], |set, name| set.get(format!("f:{name}"))).is_some()
 }

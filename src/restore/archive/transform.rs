@@ -25,6 +25,7 @@ use serde_json::{Map, Value, json};
 
 use super::rules;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::is_ours;
 use crate::kinds::names;
 use crate::store::RawEntry;
 
@@ -147,13 +148,6 @@ fn merge(into: &mut Value, other: &Value) {
     for (field, inner) in other {
         merge(&mut into[field], inner);
     }
-}
-
-/// Whether a `managedFields` entry comes from the operator's create request.
-pub fn is_ours(entry: &Value) -> bool {
-    entry["manager"] == names::FIELD_MANAGER
-        && entry["operation"] == "Update"
-        && entry["subresource"].is_null()
 }
 
 /// Returns a copy of a Service without its allocated addresses, or `None` if it has none.

@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use crate::cluster::objects::canonical::{canonical_form, differing_fields};
 use crate::cluster::objects::key::group_of;
+use crate::cluster::objects::managers::{created_by_us, entries, is_ours, was_restored};
 use crate::kinds::{Reason, names};
-use crate::restore::archive::transform::{is_ours, without_addresses};
+use crate::restore::archive::transform::without_addresses;
 use crate::snapshots::objects::quantity;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,13 +165,6 @@ pub fn is_unfinished(live: &Value) -> bool {
         && live["kind"] != "PersistentVolumeClaim"
 }
 
-/// Whether the operator created the object at or after `since`, so that any difference arose later.
-/// `since` is an RFC 3339 time in UTC, as the API server writes it.
-pub fn created_by_us(live: &Value, since: &str) -> bool {
-    let created = live["metadata"]["creationTimestamp"].as_str().unwrap_or_default();
-    created >= since && entries(live).any(|entry| is_ours(entry) || was_restored(entry))
-}
-
 /// Whether someone has changed the data of a Secret since the operator restored it.
 pub fn is_edited_since_restore(live: &Value) -> bool {
     let is_edit = |entry: &Value| {
@@ -184,15 +178,6 @@ pub fn is_edited_since_restore(live: &Value) -> bool {
 /// Whether the operator created the object and has not restored its `managedFields` yet.
 pub fn lacks_managed_fields(live: &Value) -> bool {
     entries(live).any(is_ours) && !entries(live).any(was_restored)
-}
-
-/// Whether a restore wrote this `managedFields` entry. See `archive/transform.rs`.
-fn was_restored(entry: &Value) -> bool {
-    entry["time"].is_null() && entry["subresource"].is_null()
-}
-
-fn entries(live: &Value) -> impl Iterator<Item = &Value> {
-    live["metadata"]["managedFields"].as_array().into_iter().flatten()
 }
 
 /// Whether the object has only a name, like the defaults that controllers create.

@@ -6,8 +6,7 @@ use serde_json::{Value, json};
 
 use super::client::ObjectWriter;
 use super::diff::{
-    Cause, Difference, created_by_us, differences, explain_by_admission, is_default_object,
-    is_unfinished,
+    Cause, Difference, differences, explain_by_admission, is_default_object, is_unfinished,
 };
 use super::outcome::{LiveObject, WriteError, WriteOutcome, WriteResponse, Written, is_transient};
 use super::volumes::awaited_volume;
@@ -16,6 +15,7 @@ use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::{describe, merge_diff};
 use crate::kinds::{Reason, names};
 use crate::restore::archive::{DesiredObject, transform};

@@ -8,8 +8,8 @@ use super::client::ObjectWriter;
 use super::outcome::WriteResponse;
 use crate::cluster::is_conflict;
 use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::managers::entries;
-use crate::restore::archive::transform::{is_ours, managed_fields};
+use crate::cluster::objects::managers::{entries, is_ours};
+use crate::restore::archive::transform::managed_fields;
 use crate::store::RawEntry;
 
 /// The controller of a reverted workload keeps updating its status.

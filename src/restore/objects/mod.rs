@@ -18,7 +18,7 @@ pub mod volumes;
 
 pub use client::ObjectWriter;
 pub use diff::is_unfinished;
-pub use diff::{Cause, Difference, check_unchanged, created_by_us, differences, is_default_object};
+pub use diff::{Cause, Difference, check_unchanged, differences, is_default_object};
 pub use outcome::{LiveObject, WriteError, WriteOutcome, Written};
 pub use owners::OwnerPatch;
 pub use snapshot_contents::Contents;

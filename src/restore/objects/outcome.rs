@@ -3,10 +3,11 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::diff::{created_by_us, is_unfinished, lacks_managed_fields};
+use super::diff::{is_unfinished, lacks_managed_fields};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::group_of;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
 use crate::kinds::{Reason, names};

@@ -23,6 +23,8 @@ use crate::cluster::{During, Error, Result};
 use crate::hold::operated::list_operated;
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
+use crate::journal::facts::Version;
+use crate::journal::read;
 use crate::kinds::Time;
 use crate::kinds::{
     DataSource, Reason, Restore, RollbackStage, RollbackStatus, RollbackVolume, Site,
@@ -30,8 +32,6 @@ use crate::kinds::{
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::source::selection::SourceError;
-use crate::restore::source::undo::facts::Version;
-use crate::restore::source::undo::history;
 use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
 use crate::store::Safety;
@@ -172,9 +172,9 @@ async fn read_history(context: &RestoreContext, facts: &Facts, source: &Source) 
         _ => released.fold(context.cluster.now(), Time::min).plus_seconds(-SHUTDOWN_SECONDS),
     };
     let mut reads =
-        vec![history::deleted_since(&context.cluster, &context.store, &source.site, since).await];
+        vec![read::deleted_since(&context.cluster, &context.store, &source.site, since).await];
     if let Some(backup) = &source.entry {
-        reads.push(history::in_backup(&context.store, backup).await);
+        reads.push(read::in_backup(&context.store, backup).await);
     }
 
     let log = |error: &_| tracing::warn!(%error, "cannot read the earlier primaries of a database");

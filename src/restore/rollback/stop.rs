@@ -2,12 +2,12 @@
 
 use super::facts::{Effect, Facts, Workload, original};
 use super::units::{self, Unit};
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::readiness::readiness;
 use crate::cluster::objects::third_party::{Setting, primary_status, rules_of};
 use crate::hold::operated::{Dependent, Operated};
 use crate::hold::read::{last_writer, version_of};
 use crate::kinds::{RollbackStage, RollbackStatus, Time};
-use crate::restore::objects::diff::created_by_us;
 
 /// How long an operator may take to begin stopping the Pods of a database.
 const HIBERNATION_SECONDS: i64 = 20;

@@ -11,9 +11,9 @@ use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::{Controller, Member, rebuild_advice, rules_of};
 use crate::hold::operated::Operated;
+use crate::journal::facts::{Origin, Version};
 use crate::kinds::{RollbackPrimary, RollbackVolume};
 use crate::restore::source::undo::databases::deletion_of;
-use crate::restore::source::undo::facts::{Origin, Version};
 
 pub struct Unit<'a> {
     facts: &'a Facts,

@@ -16,11 +16,12 @@ use super::readiness::finish_two_phase;
 use super::status::unmark;
 use super::{create, recreated, verify, volumes};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::{ObjectVersion, find_by_id, patch_if_unchanged};
 use crate::kinds::{App, Reason, Site, VerifiedSite, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, failure};
-use crate::restore::objects::{ObjectWriter, WriteError, awaited_volume, created_by_us, owners};
+use crate::restore::objects::{ObjectWriter, WriteError, awaited_volume, owners};
 use crate::restore::volume::facts::Stop;
 use crate::store::{CataloguedApp, RawEntry};
 

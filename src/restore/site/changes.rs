@@ -9,12 +9,13 @@ use crate::cluster::describe;
 use crate::cluster::is_conflict;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::routine::changes::{Content, fingerprint, with_routine_fields};
 use crate::kinds::{Reason, VolumeSource};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::Overwrite;
+use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::outcome::is_transient;
-use crate::restore::objects::{ObjectWriter, created_by_us};
 use crate::store::RawEntry;
 
 pub const CHANGED_AGAIN: &str =

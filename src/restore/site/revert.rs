@@ -18,13 +18,14 @@ use crate::cluster::describe;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::routine::changes::Content;
 use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::backups::{self, SAFETY_SECONDS};
 use crate::restore::job::{Job, failure};
+use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::outcome::is_transient;
-use crate::restore::objects::{ObjectWriter, created_by_us};
 use crate::store::{Expected, Identity};
 
 pub const NO_PVC: &str =

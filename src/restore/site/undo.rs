@@ -9,12 +9,12 @@ use super::changes::{CHANGED_AGAIN, is_undone};
 use super::context::RestoreContext;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::key::ObjectKey;
+use crate::journal::facts::HELM_RELEASE;
 use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::archive::Plan;
 use crate::restore::job::Job;
 use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::diff::is_edited_since_restore;
-use crate::restore::source::undo::facts::HELM_RELEASE;
 use crate::store::RawEntry;
 
 /// A finalizer may need one of the deleted objects, so the undo goes on after this time.

@@ -19,9 +19,9 @@ use crate::cluster::client::impersonate::{GRANT_PERMISSION_HINT, lacks_permissio
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::{Kind, object_path};
 use crate::cluster::{During, Error, Result, is_conflict};
+use crate::fleet::rows::Account;
 use crate::kinds::Command;
 use crate::kinds::{AppliedObject, Reason, names};
-use crate::site::watch::rows::Account;
 
 const IN_FLIGHT: usize = 8;
 /// Retries of a forbidden request. A permission that was just granted may not be effective yet.

@@ -3,7 +3,7 @@
 use super::drift_backoff::DriftBackoff;
 use super::watch::Objects;
 use crate::cluster::{Context, LastWritten};
-use crate::site::watch::Fleet;
+use crate::fleet::Fleet;
 
 #[derive(Clone)]
 pub(super) struct AppContext {

@@ -5,13 +5,13 @@ use kube::ResourceExt;
 
 use super::facts::Facts;
 use super::manifest::{ToApply, objects};
+use crate::fleet::rows::Account;
 use crate::kinds::{
     AppState, AppliedObject, DeletionPhase, ManifestFailure, Reason, SiteState, TargetKind, Time,
     names,
 };
 use crate::site::decision::{duplicate_id, why_paused};
 use crate::site::recreate::decide::unexpected_delete_pause;
-use crate::site::watch::rows::Account;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Plan {

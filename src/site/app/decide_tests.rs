@@ -7,8 +7,8 @@ use super::super::object::CachedObject;
 use super::*;
 use crate::cluster::EntityRef;
 use crate::cluster::objects::discovery::Kind;
+use crate::fleet::rows::NamespaceRow;
 use crate::kinds::{App, Site, TargetKind};
-use crate::site::watch::rows::NamespaceRow;
 
 fn kind(version: &str, kind: &str, namespaced: bool) -> (String, Kind) {
     let (group, v) = version.split_once('/').unwrap_or(("", version));

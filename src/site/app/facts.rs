@@ -6,8 +6,8 @@ use super::object::CachedObject;
 use crate::cluster::EntityRef;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
+use crate::fleet::rows::{Account, NamespaceRow};
 use crate::kinds::{App, Site, Time};
-use crate::site::watch::rows::{Account, NamespaceRow};
 
 #[derive(Clone, Debug)]
 pub struct Facts {

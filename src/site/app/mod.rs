@@ -25,8 +25,8 @@ use self::context::AppContext;
 use self::decide::Plan;
 use self::drift_backoff::DriftBackoff;
 use self::watch::Objects;
-use super::watch::{Fleet, OWN_WRITE_DELAY};
 use crate::cluster::{Context, EventRecord, LastWritten, Result, Shutdown, drive, write_status};
+use crate::fleet::{Fleet, OWN_WRITE_DELAY};
 use crate::kinds::{App, Reason};
 
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -18,9 +18,9 @@ use super::object::{CachedObject, version};
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::readiness::readiness;
 use crate::cluster::{Context, Shutdown};
+use crate::fleet::table::{Change, Table, WatchEvent};
+use crate::fleet::{Fleet, follow};
 use crate::kinds::names;
-use crate::site::watch::table::{Change, Table, WatchEvent};
-use crate::site::watch::{Fleet, follow};
 
 /// Kinds that are ready as soon as they exist. Only their metadata is watched, which also keeps
 /// Secret data out of the operator.

@@ -2,7 +2,7 @@
 
 pub mod decide;
 mod in_force;
-pub(super) mod monitor;
+pub mod monitor;
 
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::Store;

@@ -8,10 +8,10 @@ use kube::Api;
 use super::in_force::{Failing, protections, shortfall};
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::{Context, During, EventRecord, Loop, Result, Shutdown, repeat};
+use crate::fleet::Fleet;
+use crate::journal::record::flush;
 use crate::kinds::{DeletionPolicy, DeletionPolicySpec, Reason};
-use crate::site::bin;
-use crate::site::journal::flush;
-use crate::site::watch::Fleet;
+use crate::recycle_bin::retain;
 
 const TICK: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ struct Monitor {
     turned_on: HashMap<String, Vec<&'static str>>,
 }
 
-pub(in crate::site) async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
+pub async fn run(ctx: Context, fleet: Fleet, down: Shutdown) {
     repeat(ctx.clone(), Monitor { ctx, fleet, turned_on: HashMap::new() }, down).await;
 }
 
@@ -43,8 +43,8 @@ impl Monitor {
         let rows = self.fleet.rows();
         let mut all: HashMap<String, Failing> = HashMap::new();
 
-        for name in failures.attempts(bin::NAME).keys() {
-            if let Some(cause) = failures.lasting(bin::NAME, name)
+        for name in failures.attempts(retain::NAME).keys() {
+            if let Some(cause) = failures.lasting(retain::NAME, name)
                 && let Some(volume) = rows.volumes.get(name)
                 && let Some((namespace, _)) = volume.claim.as_deref().map(split_claim)
                 && let Some(site) = rows.namespaces.get(namespace).and_then(|it| it.site.clone())

@@ -12,9 +12,17 @@ use kube::{Api, Client, ResourceExt};
 
 use self::archives::Needed;
 pub use self::owner::{Owner, Purges};
-use crate::cluster::{During, Error, Result, by_name, escape_selector_value};
-use crate::kinds::{Backup, BackupPurpose, Site};
+use crate::cluster::{
+    Context, During, Error, Result, api_server_time, by_name, escape_selector_value,
+};
+use crate::kinds::{Backup, BackupPurpose, Site, Time};
 use crate::store::{CatalogueEntry, Identity, Store, layout};
+
+/// Returns the time by which things expire. Fails if the clocks disagree.
+pub async fn time(ctx: &Context, operation: &str) -> Result<Time> {
+    let api_server = api_server_time(&ctx.client).await?;
+    archives::time(ctx.now(), api_server).map_err(|why| Error::other(operation, why))
+}
 
 /// Reads the inputs of the rule for one ID, to explain why its backups are kept. They do not justify a
 /// removal, because they lack the open Restores and most open DeletionRequests.

@@ -408,8 +408,11 @@ async fn backups_run_on_schedule_and_expire() {
     let ctx = Context::new(client.clone());
     let mut audit = sandbox.audit_from_now().unwrap();
     let many = create_due_sites(&client).await;
-    let running =
-        tokio::spawn(reprieve::backup::run(ctx.clone(), store.clone(), 32, None, stop_signal));
+    let running = tokio::spawn(crate::support::in_process::run_backups(
+        ctx.clone(),
+        store.clone(),
+        stop_signal,
+    ));
     writes_each_due_site_once(&client, &many, &mut audit).await;
     create_failing_site(&client).await;
     follows_the_schedule(&client).await;

@@ -686,11 +686,9 @@ async fn restore_in_process() {
         let (context, store, stop_signal) = (context.clone(), store.clone(), stop_signal.clone());
         tokio::spawn(async move {
             tokio::join!(
-                reprieve::backup::run(
+                crate::support::in_process::run_backups(
                     context.clone(),
                     store.clone(),
-                    32,
-                    None,
                     stop_signal.clone()
                 ),
                 reprieve::restore::run(context, store, None, stop_signal),
@@ -708,11 +706,9 @@ async fn restore_in_process() {
             (Context::new(operator.clone()), store.clone(), stop_signal.clone());
         tokio::spawn(async move {
             tokio::join!(
-                reprieve::backup::run(
+                crate::support::in_process::run_backups(
                     context.clone(),
                     store.clone(),
-                    32,
-                    None,
                     stop_signal.clone()
                 ),
                 reprieve::restore::run(context, store, None, stop_signal),

@@ -9,6 +9,7 @@ pub mod doc_commands;
 pub mod expiry;
 pub mod files;
 pub mod gateway;
+pub mod in_process;
 pub mod install;
 pub mod s3;
 pub mod user;

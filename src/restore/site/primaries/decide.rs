@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::objects::key::ObjectKey;
+use crate::journal::facts::Version;
 use crate::kinds::ClaimSource;
 use crate::restore::source::undo::databases::deletion_of;
-use crate::restore::source::undo::facts::Version;
 
 /// The data that a restore gives to one PVC of a database.
 pub struct Disk {

@@ -10,12 +10,12 @@ use super::attempt::{Interrupted, Seen};
 use super::context::RestoreContext;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rebuild_advice;
+use crate::journal::read::deleted_since;
 use crate::kinds::{ClaimResult, Reason, RestoreFailure};
 use crate::restore::archive::Plan;
 use crate::restore::archive::databases::Database;
 use crate::restore::job::Job;
 use crate::restore::objects::volumes::wanted;
-use crate::restore::source::undo::history::deleted_since;
 use crate::restore::volume::decide::predict;
 
 #[derive(Default)]

@@ -10,13 +10,14 @@ use super::attempt::{Created, Interrupted, ReadBack, Seen};
 use super::context::RestoreContext;
 use super::read_back::{SERVER_OVERHEAD, read_back, reads};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::readiness::{ObjectState, readiness};
 use crate::kinds::{NamespaceRef, Reason, RestoreFailure, VerifiedSite, names};
 use crate::restore::archive::{DesiredObject, Item, Plan, ready_pods};
 use crate::restore::job::Job;
 use crate::restore::memory_budget;
 use crate::restore::objects::{
-    Cause, Difference, LiveObject, ObjectWriter, awaited_volume, check_unchanged, created_by_us,
+    Cause, Difference, LiveObject, ObjectWriter, awaited_volume, check_unchanged,
     describe_replaced_volume, differences,
 };
 

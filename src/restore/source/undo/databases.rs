@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
-use super::facts::{Origin, Version};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::{Member, Roles};
+use crate::journal::facts::{Origin, Version};
 use crate::kinds::Time;
 
 /// How long after the deletion of an owner an undo waits for that of its PVCs.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::databases::{Databases, LiveMember};
-use super::facts::{Instance, Origin, Version};
 use super::routine::{self, ByKey};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Lifetime, Routine};
+use crate::journal::facts::{Instance, Origin, Version};
 use crate::kinds::{ObjectSelector, Time};
 use crate::store::{CatalogueEntry, Safety};
 
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
     use crate::cluster::objects::holder::Holder;
     use crate::cluster::objects::third_party::Controller;
-    use crate::restore::source::undo::facts::Body;
+    use crate::journal::facts::Body;
 
     fn at(seconds: i64) -> Time {
         Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(seconds)

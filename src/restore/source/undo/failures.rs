@@ -1,9 +1,9 @@
 //! Says why an undo cannot vouch for a Site. Pure.
 
-use super::facts::Version;
 use super::notices::named;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
+use crate::journal::facts::Version;
 use crate::kinds::{Command, ObjectSelector, Reason, RestoreFailure, Site, Time};
 use crate::restore::job::failure;
 use crate::store::Identity;

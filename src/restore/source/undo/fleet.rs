@@ -4,13 +4,13 @@ use std::collections::HashSet;
 
 use kube::{Api, ResourceExt};
 
-use super::facts::Version;
 use super::namespaces::{Namespaces, State};
 use super::observe::{self, Disks};
 use super::{failures, notices};
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Error, list_where};
+use crate::journal::facts::Version;
 use crate::kinds::check::is_scratch;
 use crate::kinds::{ObjectSelector, Reason, Site, Time, UndoSource};
 use crate::restore::archive::plan::matches;

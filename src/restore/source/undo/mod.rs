@@ -1,14 +1,11 @@
 //! Turns the deletions and changes inside Sites into one archive for each Site, which is then restored like a backup.
 
-mod archives;
 pub mod bursts;
 mod changes;
 pub mod databases;
 mod decide;
-pub mod facts;
 mod failures;
 mod fleet;
-pub mod history;
 mod namespaces;
 mod notices;
 mod observe;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decide::Selected;
-use super::facts::{Origin, Version};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Routine;
+use crate::journal::facts::{Origin, Version};
 use crate::kinds::format::{counted, listed, shell_word, site_argument};
 use crate::kinds::{Command, Reason, RestoreFailure, Time};
 use crate::restore::job::failure;

@@ -8,19 +8,19 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::databases::LiveMember;
-use super::facts::{Body, Instance, Origin, Version};
 use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::pages::{Freshness, for_each};
 use crate::cluster::objects::routine::Lifetime;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::untyped::{self, api_kind};
 use crate::cluster::{Context, During, Error, Pages, Result, list_where};
+use crate::journal::facts::{Body, Instance, Origin, Version};
 use crate::kinds::{App, Time};
-use crate::restore::objects::created_by_us;
-use crate::store::bin;
+use crate::store::journal;
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,7 +75,8 @@ impl Disks {
     }
 
     fn add(&mut self, claim: Value, origin: Origin, seen: Time) {
-        let Some(entry) = bin::entry_of(claim.clone()).filter(|it| is_undoable(&it.key, &claim))
+        let Some(entry) =
+            journal::entry_of(claim.clone()).filter(|it| is_undoable(&it.key, &claim))
         else {
             return;
         };

@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use super::databases::Databases;
-use super::facts::{Instance, Origin, Version};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Lifetime, Routine, classify};
+use crate::journal::facts::{Instance, Origin, Version};
 
 /// An object that is created later than this after a deletion is a repair, not a renewal.
 const RENEWAL_SECONDS: i64 = 60;
@@ -86,9 +86,9 @@ mod tests {
 
     use super::*;
     use crate::cluster::objects::routine::PULL_SECRET;
+    use crate::journal::facts::HELM_RELEASE;
     use crate::restore::database_fixtures::{at, deleted};
     use crate::restore::source::undo::decide::{Facts, select};
-    use crate::restore::source::undo::facts::HELM_RELEASE;
 
     fn secret(name: &str, uid: &str, type_: &str, created: i64) -> Value {
         let metadata =

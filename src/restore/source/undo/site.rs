@@ -5,24 +5,25 @@ use tokio::time::Instant;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use super::archives::Archives;
 use super::bursts::Deletion;
 use super::changes::recorded::{self, Recorded, has_changes};
 use super::changes::{self, Planned};
 use super::databases::{self, LiveMember};
 use super::decide::{Facts, Selected, backups_for, select};
-use super::facts::{Instance, Origin, Version};
 use super::fleet::{Undo, unavailable};
 use super::namespaces::State;
 use super::notices::{self, Remedy, SiteGaps};
-use super::{failures, history, observe};
+use super::{failures, observe};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Routine, classify};
+use crate::journal::archives::Archives;
+use crate::journal::facts::{Instance, Origin, Version};
+use crate::journal::read;
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
 use crate::restore::job::{Earlier, Overwrites, failure};
 use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
-use crate::store::bin::{BinFile, JOURNAL, REPAIRS};
+use crate::store::journal::{BinFile, JOURNAL, REPAIRS};
 use crate::store::{CatalogueEntry, Expected, Identity, StoreError, layout};
 
 /// Later deletions in one Site are left for another undo, which bounds the memory.
@@ -247,7 +248,7 @@ impl<'a> SiteUndo<'a> {
         let is_recent = |file: &BinFile| self.since.seconds_since(file.time) <= LEAD_SECONDS;
         let restored: HashSet<_> = selected.restored.iter().map(|it| &it.key).collect();
         let (mut before, _) =
-            history::read(self.undo.store, &self.identity, last_files, is_recent, |key| {
+            read::read(self.undo.store, &self.identity, last_files, is_recent, |key| {
                 !restored.contains(key)
             })
             .await
@@ -350,7 +351,7 @@ impl<'a> SiteUndo<'a> {
             }
         }
 
-        let (earlier, invalid) = history::deleted_before(
+        let (earlier, invalid) = read::deleted_before(
             store,
             &self.identity,
             journal,
@@ -373,7 +374,7 @@ impl<'a> SiteUndo<'a> {
 
         let versions = &mut self.archives.versions;
         let invalid =
-            history::remove_outdated(self.undo.store, &self.identity, &self.unread, versions)
+            read::remove_outdated(self.undo.store, &self.identity, &self.unread, versions)
                 .await
                 .map_err(|it| store_error(&it))?;
         invalid.iter().try_for_each(|error| self.record(error))
@@ -405,7 +406,7 @@ impl<'a> SiteUndo<'a> {
         }
         foreign.truncate(MAX_SAMPLED_FILES);
         let (deleted, _) =
-            history::read(self.undo.store, &self.identity, &foreign, |_| true, |_| true)
+            read::read(self.undo.store, &self.identity, &foreign, |_| true, |_| true)
                 .await
                 .map_err(|it| store_error(&it))?;
         self.failures.extend(failures::before_creation(&self.identity, self.since, &deleted));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use reprieve::kinds::{Site, Time};
-use reprieve::store::bin::{self, BinFile};
+use reprieve::store::journal::{self, BinFile};
 use reprieve::store::{Identity, Options, Store};
 use serde_json::json;
 
@@ -22,14 +22,17 @@ async fn record_deletions(office: &Office, count: usize) {
     let site = Identity::of(&site);
     let now = Time::from(chrono::Utc::now());
 
-    let location = BinFile::new_location(&site, bin::JOURNAL, now, 3600);
-    let header = bin::header(&site, bin::JOURNAL, now);
+    let location = BinFile::new_location(&site, journal::JOURNAL, now, 3600);
+    let header = journal::header(&site, journal::JOURNAL, now);
     let mut writer = store.write(&location, &header).expect("a new file");
     for number in 0..count {
         let name = format!("page-{number:05}");
         let metadata = json!({"name": name, "uid": name, "namespace": "acme"});
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
-        writer.add(&bin::entry_of(object).expect("an entry")).await.expect("the entry is written");
+        writer
+            .add(&journal::entry_of(object).expect("an entry"))
+            .await
+            .expect("the entry is written");
     }
     writer.finish().await.expect("the file is complete");
 }

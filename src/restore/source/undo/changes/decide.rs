@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::{Content, is_always_routine};
+use crate::journal::facts::{Instance, Origin, Version};
 use crate::kinds::{Time, names};
-use crate::restore::source::undo::facts::{Instance, Origin, Version};
 
 #[derive(Clone)]
 pub struct Facts<'a> {
@@ -278,8 +278,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::journal::facts::{Body, Origin};
     use crate::restore::database_fixtures::at;
-    use crate::restore::source::undo::facts::{Body, Origin};
 
     /// The value of the object is the second at which it was overwritten or deleted.
     fn version(created: i64, seen: i64) -> Version {

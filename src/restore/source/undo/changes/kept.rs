@@ -12,8 +12,8 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::{entries, program};
 use crate::cluster::objects::routine::changes::{Content, copy_field, differing_leaves};
 use crate::cluster::objects::third_party::suspensions;
+use crate::journal::facts::Version;
 use crate::kinds::Time;
-use crate::restore::source::undo::facts::Version;
 use crate::restore::source::undo::fleet::Undo;
 
 /// An earlier object with some later values.

@@ -16,9 +16,7 @@ use self::decide::{Cause, Facts, Live, Verdict, decide};
 pub use self::planned::Planned;
 use self::recorded::Recorded;
 use self::workloads::{KINDS_MAX_AGE, Workloads};
-use super::archives::Archives;
 use super::decide::{Selected, is_named};
-use super::facts::{Body, Instance, Origin, Version};
 use super::failures;
 use super::fleet::Undo;
 use crate::cluster::client::request;
@@ -26,14 +24,16 @@ use crate::cluster::objects::autoscalers::is_autoscaled;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::managers::is_controlled;
 use crate::cluster::objects::routine::Routine;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::{During, Result};
+use crate::journal::archives::Archives;
+use crate::journal::facts::{Body, Instance, Origin, Version};
 use crate::kinds::Site;
-use crate::restore::objects::created_by_us;
-use crate::store::{Identity, bin};
+use crate::store::{Identity, journal};
 
 /// Puts the state from the start of the period into `selected`, which has the deleted objects.
 pub async fn plan<'a>(
@@ -109,7 +109,7 @@ pub async fn plan<'a>(
                 chosen.remove(key);
                 continue;
             }
-            let body = bin::entry_of(kept.object).map(|entry| Body::Loaded(Box::new(entry)));
+            let body = journal::entry_of(kept.object).map(|entry| Body::Loaded(Box::new(entry)));
             planned
                 .adjusted
                 .extend(body.map(|body| (key.clone(), Version { body, ..target.clone() })));

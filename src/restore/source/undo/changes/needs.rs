@@ -8,7 +8,7 @@ use crate::cluster::Result;
 use crate::cluster::objects::disks::volumes::is_created_by;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::Lifetime;
-use crate::restore::source::undo::facts::{Origin, Version};
+use crate::journal::facts::{Origin, Version};
 
 /// Some of the results may exist again.
 pub async fn find(

@@ -8,10 +8,10 @@ use super::decide::Cause;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::deploying_tool;
 use crate::cluster::objects::routine::changes::fingerprint;
+use crate::journal::facts::Version;
 use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::job::{Overwrite, Overwrites, failure};
 use crate::restore::source::undo::decide::Selected;
-use crate::restore::source::undo::facts::Version;
 use crate::restore::source::undo::notices::named;
 
 #[derive(Default)]

@@ -9,13 +9,13 @@ use super::decide::can_overwrite;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::BUSY_SECONDS;
+use crate::journal::archives::Archives;
+use crate::journal::facts::{Origin, Version};
 use crate::kinds::{Site, Time};
 use crate::restore::source::selection::{SourceError, store_error};
-use crate::restore::source::undo::archives::Archives;
 use crate::restore::source::undo::bursts::Deletion;
-use crate::restore::source::undo::facts::{Origin, Version};
 use crate::restore::source::undo::fleet::Undo;
-use crate::store::bin::{BUSY, BinFile, CHANGES, REPAIRS};
+use crate::store::journal::{BUSY, BinFile, CHANGES, REPAIRS};
 use crate::store::{Expected, Identity};
 
 /// Later changes in one Site count as a gap, which bounds the memory.

@@ -13,7 +13,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Error, Result};
-use crate::restore::source::undo::archives::Archives;
+use crate::journal::archives::Archives;
 use crate::restore::source::undo::fleet::Undo;
 
 pub const KINDS_MAX_AGE: Duration = Duration::from_secs(5);

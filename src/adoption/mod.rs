@@ -1,0 +1,8 @@
+//! Turns existing namespaces into Sites, for the `adopt` command and for the adoption rules of
+//! DeletionPolicies.
+
+pub mod act;
+pub mod auto;
+pub mod decide;
+pub mod observe;
+pub mod plan;

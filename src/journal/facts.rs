@@ -1,0 +1,147 @@
+//! One version of a deleted or changed object. Pure.
+
+use serde_json::Value;
+
+use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::created_by_us;
+use crate::cluster::objects::managers::is_controlled;
+use crate::cluster::objects::routine::changes::Content;
+use crate::cluster::objects::routine::{Lifetime, PULL_SECRET};
+use crate::cluster::objects::third_party::{Controller, Member, Roles};
+use crate::kinds::{Time, names};
+use crate::store::Entry;
+
+/// The type of the Secrets in which Helm records the revisions of a release.
+pub const HELM_RELEASE: &str = "helm.sh/release.v1";
+
+/// Where a version comes from. An earlier one knows more about the same object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// The object as it was deleted.
+    Deletion,
+    Backup,
+    /// What a volume records about its PVC.
+    Volume,
+    /// The object as it was before a change.
+    Change,
+    /// The object as it was before Reprieve itself overwrote it.
+    Repair,
+}
+
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub key: ObjectKey,
+    pub origin: Origin,
+    /// The time of its deletion, its change or its backup.
+    pub seen: Time,
+    pub instance: Instance,
+    pub owners: Vec<Controller>,
+    pub lifetime: Lifetime,
+    /// The App that has applied it, as `namespace/name`.
+    pub app: Option<String>,
+    pub volume: Option<String>,
+    /// For a StatefulSet, the names of its `volumeClaimTemplates`.
+    pub claim_templates: Vec<String>,
+    /// The Helm release of which this Secret is a revision.
+    pub release: Option<String>,
+    /// Whether Helm may prune this revision.
+    pub is_prunable: bool,
+    /// The Helm release that this Secret records as being uninstalled, with its revision.
+    pub uninstalled: Option<String>,
+    /// For a PVC, its place in a replicated database.
+    pub member: Option<Member>,
+    /// For a replicated database, its instances.
+    pub roles: Option<Roles>,
+    /// Its resourceVersion, which orders the versions of one object.
+    pub revision: u64,
+    /// Only an undo of changes computes it.
+    pub content: Option<Content>,
+    /// The objects that it names. Only an undo of changes computes them.
+    pub uses: Vec<ObjectKey>,
+    /// For a StatefulSet, the numbers of its Pods.
+    pub ordinals: std::ops::Range<i64>,
+    /// Whether an App or a controller derives it from another object.
+    pub is_controlled: bool,
+    pub is_pull_secret: bool,
+    /// Whether a Restore has created or overwritten it.
+    pub is_restored: bool,
+    pub body: Body,
+}
+
+#[derive(Clone, Debug)]
+pub enum Body {
+    Loaded(Box<Entry>),
+    /// The index of the archive that has it.
+    Stored(usize),
+}
+
+/// Tells apart the objects that have had one name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Instance {
+    pub uid: String,
+    pub created: Option<Time>,
+}
+
+impl Instance {
+    pub fn of(live: &Value) -> Self {
+        let metadata = &live["metadata"];
+        Self {
+            uid: metadata["uid"].as_str().unwrap_or_default().to_owned(),
+            created: serde_json::from_value(metadata["creationTimestamp"].clone()).ok(),
+        }
+    }
+}
+
+impl Version {
+    /// Whether this StatefulSet had the PVC, which it would replace with an empty one.
+    pub fn had_claim(&self, claim: &Self) -> bool {
+        claim.key.is_pvc()
+            && claim.key.namespace == self.key.namespace
+            && claim.instance.created <= Some(self.seen)
+            && self
+                .claim_templates
+                .iter()
+                .any(|it| is_created_by(&claim.key.name, it, &self.key.name))
+    }
+
+    pub fn of(key: ObjectKey, live: &Value, origin: Origin, seen: Time, body: Body) -> Self {
+        let (metadata, text) = (&live["metadata"], |it: &Value| it.as_str().map(str::to_owned));
+        let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+        let labels = &metadata["labels"];
+        let is_uninstalled = labels["owner"] == "helm"
+            && matches!(labels["status"].as_str(), Some("uninstalling" | "uninstalled"));
+        let release =
+            text(&labels["name"]).zip(text(&labels["version"])).filter(|_| is_uninstalled);
+        let first = live["spec"]["ordinals"]["start"].as_i64().unwrap_or(0);
+        let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
+        Self {
+            revision: text(&metadata["resourceVersion"])
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(0),
+            content: None,
+            uses: vec![],
+            ordinals: first..first.saturating_add(live["spec"]["replicas"].as_i64().unwrap_or(1)),
+            is_pull_secret: live["type"] == PULL_SECRET,
+            is_restored: created_by_us(live, ""),
+            is_controlled: is_controlled(live),
+            claim_templates: claim_templates(live),
+            instance: Instance::of(live),
+            release: text(&labels["name"]).filter(|_| live["type"] == HELM_RELEASE),
+            uninstalled: release.map(|(name, revision)| format!("{name} {revision}")),
+            is_prunable: matches!(labels["status"].as_str(), Some("superseded" | "failed")),
+            owners: owners
+                .filter_map(|it| Controller::named_by(it, key.namespace.as_deref()))
+                .collect(),
+            lifetime: Lifetime::of(live),
+            app: app.map(|(namespace, name)| format!("{namespace}/{name}")),
+            volume: text(&live["spec"]["volumeName"]).filter(|_| key.is_pvc()),
+            member: Member::of(live).filter(|_| key.is_pvc()),
+            roles: Roles::of(&key, &live["status"]),
+            key,
+            origin,
+            seen,
+            body,
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! The journal has the objects that were deleted or overwritten inside Sites, so that an undo needs no backup.
+
+pub mod archives;
+pub mod facts;
+pub mod read;
+pub mod record;
