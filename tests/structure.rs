@@ -49,6 +49,7 @@ const PURE: &[&str] = &[
     "backup/data/plan",
     "backup/expiry/history_limit",
     "backup/loss/data",
+    "backup/loss/routine",
     "backup/snapshots/plan",
     "breaker/hit",
     "cli/history/rows",
@@ -533,6 +534,14 @@ fn only_a_removal_deletes_a_backup_or_a_part_of_one() {
     assert_eq!(any(&[".delete_archive("]), ["backup/act", act]);
     assert_eq!(any(&["delete_from_storage("]), [act, "snapshots/cleanup"]);
     assert_eq!(any(&[".delete_if_exists(", ".delete_stream("]), [""; 0]);
+}
+
+/// Expiry and erasure only count and delete the files.
+#[test]
+fn the_journal_has_one_reader() {
+    let mut listers = files_with(|code| code.contains(".bin_files("));
+    listers.retain(|it| !it.starts_with("store/"));
+    assert_eq!(listers, ["backup/erasure", "backup/expiry/observe", "journal/read"]);
 }
 
 /// A `VolumeToken` contains the change to a volume, so no other file may build such a change.

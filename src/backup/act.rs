@@ -152,7 +152,7 @@ pub async fn publish(
         entry.format = catalogue::PARTIAL_FORMAT.to_owned();
     }
     let (summary, loss) =
-        loss::compare(store, &job, &entry, &read.tally, uids).await.map_err(unavailable)?;
+        loss::compare(ctx, store, &job, &entry, &read.tally, uids).await.map_err(unavailable)?;
     entry.summary = Some(summary);
     if job.follows_repair
         && entry.safety.is_none()

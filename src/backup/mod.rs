@@ -20,7 +20,7 @@ pub mod expiry;
 mod facts;
 mod hooks;
 pub mod housekeeping;
-mod loss;
+pub(crate) mod loss;
 mod observe;
 pub(crate) mod on_change;
 pub mod retention;

@@ -14,7 +14,7 @@ use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::uses::used_by;
 use crate::kinds::{PlanBackup, Site, Time};
 use crate::store::journal::{self, BinFile};
-use crate::store::{ArchiveWriter, Entry, Expected, Identity, Store, StoreError};
+use crate::store::{ArchiveWriter, CatalogueEntry, Entry, Expected, Identity, Store, StoreError};
 
 /// Objects beyond this total are read a second time.
 const MAX_LOADED_BYTES: usize = 256 * 1024;
@@ -25,9 +25,9 @@ const KEEP_SECONDS: i64 = 3600;
 /// the accident only if its status had not changed for this long.
 const POD_LEAD_SECONDS: i64 = 60;
 
+/// Knows where the versions that it has read are stored.
 #[derive(Default)]
 pub struct Archives {
-    pub versions: Vec<Version>,
     sources: Vec<(String, Expected)>,
     bytes: usize,
     /// Whether each version gets its [`Content`].
@@ -39,15 +39,26 @@ impl Archives {
         Self { with_content, ..Self::default() }
     }
 
-    /// Adds the `wanted` objects of an archive, unless any part of it is invalid.
-    pub async fn read(
+    /// Returns the `wanted` objects of a backup.
+    pub async fn read_backup(
+        &mut self,
+        store: &Store,
+        backup: &CatalogueEntry,
+        wanted: impl Fn(&ObjectKey) -> bool,
+    ) -> Result<Vec<Version>, StoreError> {
+        let expected = Expected { site: backup.site.clone(), digest: Some(backup.digest.clone()) };
+        self.read(store, &backup.location, expected, Origin::Backup, wanted).await
+    }
+
+    /// Returns the `wanted` objects of an archive, unless any part of it is invalid.
+    pub(super) async fn read(
         &mut self,
         store: &Store,
         location: &str,
         mut expected: Expected,
         origin: Origin,
         wanted: impl Fn(&ObjectKey) -> bool,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Vec<Version>, StoreError> {
         let (mut reader, mut versions) = (store.read(location, expected.clone()).await?, vec![]);
         let seen = reader.header().time;
         while let Some(entry) = reader.next().await? {
@@ -70,8 +81,7 @@ impl Archives {
         }
         expected.digest = Some(reader.into_manifest()?.root_digest);
         self.sources.push((location.to_owned(), expected));
-        self.versions.append(&mut versions);
-        Ok(())
+        Ok(versions)
     }
 
     /// Returns a version as the API server had it.

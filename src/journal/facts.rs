@@ -1,8 +1,9 @@
-//! One version of a deleted or changed object. Pure.
+//! The versions of deleted and changed objects, and the gaps between them. Pure.
 
 use serde_json::Value;
 
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
+use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::managers::is_controlled;
@@ -27,6 +28,21 @@ pub enum Origin {
     Change,
     /// The object as it was before Reprieve itself overwrote it.
     Repair,
+}
+
+/// What the journal says about a period.
+#[derive(Clone, Debug, Default)]
+pub struct Entries {
+    /// Oldest first.
+    pub versions: Vec<Version>,
+    pub gaps: Vec<Gap>,
+}
+
+impl Entries {
+    /// Returns the gaps that may hide a later version with the same name.
+    pub fn gaps_after<'a>(&'a self, version: &'a Version) -> impl Iterator<Item = &'a Gap> {
+        self.gaps.iter().filter(|gap| gap.to >= version.seen && gap.concerns(&version.key))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -66,6 +82,8 @@ pub struct Version {
     pub is_pull_secret: bool,
     /// Whether a Restore has created or overwritten it.
     pub is_restored: bool,
+    /// Whether the journal has paused for this object afterwards, because it changes too often.
+    pub starts_pause: bool,
     pub body: Body,
 }
 
@@ -124,6 +142,7 @@ impl Version {
             ordinals: first..first.saturating_add(live["spec"]["replicas"].as_i64().unwrap_or(1)),
             is_pull_secret: live["type"] == PULL_SECRET,
             is_restored: created_by_us(live, ""),
+            starts_pause: false,
             is_controlled: is_controlled(live),
             claim_templates: claim_templates(live),
             instance: Instance::of(live),

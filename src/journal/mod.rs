@@ -4,3 +4,5 @@ pub mod archives;
 pub mod facts;
 pub mod read;
 pub mod record;
+#[cfg(test)]
+mod tests;

@@ -1,107 +1,232 @@
-//! Reads earlier states: those of replicated databases for restores and rollbacks, and the deletions
-//! from before the period of an undo.
+//! The only reader of the journal. Whatever it cannot return, for whatever cause, is a gap.
 
-use std::collections::HashSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use super::archives::Archives;
-use super::facts::{Origin, Version};
-use crate::cluster::Context;
+use super::facts::{Entries, Origin};
+use crate::cluster::objects::gaps::{Coverage, Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::third_party::rules_of;
-use crate::kinds::Time;
-use crate::store::{CatalogueEntry, Expected, Identity, Store, StoreError, journal, layout};
+use crate::cluster::objects::routine::changes::BUSY_SECONDS;
+use crate::cluster::{self, Context};
+use crate::kinds::{SiteHistory, Time};
+use crate::store::journal::{BUSY, BinFile, CHANGES, JOURNAL, REPAIRS};
+use crate::store::{Expected, Identity, Store, StoreError, emptied, layout};
 
-fn is_wanted(key: &ObjectKey) -> bool {
-    key.is_pvc() || rules_of(key).replication.is_some()
+pub const STALLED: &str = "the latest deletions are not in the backup store yet";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Events {
+    Deletions,
+    Changes,
 }
 
-/// Returns the deleted databases and PVCs in the journal, oldest first. An invalid file is skipped,
-/// which leaves the caller without the evidence that it needs.
-pub async fn deleted_since(
+impl Events {
+    /// A read stops after the file that exceeds this number, which bounds the memory.
+    pub fn max_versions(self) -> usize {
+        match self {
+            Self::Deletions => 20_000,
+            Self::Changes => 10_000,
+        }
+    }
+
+    fn of(file: &BinFile) -> Option<(Self, Origin)> {
+        match file.content.as_str() {
+            JOURNAL => Some((Self::Deletions, Origin::Deletion)),
+            CHANGES | BUSY => Some((Self::Changes, Origin::Change)),
+            REPAIRS => Some((Self::Changes, Origin::Repair)),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Query {
+    pub events: Events,
+    pub since: Time,
+    /// If unset, the period lasts until now.
+    pub until: Option<Time>,
+    /// Reads at most this number of the files up to that time, and skips the earlier ones.
+    pub last_files: Option<(usize, Time)>,
+}
+
+impl Query {
+    pub fn deletions(since: Time) -> Self {
+        Self { events: Events::Deletions, since, until: None, last_files: None }
+    }
+
+    pub fn changes(since: Time) -> Self {
+        Self { events: Events::Changes, ..Self::deletions(since) }
+    }
+}
+
+/// Waits until the store has all events from before this call, and returns what the journal
+/// covers. Returns `None` if the writer is stalled.
+pub async fn settle(
     ctx: &Context,
     store: &Store,
-    site: &Identity,
-    since: Time,
-) -> Result<Vec<Version>, StoreError> {
-    ctx.journal.settled().await;
-    let files = store.bin_files(&layout::site_directory(&site.id)).await?;
-
-    let (versions, invalid) =
-        read(store, site, &files, |file| file.time >= since, is_wanted).await?;
-    for error in invalid {
-        tracing::warn!(%error, "skipping a file of the journal");
+    events: Events,
+) -> cluster::Result<Option<Arc<Coverage>>> {
+    let Some(mut coverage) = ctx.journal.settled().await else { return Ok(None) };
+    if events == Events::Changes {
+        coverage.changes = ctx.journal.settled_changes().await;
     }
-    Ok(versions)
-}
 
-/// Returns the deletions in some files of the journal, and the errors of those that are invalid.
-pub async fn read(
-    store: &Store,
-    site: &Identity,
-    files: &[journal::BinFile],
-    wants_file: impl Fn(&journal::BinFile) -> bool,
-    wants_object: impl Fn(&ObjectKey) -> bool,
-) -> Result<(Vec<Version>, Vec<StoreError>), StoreError> {
-    let mut archives = Archives::default();
-    let mut invalid = vec![];
-    for file in files {
-        if file.content != journal::JOURNAL || !wants_file(file) {
-            continue;
-        }
-        let site = Identity { uid: file.site_uid.clone(), ..site.clone() };
-        let expected = Expected { site, digest: None };
-        match archives.read(store, &file.location, expected, Origin::Deletion, &wants_object).await
-        {
-            Err(error) if error.is_transient() => return Err(error),
-            read => invalid.extend(read.err()),
-        }
+    if let Some(time) = emptied::observe(ctx, store).await? {
+        coverage.add(emptied::gap(time));
     }
-    Ok((archives.versions, invalid))
+    Ok(Some(Arc::new(coverage)))
 }
 
-/// Returns the databases and PVCs in a backup.
-pub async fn in_backup(store: &Store, backup: &CatalogueEntry) -> Result<Vec<Version>, StoreError> {
-    let expected = Expected { site: backup.site.clone(), digest: Some(backup.digest.clone()) };
-    let mut archives = Archives::default();
-    archives.read(store, &backup.location, expected, Origin::Backup, is_wanted).await?;
-    Ok(archives.versions)
+/// The journal of one ID, as it was when it was opened.
+#[derive(Clone)]
+pub struct Journal {
+    store: Store,
+    site: Identity,
+    policy: String,
+    coverage: Option<Arc<Coverage>>,
+    now: Time,
+    files: Vec<BinFile>,
+    max_versions: Option<usize>,
 }
 
-/// Returns the deletions of the backups' objects between those backups and `since`, and the errors
-/// of the files that are invalid.
-pub async fn deleted_before(
-    store: &Store,
-    site: &Identity,
-    files: &[journal::BinFile],
-    versions: &[Version],
-    since: Time,
-) -> Result<(Vec<Version>, Vec<StoreError>), StoreError> {
-    let saved = || versions.iter().filter(|it| it.origin == Origin::Backup);
-    let keys: HashSet<&ObjectKey> = saved().map(|it| &it.key).collect();
-    let period = saved().map(|it| it.seen).min().unwrap_or(since)..since;
+impl Journal {
+    /// `coverage` comes from [`settle`], so that many Sites can share one wait.
+    pub async fn open(
+        store: &Store,
+        site: &Identity,
+        policy: &str,
+        coverage: Option<Arc<Coverage>>,
+        now: Time,
+    ) -> Result<Self, StoreError> {
+        Ok(Self {
+            files: store.bin_files(&layout::site_directory(&site.id)).await?,
+            store: store.clone(),
+            site: site.clone(),
+            policy: policy.to_owned(),
+            max_versions: None,
+            coverage,
+            now,
+        })
+    }
 
-    let is_in_period = |file: &journal::BinFile| period.contains(&file.time);
-    let (mut deleted, invalid) =
-        read(store, site, files, is_in_period, |key| keys.contains(key)).await?;
-    // The time in a file's name is not signed.
-    deleted.retain(|it| it.seen < since);
-    Ok((deleted, invalid))
-}
+    /// Waits for the writer first. Without its coverage, everything counts as a gap.
+    pub async fn open_settled(
+        ctx: &Context,
+        store: &Store,
+        site: &Identity,
+        policy: &str,
+    ) -> Result<Self, StoreError> {
+        let coverage = settle(ctx, store, Events::Deletions).await;
+        let log = |error: &_| tracing::warn!(%error, "cannot read what the journal covers");
+        let coverage = coverage.inspect_err(log).unwrap_or_default();
+        Self::open(store, site, policy, coverage, ctx.now()).await
+    }
 
-/// Removes the backups' versions of the objects whose deletion is in `files`. Returns the errors of
-/// the files that are invalid.
-pub async fn remove_outdated(
-    store: &Store,
-    site: &Identity,
-    files: &[journal::BinFile],
-    versions: &mut Vec<Version>,
-) -> Result<Vec<StoreError>, StoreError> {
-    let saved = versions.iter().filter(|it| it.origin == Origin::Backup);
-    let keys: HashSet<&ObjectKey> = saved.map(|it| &it.key).collect();
-    let (deleted, invalid) =
-        read(store, site, files, |_| !keys.is_empty(), |key| keys.contains(key)).await?;
+    pub fn of_history(mut self, history: &SiteHistory) -> Self {
+        self.files.retain(|it| history.owns(it.time));
+        self
+    }
 
-    let uids: HashSet<&String> = deleted.iter().map(|it| &it.instance.uid).collect();
-    versions.retain(|it| it.origin != Origin::Backup || !uids.contains(&it.instance.uid));
-    Ok(invalid)
+    /// Returns the journal of this Site object, and that of earlier ones with its ID.
+    pub fn split_by_uid(mut self) -> (Self, Self) {
+        let (own, earlier) = std::mem::take(&mut self.files)
+            .into_iter()
+            .partition(|it| it.site_uid == self.site.uid);
+        (Self { files: own, ..self.clone() }, Self { files: earlier, ..self })
+    }
+
+    /// Replaces [`Events::max_versions`].
+    pub fn with_limit(self, max_versions: usize) -> Self {
+        Self { max_versions: Some(max_versions), ..self }
+    }
+
+    /// Answers from the names of the files.
+    pub fn has(&self, origin: Origin, period: &RangeInclusive<Time>) -> bool {
+        let mut files = self.files.iter().filter(|it| period.contains(&it.time));
+        files.any(|file| Events::of(file).is_some_and(|(_, of)| of == origin))
+    }
+
+    /// Fails only for an error that is worth a retry. The changes include the last version before
+    /// a pause that lasts into the period. `archives` can afterwards load and write the versions.
+    pub async fn read(
+        &self,
+        archives: &mut Archives,
+        query: Query,
+        is_wanted: impl Fn(&ObjectKey) -> bool,
+    ) -> Result<Entries, StoreError> {
+        let Query { events, since, until, .. } = query;
+        let limit = self.max_versions.unwrap_or(events.max_versions());
+        let (files, skipped) = self.files_for(query);
+        let mut entries = Entries { versions: vec![], gaps: self.unrecorded(query) };
+        entries.gaps.extend(skipped);
+
+        for (file, origin) in files {
+            if entries.versions.len() > limit {
+                let cause = format!("only about {limit} events of a Site are read at once");
+                let gap = Gap::new(file.time, until.unwrap_or(self.now), cause);
+                entries.gaps.push(Gap { fault: Fault::TooManyVersions, ..gap });
+                break;
+            }
+
+            let site = Identity { uid: file.site_uid.clone(), ..self.site.clone() };
+            let expected = Expected { site, digest: None };
+            match archives.read(&self.store, &file.location, expected, origin, &is_wanted).await {
+                Err(error) if error.is_transient() => return Err(error),
+                Err(error) => {
+                    let gap = Gap::new(file.time, file.time, "a file of the journal is invalid");
+                    entries.gaps.push(Gap { fault: Fault::InvalidFile(error.to_string()), ..gap });
+                }
+                Ok(mut versions) => {
+                    versions.iter_mut().for_each(|it| it.starts_pause = file.content == BUSY);
+                    // The time in a file's name is not signed.
+                    versions.retain(|it| {
+                        (it.starts_pause || it.seen >= since)
+                            && until.is_none_or(|until| it.seen <= until)
+                    });
+                    entries.versions.append(&mut versions);
+                }
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Also returns the gap for the files that the query skips.
+    fn files_for(&self, query: Query) -> (Vec<(&BinFile, Origin)>, Option<Gap>) {
+        let is_in_period = |file: &&BinFile| {
+            let lead = if file.content == BUSY { BUSY_SECONDS } else { 0 };
+            query.since.seconds_since(file.time) <= lead
+                && query.until.is_none_or(|until| file.time <= until)
+        };
+        let with_origin = |file| {
+            let (events, origin) = Events::of(file)?;
+            (events == query.events).then_some((file, origin))
+        };
+        let mut files: Vec<_> =
+            self.files.iter().filter(is_in_period).filter_map(with_origin).collect();
+        let Some((count, end)) = query.last_files else { return (files, None) };
+
+        let excess = files.partition_point(|(file, _)| file.time <= end).saturating_sub(count);
+        let last_skipped = files.drain(..excess).next_back().map(|(file, _)| file.time);
+        let gap = last_skipped.filter(|time| *time >= query.since).map(|time| {
+            let cause = format!("only {count} files of a Site's journal are read at once");
+            Gap { fault: Fault::TooManyFiles, ..Gap::new(query.since, time, cause) }
+        });
+        (files, gap)
+    }
+
+    fn unrecorded(&self, Query { events, since, until, .. }: Query) -> Vec<Gap> {
+        let Some(coverage) = &self.coverage else {
+            return vec![Gap { fault: Fault::StalledWriter, ..Gap::new(since, self.now, STALLED) }];
+        };
+
+        let mut gaps = match events {
+            Events::Deletions => coverage.gaps_of(&self.site.name, &self.policy, since, self.now),
+            Events::Changes => {
+                coverage.change_gaps_of(&self.site.name, &self.policy, since, self.now)
+            }
+        };
+        gaps.retain(|gap| until.is_none_or(|until| gap.from <= until));
+        gaps
+    }
 }

@@ -8,7 +8,7 @@ mod accident;
 mod archive;
 mod backups;
 #[cfg(test)]
-mod database_fixtures;
+pub(crate) mod database_fixtures;
 mod decide;
 mod dry_run;
 mod estimate;
@@ -26,8 +26,8 @@ mod policies;
 mod registry;
 mod rollback;
 mod scheduler;
-mod site;
-mod source;
+pub(crate) mod site;
+pub(crate) mod source;
 mod verdict;
 /// Public for the seeded test in `tests/volumes`.
 pub mod volume;

@@ -3,7 +3,7 @@
 
 mod data;
 pub mod decide;
-mod routine;
+pub(crate) mod routine;
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -11,16 +11,24 @@ use serde_json::Value;
 
 use self::data::PEAK_SECONDS;
 use self::decide::{Compared, Loss, New, Past};
+use self::routine::Departures;
 use super::claim::Claim;
 use super::decision::Job;
+use crate::cluster::Context;
 use crate::cluster::objects::disks::sets::Mounts;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::objects::third_party::Member;
 use crate::cluster::objects::transient::is_transient;
+use crate::journal::archives::Archives;
+use crate::journal::facts::Entries;
+use crate::journal::read::{Journal, Query};
 use crate::kinds::{HeldBackup, Reason, names};
 use crate::store::{CatalogueEntry, Expected, Hold, Safety, Store, StoreError, Summary, layout};
+
+/// A PVC whose deletion is in an earlier file of the journal counts as lost.
+const MAX_FILES: usize = 1000;
 
 /// Counts the objects of a backup, and collects its PVCs.
 #[derive(Default)]
@@ -49,7 +57,7 @@ impl Tally {
         };
         let candidate = live.filter(|it| key.group.contains('.') || has_mark(it.get()));
         let comes_and_goes =
-            |live: Value| is_transient(key, &live) || routine::is_harmless(&live, &[]);
+            |live: Value| is_transient(key, &live) || routine::comes_and_goes(&live);
         if candidate.and_then(JsonText::read).is_some_and(comes_and_goes) {
             *self.transient.entry(key.qualified_kind()).or_default() += 1;
         }
@@ -87,6 +95,7 @@ impl Tally {
 /// Compares a new backup, and returns its summary and any hold that was placed. Call this before
 /// adding the backup to the catalogue, so that a crash cannot leave a loss without its hold.
 pub async fn compare(
+    ctx: &Context,
     store: &Store,
     job: &Job,
     entry: &CatalogueEntry,
@@ -111,13 +120,17 @@ pub async fn compare(
     }
     let mut before = summary_of(store, &last, entry).await?;
     let mut expected = last.clone();
-    for (claim, live) in routine::deleted_claims(store, &last, &before, &summary).await? {
-        if routine::is_harmless(&live, &tally.survivors(&before, &summary)) {
-            expected.data.retain(|copy| copy.name != claim);
-            before.volumes.remove(&claim);
-            before.volume_uids.remove(&claim);
-            *before.transient.entry("PersistentVolumeClaim".to_owned()).or_default() += 1;
-        }
+    let departed = routine::departed(&before, &summary);
+    let mut departures = Departures::default();
+    if !departed.is_empty() {
+        let deleted = readable(deleted_claims(ctx, store, job, &last).await)?.unwrap_or_default();
+        departures = Departures::of(&departed, &deleted, &tally.survivors(&before, &summary));
+    }
+    for claim in &departures.routine {
+        expected.data.retain(|copy| copy.name != *claim);
+        before.volumes.remove(claim);
+        before.volume_uids.remove(claim);
+        *before.transient.entry("PersistentVolumeClaim".to_owned()).or_default() += 1;
     }
 
     let peak = match last.summary.as_ref().and_then(|summary| summary.peak.as_ref()) {
@@ -143,6 +156,11 @@ pub async fn compare(
             new,
             Past { entry: &fuller, summary: fuller.summary.as_ref().unwrap_or(&before) },
         );
+        let doubt =
+            departures.gap.iter().filter(|_| reason == Reason::VolumeLost).map(|gap| {
+                format!(". A routine deletion may look like a loss, because {}", gap.cause)
+            });
+        let detail = detail + &String::from_iter(doubt);
         let held = HeldBackup {
             name: fuller.backup.clone(),
             time: fuller.time,
@@ -159,6 +177,20 @@ pub async fn compare(
         }
     }
     Ok((summary, first))
+}
+
+async fn deleted_claims(
+    ctx: &Context,
+    store: &Store,
+    job: &Job,
+    last: &CatalogueEntry,
+) -> Result<Entries, StoreError> {
+    let policy = job.site_object["spec"]["policyRef"]["name"].as_str();
+    let policy = policy.unwrap_or(names::DEFAULT_POLICY);
+    let (journal, _) = Journal::open_settled(ctx, store, &last.site, policy).await?.split_by_uid();
+
+    let query = Query { last_files: Some((MAX_FILES, ctx.now())), ..Query::deletions(last.time) };
+    journal.read(&mut Archives::default(), query, ObjectKey::is_pvc).await
 }
 
 /// Whether a backup after a repair must not become the default, because it lacks something that the default has.

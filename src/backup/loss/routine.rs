@@ -1,78 +1,81 @@
 //! Finds the PVCs that have left a Site in ordinary work, and are therefore no loss.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 
-use super::readable;
+use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Lifetime, Routine, classify};
 use crate::cluster::objects::third_party::Member;
-use crate::store::{CatalogueEntry, Expected, Store, StoreError, Summary, journal, layout};
+use crate::journal::facts::Entries;
+use crate::store::Summary;
 
-/// A PVC whose deletion is in a later file of the journal counts as lost.
-const MAX_FILES: usize = 1000;
-
-/// Returns the last state of the PVCs that have lost their volume since the `last` backup, as far as
-/// the journal has them.
-pub async fn deleted_claims(
-    store: &Store,
-    last: &CatalogueEntry,
-    before: &Summary,
-    now: &Summary,
-) -> Result<BTreeMap<String, Value>, StoreError> {
-    let mut lost = before.volumes.clone();
-    lost.retain(|claim, volume| now.volumes.get(claim) != Some(volume));
-    let mut found = BTreeMap::new();
-    if lost.is_empty() {
-        return Ok(found);
-    }
-
-    let files = store.bin_files(&layout::site_directory(&last.site.id)).await;
-    let mut files = readable(files)?.unwrap_or_default();
-    files.retain(|it| {
-        it.content == journal::JOURNAL && it.site_uid == last.site.uid && it.time >= last.time
-    });
-    files.truncate(MAX_FILES);
-    for file in files {
-        let expected = Expected { site: last.site.clone(), digest: None };
-        let claims = readable(claims_in(store, &file.location, expected).await)?;
-        found.extend(claims.into_iter().flatten().filter(|(claim, live)| {
-            lost.get(claim).is_some_and(|volume| live["spec"]["volumeName"] == *volume)
-        }));
-    }
-    Ok(found)
+/// What the journal says about the PVCs that have lost their volume since an earlier backup.
+#[derive(Default)]
+pub struct Departures {
+    /// The PVCs that are no loss.
+    pub routine: Vec<String>,
+    /// A gap that may hide the deletion of another one, which counts as lost.
+    pub gap: Option<Gap>,
 }
 
-async fn claims_in(
-    store: &Store,
-    location: &str,
-    expected: Expected,
-) -> Result<Vec<(String, Value)>, StoreError> {
-    let mut reader = store.read(location, expected).await?;
-    let mut claims = vec![];
-    while let Some(raw) = reader.next_raw().await? {
-        let live = raw.live.as_ref().filter(|_| raw.key.is_pvc()).and_then(|it| it.read());
-        claims.extend(live.map(|live| (raw.key.claim_name(), live)));
-    }
-    Ok(claims)
+/// Returns the PVCs of `before` that no longer have their volume, with that volume.
+pub fn departed<'a>(before: &'a Summary, now: &Summary) -> Vec<(&'a String, &'a String)> {
+    before
+        .volumes
+        .iter()
+        .filter(|(claim, volume)| now.volumes.get(*claim) != Some(volume))
+        .collect()
 }
 
-/// Whether it is no loss that this object is missing. `survivors` are the instances of replicated
-/// databases that have the same volume as in the earlier backup.
-pub fn is_harmless(live: &Value, survivors: &[&Member]) -> bool {
-    let is_retired = Member::of(live).is_some_and(|gone| {
+impl Departures {
+    /// `survivors` are the instances of replicated databases that have the same volume as in the
+    /// earlier backup.
+    pub fn of(departed: &[(&String, &String)], journal: &Entries, survivors: &[&Member]) -> Self {
+        let mut all = Self::default();
+        for (claim, volume) in departed {
+            let deleted = journal
+                .versions
+                .iter()
+                .rfind(|it| it.key.claim_name() == **claim && it.volume.as_ref() == Some(volume));
+
+            match deleted {
+                Some(it) if is_harmless(claim, it.lifetime, it.member.as_ref(), survivors) => {
+                    all.routine.push((*claim).clone());
+                }
+                Some(_) => {}
+                None => {
+                    let (namespace, name) = claim.split_once('/').unwrap_or_default();
+                    let key = ObjectKey::new("", "PersistentVolumeClaim", Some(namespace), name);
+                    all.gap = journal.gaps.iter().find(|gap| gap.concerns(&key)).cloned();
+                }
+            }
+        }
+        all
+    }
+}
+
+/// Whether it is no loss if this object is missing later.
+pub fn comes_and_goes(live: &Value) -> bool {
+    let name = live["metadata"]["name"].as_str().unwrap_or_default();
+    is_harmless(name, Lifetime::of(live), None, &[])
+}
+
+fn is_harmless(
+    name: &str,
+    lifetime: Lifetime,
+    member: Option<&Member>,
+    survivors: &[&Member],
+) -> bool {
+    let is_retired = member.is_some_and(|gone| {
         let is_peer = |it: &&Member| it.owner == gone.owner && it.instance != gone.instance;
         !gone.is_labelled_primary && survivors.iter().any(is_peer)
     });
-    let lifetime = Lifetime::of(live);
     // A replacement would not be missing.
     let evidence = Evidence { is_retired, is_replaced: false, ..Evidence::usual(lifetime) };
 
     match classify(lifetime, evidence) {
         // A StatefulSet that is scaled to zero has no replica left to take over the data.
-        Some(Routine::ScaleIn) => {
-            live["metadata"]["name"].as_str().is_some_and(|name| !name.ends_with("-0"))
-        }
+        Some(Routine::ScaleIn) => !name.ends_with("-0"),
         class => class.is_some(),
     }
 }

@@ -31,11 +31,28 @@ pub struct Gap {
     /// The only object that it concerns. The journal has seen that object, but could not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object: Option<String>,
+    #[serde(skip)]
+    pub fault: Fault,
+}
+
+/// Why a reader of the journal lacks a period. Only the first kind is stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Fault {
+    #[default]
+    Unrecorded,
+    StalledWriter,
+    /// It has the store's error.
+    InvalidFile(String),
+    /// The reader has skipped the earlier files.
+    TooManyFiles,
+    /// The reader has stopped before the later files.
+    TooManyVersions,
 }
 
 impl Gap {
     pub fn new(from: Time, to: Time, cause: impl Into<String>) -> Self {
-        Self { from, to, cause: cause.into(), kind: None, site: None, object: None }
+        let fault = Fault::Unrecorded;
+        Self { from, to, cause: cause.into(), kind: None, site: None, object: None, fault }
     }
 
     pub fn of_kind(self, kind: &str) -> Self {

@@ -15,7 +15,7 @@ use crate::cluster::objects::third_party::{Controller, rules_of};
 use crate::hold::gate::VolumeToken;
 use crate::hold::operated::Operated;
 use crate::hold::workload::{Edit, HeldObject};
-use crate::journal::facts::Version;
+use crate::journal::facts::Entries;
 use crate::kinds::RestoreFailure;
 use crate::kinds::{Reason, RollbackVolume};
 use crate::kinds::{Restore, RollbackStatus, Site};
@@ -47,7 +47,7 @@ pub struct Facts {
     /// The custom resources of known operators in those namespaces.
     pub operated: Vec<Operated>,
     /// The replicated databases in the backup and in the journal. Read only for planning.
-    pub history: Vec<Version>,
+    pub history: Entries,
     pub users: ClaimUsers,
     /// The state of the data for each PVC that does not get an existing volume.
     pub staged: BTreeMap<String, Staged>,

@@ -23,15 +23,17 @@ use crate::cluster::{During, Error, Result};
 use crate::hold::operated::list_operated;
 use crate::hold::read::list_workloads;
 use crate::hold::workload::HeldObject;
-use crate::journal::facts::Version;
-use crate::journal::read;
+use crate::journal::archives::Archives;
+use crate::journal::facts::Entries;
+use crate::journal::read::{Journal, Query};
 use crate::kinds::Time;
 use crate::kinds::{
-    DataSource, Reason, Restore, RollbackStage, RollbackStatus, RollbackVolume, Site,
+    DataSource, Reason, Restore, RollbackStage, RollbackStatus, RollbackVolume, Site, names,
 };
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::source::selection::SourceError;
+use crate::restore::source::undo::databases::is_evidence;
 use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
 use crate::store::Safety;
@@ -99,7 +101,7 @@ pub async fn observe(
         data: BTreeMap::new(),
         workloads: workloads.map_err(|error| Error::other("list the Site's workloads", error))?,
         operated: list_operated(&context.cluster, &namespaces).await?,
-        history: vec![],
+        history: Entries::default(),
         users: ClaimUsers::read(client, &namespaces).await?,
         staged: BTreeMap::new(),
         warnings: vec![],
@@ -159,10 +161,10 @@ pub async fn observe(
 }
 
 /// A rollback to volumes works while the store is down, so an error only leaves the plan with less evidence.
-async fn read_history(context: &RestoreContext, facts: &Facts, source: &Source) -> Vec<Version> {
+async fn read_history(context: &RestoreContext, facts: &Facts, source: &Source) -> Entries {
     let mut databases = facts.data.keys().filter_map(|claim| facts.database_of(claim));
     if !databases.any(|key| rules_of(&key).replication.is_some()) {
-        return vec![];
+        return Entries::default();
     }
 
     let released = facts.volumes.values().filter_map(|it| Volume::of(it).released);
@@ -171,14 +173,21 @@ async fn read_history(context: &RestoreContext, facts: &Facts, source: &Source) 
         Some(Safety::Volumes) => chrono::DateTime::UNIX_EPOCH.into(),
         _ => released.fold(context.cluster.now(), Time::min).plus_seconds(-SHUTDOWN_SECONDS),
     };
-    let mut reads =
-        vec![read::deleted_since(&context.cluster, &context.store, &source.site, since).await];
-    if let Some(backup) = &source.entry {
-        reads.push(read::in_backup(&context.store, backup).await);
-    }
-
+    let RestoreContext { cluster, store, .. } = context;
+    let policy = facts.site.as_ref().map_or(names::DEFAULT_POLICY, |it| &it.spec.policy_ref.name);
     let log = |error: &_| tracing::warn!(%error, "cannot read the earlier primaries of a database");
-    reads.into_iter().flat_map(|read| read.inspect_err(log).unwrap_or_default()).collect()
+
+    let archives = &mut Archives::default();
+    let deleted = async {
+        let journal = Journal::open_settled(cluster, store, &source.site, policy).await?;
+        journal.read(archives, Query::deletions(since), is_evidence).await
+    };
+    let mut history = deleted.await.inspect_err(log).unwrap_or_default();
+    if let Some(backup) = &source.entry {
+        let saved = archives.read_backup(store, backup, is_evidence).await;
+        history.versions.extend(saved.inspect_err(log).unwrap_or_default());
+    }
+    history
 }
 
 /// Tries the creation of each PVC for the plan, and again just before the workloads stop.

@@ -205,7 +205,7 @@ impl World {
             warnings: vec![],
             obstacles: BTreeMap::new(),
             operated: vec![],
-            history: vec![],
+            history: Default::default(),
             lost_namespaces: vec![],
         }
     }

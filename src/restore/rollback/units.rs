@@ -11,9 +11,9 @@ use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::{Controller, Member, rebuild_advice, rules_of};
 use crate::hold::operated::Operated;
-use crate::journal::facts::{Origin, Version};
+use crate::journal::facts::Origin;
 use crate::kinds::{RollbackPrimary, RollbackVolume};
-use crate::restore::source::undo::databases::deletion_of;
+use crate::restore::source::undo::databases::{deletion_of, owner_before_backup};
 
 pub struct Unit<'a> {
     facts: &'a Facts,
@@ -146,25 +146,14 @@ impl Unit<'_> {
         only(self.owners()).flatten()
     }
 
-    /// A restore takes its safety backup before it creates the database. The volumes were then as
-    /// their deleted owner had left them.
-    fn owner_before_backup(&self) -> Option<&Version> {
-        let history = &self.facts.history;
-        let saved = history.iter().find(|it| {
-            it.origin == Origin::Backup && it.key.claim_name() == self.volumes[0].claim
-        })?;
-        let deleted = history.iter().rfind(|it| {
-            it.origin == Origin::Deletion && it.volume == saved.volume && it.seen <= saved.seen
-        })?;
-        deletion_of(history, &deleted.member.as_ref()?.owner.uid)
-    }
-
     /// Returns the instance that was the primary at the time of the planned data.
     fn last_primary(&self) -> Option<String> {
-        let history = &self.facts.history;
+        let history = &self.facts.history.versions;
         if self.volumes.iter().all(|planned| planned.volume.is_none()) {
             let saved = history.iter().find(|it| it.origin == Origin::Backup && it.key == self.key);
-            return match saved.or_else(|| self.owner_before_backup()) {
+            return match saved
+                .or_else(|| owner_before_backup(&self.facts.history, &self.volumes[0].claim))
+            {
                 Some(saved) => saved.roles.as_ref()?.primary.clone(),
                 None => only(self.instances().into_iter()),
             };

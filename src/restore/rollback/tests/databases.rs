@@ -14,7 +14,7 @@ fn recreated() -> (Facts, RollbackStatus) {
     let mut facts = World::new().facts();
     let undo = json!([{"apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "name": "u", "uid": "u"}]);
     facts.restore.metadata.owner_references = serde_json::from_value(undo).unwrap();
-    facts.history = deleted(&[cluster("old", &["db-2", "db-1"])]);
+    facts.history.versions = deleted(&[cluster("old", &["db-2", "db-1"])]);
 
     let mut volumes = vec![];
     let mut dependents = vec![];
@@ -50,14 +50,14 @@ fn the_primary_comes_from_the_journal_or_the_rollback_is_refused() {
     type Change = fn(&mut Facts);
     let rows: [(Change, Result<&str, &str>); 5] = [
         (|_| {}, Ok("db-2")),
-        (|facts| facts.history.clear(), Err("known to be that of the primary")),
+        (|facts| facts.history.versions.clear(), Err("known to be that of the primary")),
         (
-            |facts| facts.history = deleted(&[cluster("old", &["db-3"])]),
+            |facts| facts.history.versions = deleted(&[cluster("old", &["db-3"])]),
             Err("known to be that of the primary"),
         ),
         (
             |facts| {
-                facts.history.clear();
+                facts.history.versions.clear();
                 facts.restore.spec.accept_data_loss = true;
             },
             Ok("db-1"),

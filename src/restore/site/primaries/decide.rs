@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::journal::facts::Version;
+use crate::journal::facts::{Entries, Version};
 use crate::kinds::ClaimSource;
 use crate::restore::source::undo::databases::deletion_of;
 
@@ -41,19 +42,20 @@ impl Disk {
 pub fn last_primary(
     owner: &ObjectKey,
     disks: &[Disk],
-    journal: &[Version],
+    entries: &Entries,
 ) -> Result<String, String> {
+    let journal = &entries.versions;
+    // The PVCs have outlived their owner, so only its name leads to its last state.
+    let is_orphaned = disks.iter().all(|disk| disk.source == ClaimSource::Existing);
     let deletions = disks.iter().filter_map(|disk| disk.deletion(journal));
     let last_state =
         match deletions.max_by_key(|claim| claim.seen).and_then(|it| it.member.as_ref()) {
-            // The PVCs have outlived their owner.
-            _ if disks.iter().all(|disk| disk.source == ClaimSource::Existing) => {
-                journal.iter().rfind(|it| it.key == *owner)
-            }
+            _ if is_orphaned => journal.iter().rfind(|it| it.key == *owner),
             Some(member) => deletion_of(journal, &member.owner.uid),
             None => None,
         };
-    let Some(primary) = last_state.and_then(|it| it.roles.as_ref()?.primary.clone()) else {
+    let primary = last_state.and_then(|it| it.roles.as_ref()?.primary.clone());
+    let Some((last_state, primary)) = last_state.zip(primary) else {
         return Err("the journal does not say which instance was the primary last".to_owned());
     };
 
@@ -64,7 +66,17 @@ pub fn last_primary(
              volume, use kubectl reprieve undo"
         ));
     }
-    Ok(primary)
+
+    // A gap can hide a later database with this name, or the successor of a PVC that was deleted first.
+    let claims = own.iter().filter_map(|disk| disk.deletion(journal));
+    let replaceable = claims.filter(|claim| claim.seen < last_state.seen);
+    let mut uncertain = replaceable.chain(is_orphaned.then_some(last_state));
+    match uncertain.find_map(|it| entries.gaps_after(it).next()) {
+        Some(Gap { from, to, cause, .. }) => Err(format!(
+            "the journal may lack its last primary, because between {from} and {to} {cause}"
+        )),
+        None => Ok(primary),
+    }
 }
 
 /// Snapshots and copies are taken one by one, so a replica's can be ahead of its primary's.
@@ -88,8 +100,10 @@ pub fn replicas_to_rebuild<'a>(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
-    use crate::restore::database_fixtures::{claim, cluster, deleted};
+    use crate::restore::database_fixtures::{at, claim, cluster, deleted};
 
     fn disks() -> [Disk; 2] {
         [("db-1", "a"), ("db-2", "b")].map(|(instance, volume)| Disk {
@@ -111,8 +125,13 @@ mod tests {
             cluster("empty", &["db-1", "db-2"]),
             claim("db-2", "rebuilt", "old"),
         ]);
-        let primary =
-            |disks: &[Disk], known: usize| last_primary(&all[2].key, disks, &all[..known]);
+        let primary = |disks: &[Disk], known: usize| {
+            last_primary(
+                &all[2].key,
+                disks,
+                &Entries { versions: all[..known].into(), gaps: vec![] },
+            )
+        };
         assert_eq!(primary(&disks(), 4).unwrap(), "db-2");
         assert!(primary(&disks(), 2).unwrap_err().contains("does not say"));
         assert!(primary(&disks(), 5).unwrap_err().contains("last volume"));
@@ -120,6 +139,21 @@ mod tests {
 
         let used_in_gap = disks().map(|disk| Disk { last_claim_uid: Some("later".into()), ..disk });
         assert!(primary(&used_in_gap, 4).unwrap_err().contains("does not say"));
+    }
+
+    #[test]
+    fn a_gap_matters_only_if_the_primary_may_have_had_a_later_volume() {
+        let owner = cluster("old", &["db-2", "db-1"]);
+        let claims = [claim("db-1", "a", "old"), claim("db-2", "b", "old")];
+        let primary = |order: &[Value]| {
+            let gaps = vec![Gap::new(at(10), at(20), "the API server restarted")];
+            let entries = Entries { versions: deleted(order), gaps };
+            last_primary(&ObjectKey::of(&owner).unwrap(), &disks(), &entries)
+        };
+
+        let owners = [owner.clone()];
+        assert_eq!(primary(&[&owners[..], &claims].concat()).unwrap(), "db-2");
+        assert!(primary(&[&claims[..], &owners].concat()).unwrap_err().contains("restarted"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Gives each replicated database that a restore creates the primary that fits its volumes. With
 //! another one, its operator would rewind the volume that has the newest rows.
 
-mod decide;
+pub(crate) mod decide;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,12 +10,15 @@ use super::attempt::{Interrupted, Seen};
 use super::context::RestoreContext;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rebuild_advice;
-use crate::journal::read::deleted_since;
-use crate::kinds::{ClaimResult, Reason, RestoreFailure};
+use crate::journal::archives::Archives;
+use crate::journal::facts::Entries;
+use crate::journal::read::{Journal, Query};
+use crate::kinds::{ClaimResult, Reason, RestoreFailure, names};
 use crate::restore::archive::Plan;
 use crate::restore::archive::databases::Database;
 use crate::restore::job::Job;
 use crate::restore::objects::volumes::wanted;
+use crate::restore::source::undo::databases::is_evidence;
 use crate::restore::volume::decide::predict;
 
 #[derive(Default)]
@@ -46,12 +49,11 @@ impl RestoreContext {
             let Some(disks) = self.disks_of(job, plan, database).await? else { continue };
 
             let mut primary = database.roles.primary.clone();
-            let mut journal = vec![];
+            let mut journal = Entries::default();
             if disks.iter().any(|disk| disk.is_newer) {
-                let since = plan.index.time.unwrap_or(self.created);
-                let read = deleted_since(&self.cluster, &self.store, &job.site, since).await;
-                journal = read.map_err(|error| Interrupted::unreadable(job, &error))?;
-                let later = journal.iter().filter(|it| it.key == *key).flat_map(|it| &it.roles);
+                journal = self.deletions_since_backup(job, plan).await?;
+                let later =
+                    journal.versions.iter().filter(|it| it.key == *key).flat_map(|it| &it.roles);
                 let has_no_replica = later.chain([&database.roles]).all(|roles| {
                     roles.instances.iter().all(|instance| Some(instance) == primary.as_ref())
                 });
@@ -63,13 +65,27 @@ impl RestoreContext {
             }
 
             let Some(primary) = primary else { continue };
-            let advice = rebuild_advice(key, &replicas_to_rebuild(&primary, &disks, &journal));
+            let advice =
+                rebuild_advice(key, &replicas_to_rebuild(&primary, &disks, &journal.versions));
             chosen
                 .notices
                 .extend(advice.map(|why| plan.notice(key, Reason::ReplicasMayDiverge, why)));
             chosen.by_owner.insert(key.clone(), primary);
         }
         Ok(chosen)
+    }
+
+    async fn deletions_since_backup(&self, job: &Job, plan: &Plan) -> Result<Entries, Interrupted> {
+        let policy = self.live(job).await?.map(|site| site.spec.policy_ref.name);
+        let policy = policy.as_deref().unwrap_or(names::DEFAULT_POLICY);
+        let query = Query::deletions(plan.index.time.unwrap_or(self.created));
+
+        let read = async {
+            let journal =
+                Journal::open_settled(&self.cluster, &self.store, &job.site, policy).await?;
+            journal.read(&mut Archives::default(), query, is_evidence).await
+        };
+        read.await.map_err(|error| Interrupted::unreadable(job, &error))
     }
 
     fn refusal(plan: &Plan, key: &ObjectKey, why: &str) -> Interrupted {

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::third_party::{Member, Roles};
-use crate::journal::facts::{Origin, Version};
+use crate::cluster::objects::third_party::{Member, Roles, rules_of};
+use crate::journal::facts::{Entries, Origin, Version};
 use crate::kinds::Time;
 
 /// How long after the deletion of an owner an undo waits for that of its PVCs.
@@ -34,9 +34,28 @@ impl LiveMember {
     }
 }
 
+/// Whether the journal's versions of this object can tell a database's primary.
+pub fn is_evidence(key: &ObjectKey) -> bool {
+    key.is_pvc() || rules_of(key).replication.is_some()
+}
+
 /// Returns the last state of the deleted database with this UID.
 pub fn deletion_of<'a>(versions: &'a [Version], uid: &str) -> Option<&'a Version> {
     versions.iter().find(|it| it.origin == Origin::Deletion && it.instance.uid == uid)
+}
+
+/// Returns the deleted database that had the volume of a PVC before a backup. A restore takes its
+/// safety backup before it creates the database, so the volume was then as that one had left it.
+pub fn owner_before_backup<'a>(history: &'a Entries, claim: &str) -> Option<&'a Version> {
+    let versions = &history.versions;
+    let saved =
+        versions.iter().find(|it| it.origin == Origin::Backup && it.key.claim_name() == claim)?;
+    let deleted = versions.iter().rfind(|it| {
+        it.origin == Origin::Deletion && it.volume == saved.volume && it.seen <= saved.seen
+    })?;
+
+    let is_last = history.gaps_after(deleted).all(|gap| gap.from > saved.seen);
+    deletion_of(versions, &deleted.member.as_ref()?.owner.uid).filter(|_| is_last)
 }
 
 /// Returns a PVC that is about to be deleted with its owner. An undo would not include it yet.

@@ -1,9 +1,10 @@
 //! Says why an undo cannot vouch for a Site. Pure.
 
 use super::notices::named;
-use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::gaps::{Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::journal::facts::Version;
+use crate::journal::read::Events;
 use crate::kinds::{Command, ObjectSelector, Reason, RestoreFailure, Site, Time};
 use crate::restore::job::failure;
 use crate::store::Identity;
@@ -38,12 +39,29 @@ pub fn unusable(site: &Identity, gap: &Gap) -> RestoreFailure {
     failure(&site.name, None, Reason::JournalGap, why)
 }
 
-pub fn too_many(site: &Identity, limit: usize, unread_since: Time) -> RestoreFailure {
+pub fn too_many(site: &Identity, unread_since: Time) -> RestoreFailure {
+    let limit = Events::Deletions.max_versions();
     let why = format!(
         "one undo reads only about {limit} deletions of a Site. For the rest, run the undo again with \
          `--since={unread_since}`"
     );
     failure(&site.name, None, Reason::JournalGap, why)
+}
+
+/// Fails a Site whose journal has deletions that could not be read.
+pub fn unread(site: &Identity, gap: &Gap) -> Option<RestoreFailure> {
+    match &gap.fault {
+        Fault::InvalidFile(error) => Some(failure(&site.name, None, Reason::ArchiveInvalid, error)),
+        Fault::TooManyFiles | Fault::TooManyVersions => {
+            let Gap { from, to, cause, .. } = gap;
+            let why = format!(
+                "the deletions between {from} and {to} were not compared with the backup, because \
+                 {cause}. Check the Site for objects that were deleted on purpose"
+            );
+            Some(failure(&site.name, None, Reason::JournalGap, why))
+        }
+        Fault::Unrecorded | Fault::StalledWriter => None,
+    }
 }
 
 /// No backup can say which objects were changed in a gap.

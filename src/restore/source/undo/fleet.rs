@@ -1,6 +1,7 @@
 //! Reads what all Sites of an undo share, and decides which of them it checks.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use kube::{Api, ResourceExt};
 
@@ -11,11 +12,12 @@ use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Error, list_where};
 use crate::journal::facts::Version;
+use crate::journal::read::{Events, Journal, STALLED, settle};
 use crate::kinds::check::is_scratch;
 use crate::kinds::{ObjectSelector, Reason, Site, Time, UndoSource};
 use crate::restore::archive::plan::matches;
 use crate::restore::source::selection::{Choice, SourceError, id_failure, store_error};
-use crate::store::{CatalogueEntry, Store, emptied};
+use crate::store::{CatalogueEntry, Identity, Store};
 
 /// A namespace that takes longer to empty fails its Site, and no longer delays the others.
 const EMPTYING_SECONDS: i64 = 300;
@@ -30,7 +32,7 @@ pub struct Undo<'a> {
     pub exclude: &'a [ObjectSelector],
     pub disks: Disks,
     pub namespaces: Namespaces,
-    pub coverage: Coverage,
+    pub coverage: Arc<Coverage>,
     pub broken_kinds: HashSet<String>,
 }
 
@@ -67,17 +69,11 @@ impl<'a> Undo<'a> {
                 namespaces.find_emptied(ctx, site).await.map_err(unavailable)?;
             }
         }
-        let Some(mut coverage) = ctx.journal.settled().await else {
-            let why =
-                "the latest deletions are not in the backup store yet; see the operator's log";
-            return Err(SourceError::Waiting(Reason::StoreUnavailable, why.to_owned()));
+        let events = if source.changes { Events::Changes } else { Events::Deletions };
+        let Some(coverage) = settle(ctx, store, events).await.map_err(unavailable)? else {
+            let why = format!("{STALLED}; see the operator's log");
+            return Err(SourceError::Waiting(Reason::StoreUnavailable, why));
         };
-        if source.changes {
-            coverage.changes = ctx.journal.settled_changes().await;
-        }
-        if let Some(time) = emptied::observe(ctx, store).await.map_err(unavailable)? {
-            coverage.add(emptied::gap(time));
-        }
 
         let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
         let broken_kinds = observe::broken_kinds(ctx, &coverage).await.map_err(unavailable)?;
@@ -137,6 +133,15 @@ impl<'a> Undo<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the journal of this Site object, and that of earlier ones with its ID.
+    pub async fn journals_of(&self, site: &Site) -> Result<(Journal, Journal), SourceError> {
+        let identity = Identity::of(site);
+        let policy = &site.spec.policy_ref.name;
+        let coverage = Some(self.coverage.clone());
+        let opened = Journal::open(self.store, &identity, policy, coverage, self.ctx.now()).await;
+        Ok(opened.map_err(|it| store_error(&it))?.of_history(site.history()).split_by_uid())
     }
 
     pub fn has_bin(&self, site: &Site) -> bool {

@@ -1,9 +1,10 @@
 //! Turns the deletions and changes inside Sites into one archive for each Site, which is then restored like a backup.
 
 pub mod bursts;
-mod changes;
+pub(crate) mod changes;
 pub mod databases;
 mod decide;
+pub(crate) mod deletions;
 mod failures;
 mod fleet;
 mod namespaces;
@@ -57,7 +58,8 @@ pub async fn choose(
     let mut changed = vec![];
     let mut skipped = Skipped::default();
     let mut unmatched = undo.include.to_vec();
-    let parts = stream::iter(sites).map(|site| SiteUndo::new(undo, site).choose());
+    let parts = stream::iter(sites)
+        .map(|site| async move { SiteUndo::open(undo, site).await?.choose().await });
     let mut parts = parts.buffered(MAX_IN_FLIGHT);
     while let Some(part) = parts.next().await.transpose()? {
         choice.chosen.extend(part.choice.chosen);
@@ -135,7 +137,9 @@ pub async fn find_bursts(
     let mut deletions = vec![];
     let mut unrecorded = vec![];
     let mut gaps = vec![];
-    let parts = stream::iter(sites).map(|site| SiteUndo::new(&undo, site).suspects(deadline));
+    let undo = &undo;
+    let parts = stream::iter(sites)
+        .map(|site| async move { SiteUndo::open(undo, site).await?.suspects(deadline).await });
     let mut parts = parts.buffered(MAX_IN_FLIGHT);
     while let Some(of_site) = parts.next().await.transpose()? {
         let site_gaps = of_site.gaps;

@@ -6,34 +6,32 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::bursts::Deletion;
-use super::changes::recorded::{self, Recorded, has_changes};
+use super::changes::recorded::{self, Recorded};
 use super::changes::{self, Planned};
 use super::databases::{self, LiveMember};
 use super::decide::{Facts, Selected, backups_for, select};
+use super::deletions::Deletions;
 use super::fleet::{Undo, unavailable};
 use super::namespaces::State;
 use super::notices::{self, Remedy, SiteGaps};
 use super::{failures, observe};
-use crate::cluster::objects::gaps::Gap;
+use crate::cluster::objects::gaps::{Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Routine, classify};
 use crate::journal::archives::Archives;
 use crate::journal::facts::{Instance, Origin, Version};
-use crate::journal::read;
+use crate::journal::read::{Journal, Query};
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
 use crate::restore::job::{Earlier, Overwrites, failure};
 use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
-use crate::store::journal::{BinFile, JOURNAL, REPAIRS};
-use crate::store::{CatalogueEntry, Expected, Identity, StoreError, layout};
+use crate::store::{CatalogueEntry, Identity};
 
-/// Later deletions in one Site are left for another undo, which bounds the memory.
-const MAX_DELETIONS: usize = 20_000;
 /// The list of bursts reads only so many of a Site's newest files.
 const MAX_LISTED_FILES: usize = 1000;
 /// A deletion this long before the period may be the real start of the accident.
 const LEAD_SECONDS: i64 = 300;
-/// So many files are read to name some of the deletions that an undo does not cover.
-const MAX_SAMPLED_FILES: usize = 10;
+/// So many files or objects are read to name some of the deletions that an undo does not cover.
+const MAX_SAMPLED: usize = 10;
 
 pub struct SiteUndo<'a> {
     undo: &'a Undo<'a>,
@@ -42,17 +40,17 @@ pub struct SiteUndo<'a> {
     since: Time,
     now: Time,
     lost_namespaces: HashMap<String, State>,
-    gaps: Vec<Gap>,
+    journal: Journal,
+    /// The journal of earlier Site objects with the same ID.
+    foreign: Journal,
     archives: Archives,
-    change_files: Vec<BinFile>,
-    /// The files of the journal beyond [`MAX_DELETIONS`].
-    unread: Vec<BinFile>,
+    /// It also gets the versions from volumes and backups.
+    deletions: Deletions,
     backups: Vec<CatalogueEntry>,
     /// The time of the oldest backup that was read for the gaps.
     backed_up: Option<Time>,
     /// The deletions between the backups and `since`.
     earlier: Vec<Version>,
-    failures: Vec<RestoreFailure>,
 }
 
 /// What the cluster says about the deleted objects. See [`Facts`].
@@ -95,47 +93,48 @@ fn is_inside(namespaces: &[String], key: &ObjectKey) -> bool {
     key.namespace.as_ref().is_none_or(|it| namespaces.contains(it))
 }
 
-impl<'a> SiteUndo<'a> {
-    pub fn new(undo: &'a Undo<'a>, site: Site) -> Self {
-        let identity = Identity::of(&site);
-        let since = undo.since(&site);
-        let now = undo.ctx.now();
-        let mut gaps =
-            undo.coverage.gaps_of(&identity.name, &site.spec.policy_ref.name, since, now);
-        gaps.retain(|gap| undo.source.until_time.is_none_or(|until| gap.from <= until));
+/// Returns some deletions for a message, so the gaps do not matter.
+async fn sample(
+    journal: &Journal,
+    query: Query,
+    is_wanted: impl Fn(&ObjectKey) -> bool,
+) -> Result<Vec<Version>, SourceError> {
+    let entries = journal.read(&mut Archives::default(), query, is_wanted).await;
+    Ok(entries.map_err(|it| store_error(&it))?.versions)
+}
 
-        Self {
-            gaps,
+impl<'a> SiteUndo<'a> {
+    pub async fn open(undo: &'a Undo<'a>, site: Site) -> Result<Self, SourceError> {
+        let (journal, foreign) = undo.journals_of(&site).await?;
+        Ok(Self {
+            identity: Identity::of(&site),
+            since: undo.since(&site),
+            now: undo.ctx.now(),
             lost_namespaces: undo.namespaces.lost_by(&site),
             archives: Archives::new(undo.source.changes && !undo.source.list_bursts),
-            change_files: vec![],
-            unread: vec![],
+            deletions: Deletions::default(),
             backups: vec![],
             backed_up: None,
             earlier: vec![],
-            failures: vec![],
+            journal,
+            foreign,
             undo,
             site,
-            identity,
-            since,
-            now,
-        }
+        })
     }
 
     pub async fn choose(mut self) -> Result<Part, SourceError> {
         let undo = self.undo;
-        let (files, foreign) = self.list_journal().await?;
-        self.read_journal(&files).await?;
-        self.read_backups(&files).await?;
-        self.leave_unread().await?;
+        self.read_deletions(Query::deletions(self.since)).await?;
+        self.read_backups().await?;
         // An undo of named objects asks for no others.
         if undo.include.is_empty() {
-            self.check_coverage(foreign).await?;
+            self.check_coverage().await?;
         }
 
         let observed = self.observe().await.map_err(unavailable)?;
         if let Some(claim) =
-            databases::awaiting_collection(&self.archives.versions, &observed.members, self.now)
+            databases::awaiting_collection(&self.deletions.versions, &observed.members, self.now)
         {
             let why =
                 format!("waiting for the garbage collector to reach {claim}, whose owner is gone");
@@ -144,16 +143,19 @@ impl<'a> SiteUndo<'a> {
 
         let mut recorded = Recorded::default();
         if undo.source.changes {
-            recorded =
-                Recorded::read(undo, &self.site, &self.change_files, &mut self.archives).await?;
+            let is_wanted = recorded::wanted_by(undo, &self.site);
+            let query = Query::changes(self.since);
+            let entries = self.journal.read(&mut self.archives, query, is_wanted).await;
+            recorded = Recorded::of(entries.map_err(|it| store_error(&it))?, self.since);
         }
 
         let mut choice =
-            Choice { failures: std::mem::take(&mut self.failures), ..Choice::default() };
+            Choice { failures: std::mem::take(&mut self.deletions.failures), ..Choice::default() };
         let mut selected = self.select(&observed, BTreeSet::new());
         let mut planned = Planned::default();
         if undo.source.changes {
-            planned = changes::plan(undo, &self.site, &recorded, &self.archives, &mut selected)
+            let (archives, deleted) = (&self.archives, &self.deletions.versions);
+            planned = changes::plan(undo, &self.site, &recorded, archives, deleted, &mut selected)
                 .await
                 .map_err(unavailable)?;
         }
@@ -177,7 +179,7 @@ impl<'a> SiteUndo<'a> {
 
         let mut outside = vec![];
         if has_work || undo.source.ids.is_some() {
-            outside = self.outside(&files, &selected).await?;
+            outside = self.outside(&selected).await?;
         }
 
         selected.restored.retain(|it| undo.is_selected(&it.key));
@@ -186,17 +188,14 @@ impl<'a> SiteUndo<'a> {
         choice.notices.extend(notices::of_site(&self.identity, &selected));
         let period = self.since..=undo.source.until_time.unwrap_or(self.now);
         Ok(Part {
-            has_changes: self
-                .change_files
-                .iter()
-                .any(|it| it.content != REPAIRS && period.contains(&it.time)),
+            has_changes: self.journal.has(Origin::Change, &period),
             outside,
             choice,
             restored: selected.restored.iter().map(|it| it.key.clone()).collect(),
             routine: selected.routine.iter().map(|(key, class)| ((*key).clone(), *class)).collect(),
             gaps: SiteGaps {
                 site: self.identity,
-                gaps: self.gaps,
+                gaps: self.deletions.gaps,
                 remedy: self.backed_up.map_or(Remedy::OnlyVolumes, |_| Remedy::Backups),
             },
         })
@@ -204,18 +203,19 @@ impl<'a> SiteUndo<'a> {
 
     /// Writes nothing, and reads no changes after the deadline.
     pub async fn suspects(mut self, deadline: Instant) -> Result<Suspects, SourceError> {
-        let (files, _) = self.list_journal().await?;
         let until = self.undo.source.until_time.unwrap_or(self.now);
-        let in_period = files.iter().filter(|it| (self.since..=until).contains(&it.time));
-        if let Some(unread) = in_period.rev().nth(MAX_LISTED_FILES) {
-            let cause = "the Site has too many; to list earlier ones, set untilTime";
-            self.gaps.push(Gap::new(self.since, unread.time, cause));
-            self.since = unread.time;
+        let last_files = Some((MAX_LISTED_FILES, until));
+        self.read_deletions(Query { last_files, ..Query::deletions(self.since) }).await?;
+
+        let Deletions { gaps, unread_since, versions, .. } = &mut self.deletions;
+        if let Some(gap) = gaps.iter_mut().find(|gap| gap.fault == Fault::TooManyFiles) {
+            gap.cause = "the Site has too many; to list earlier ones, set untilTime".to_owned();
+            self.since = gap.to;
+            versions.retain(|it| it.seen >= gap.to);
         }
-        self.read_journal(&files).await?;
-        if let Some(first) = self.unread.first().filter(|it| it.time <= until) {
+        if let Some(first) = unread_since.filter(|time| *time <= until) {
             let cause = "the Site has too many; to list later ones, raise sinceTime";
-            self.gaps.push(Gap::new(first.time, until, cause));
+            gaps.push(Gap::new(first, until, cause));
         }
 
         let observed = self.observe().await.map_err(unavailable)?;
@@ -229,30 +229,28 @@ impl<'a> SiteUndo<'a> {
         let deletions =
             self.select(&observed, BTreeSet::new()).suspect.into_iter().map(deletion).collect();
 
-        self.gaps.retain(Gap::needs_backup);
+        self.deletions.gaps.retain(Gap::needs_backup);
         let (changes, has_all_changes) = match self.undo.source.changes {
-            true => recorded::suspects(self.undo, &self.site, &self.change_files, deadline).await,
+            true => recorded::suspects(self.undo, &self.site, &self.journal, deadline).await,
             false => (vec![], true),
         };
-        let gaps = SiteGaps { site: self.identity, gaps: self.gaps, remedy: Remedy::NotListed };
+        let gaps =
+            SiteGaps { site: self.identity, gaps: self.deletions.gaps, remedy: Remedy::NotListed };
         Ok(Suspects { deletions, gaps, changes, has_all_changes })
     }
 
     async fn outside(
         &self,
-        files: &[BinFile],
         selected: &Selected<'_>,
     ) -> Result<Vec<(ObjectKey, Time)>, SourceError> {
-        let end = files.partition_point(|it| it.time < self.since);
-        let last_files = &files[end.saturating_sub(MAX_SAMPLED_FILES)..end];
-        let is_recent = |file: &BinFile| self.since.seconds_since(file.time) <= LEAD_SECONDS;
+        let until = self.since.plus_seconds(-1);
+        let query = Query {
+            until: Some(until),
+            last_files: Some((MAX_SAMPLED, until)),
+            ..Query::deletions(self.since.plus_seconds(-LEAD_SECONDS))
+        };
         let restored: HashSet<_> = selected.restored.iter().map(|it| &it.key).collect();
-        let (mut before, _) =
-            read::read(self.undo.store, &self.identity, last_files, is_recent, |key| {
-                !restored.contains(key)
-            })
-            .await
-            .map_err(|it| store_error(&it))?;
+        let mut before = sample(&self.journal, query, |key| !restored.contains(key)).await?;
         before.retain(|it| classify(it.lifetime, Evidence::usual(it.lifetime)).is_none());
 
         let all = before.iter().chain(selected.after.iter().copied());
@@ -262,68 +260,29 @@ impl<'a> SiteUndo<'a> {
             .collect())
     }
 
-    /// Returns the files with deletions of this Site object, and those of earlier ones with its ID.
-    async fn list_journal(&mut self) -> Result<(Vec<BinFile>, Vec<BinFile>), SourceError> {
-        let directory = layout::site_directory(&self.identity.id);
-        let mut files =
-            self.undo.store.bin_files(&directory).await.map_err(|it| store_error(&it))?;
-        files.retain(|it| self.site.history().owns(it.time));
-        self.change_files = files
-            .extract_if(.., |it| has_changes(it) && it.site_uid == self.identity.uid)
-            .collect();
-        let journal = files.into_iter().filter(|it| it.content == JOURNAL);
-        Ok(journal.partition(|it| it.site_uid == self.identity.uid))
-    }
-
-    /// Records a permanent error as a failure, and returns one that is worth a retry.
-    fn record(&mut self, error: &StoreError) -> Result<(), SourceError> {
-        if error.is_transient() {
-            return Err(store_error(error));
-        }
-        self.failures.push(failure(
-            &self.identity.name,
-            None,
-            Reason::ArchiveInvalid,
-            error.to_string(),
-        ));
-        Ok(())
-    }
-
-    async fn read_journal(&mut self, files: &[BinFile]) -> Result<(), SourceError> {
+    async fn read_deletions(&mut self, query: Query) -> Result<(), SourceError> {
         let namespaces = self.site.namespace_names();
         let is_own = |key: &ObjectKey| is_inside(&namespaces, key);
-        let files = &files[files.partition_point(|it| it.time < self.since)..];
-        for (index, file) in files.iter().enumerate() {
-            if self.archives.versions.len() > MAX_DELETIONS {
-                self.unread = files[index..].to_vec();
-                break;
-            }
-            let expected = Expected { site: self.identity.clone(), digest: None };
-            let read = self.archives.read(
-                self.undo.store,
-                &file.location,
-                expected,
-                Origin::Deletion,
-                is_own,
-            );
-            if let Err(error) = read.await {
-                self.record(&error)?;
-                self.gaps.push(Gap::new(file.time, file.time, "a file of the journal is invalid"));
-            }
-        }
+        let entries = self.journal.read(&mut self.archives, query, is_own).await;
+        let entries = entries.map_err(|it| store_error(&it))?;
 
-        // The time in a file's name is not signed.
-        self.archives.versions.retain(|it| it.seen >= self.since);
-        self.archives.versions.extend(self.undo.claims_of(&self.site));
+        self.deletions = Deletions::of(&self.identity, entries, self.undo.source.until_time);
+        self.deletions.versions.extend(self.undo.claims_of(&self.site));
         Ok(())
     }
 
     /// Adds the objects that may have been deleted during the gaps.
-    async fn read_backups(&mut self, journal: &[BinFile]) -> Result<(), SourceError> {
+    async fn read_backups(&mut self) -> Result<(), SourceError> {
         let store = self.undo.store;
-        let period =
-            self.gaps.iter().map(|it| it.from).min().zip(self.gaps.iter().map(|it| it.to).max());
-        if period.is_some() || self.archives.versions.iter().any(|it| self.undo.has_lost_volume(it))
+        let period = self
+            .deletions
+            .gaps
+            .iter()
+            .map(|it| it.from)
+            .min()
+            .zip(self.deletions.gaps.iter().map(|it| it.to).max());
+        if period.is_some()
+            || self.deletions.versions.iter().any(|it| self.undo.has_lost_volume(it))
         {
             self.backups = self.undo.backups_of(&self.site).await?;
         }
@@ -335,55 +294,33 @@ impl<'a> SiteUndo<'a> {
             is_inside(&namespaces, key)
                 && !is_app(key)
                 && !is_namespace(key)
-                && self.gaps.iter().any(|it| it.concerns(key))
+                && self.deletions.gaps.iter().any(|it| it.concerns(key))
         };
-        let mut errors = vec![];
         for entry in backups_for(&self.backups, from, to) {
-            let expected =
-                Expected { site: entry.site.clone(), digest: Some(entry.digest.clone()) };
-            match self
-                .archives
-                .read(store, &entry.location, expected, Origin::Backup, is_wanted)
-                .await
-            {
-                Ok(()) => self.backed_up = self.backed_up.or(Some(entry.time)),
-                Err(error) => errors.push(error),
+            match self.archives.read_backup(store, entry, is_wanted).await {
+                Ok(versions) => {
+                    self.deletions.versions.extend(versions);
+                    self.backed_up = self.backed_up.or(Some(entry.time));
+                }
+                Err(error) if error.is_transient() => return Err(store_error(&error)),
+                Err(error) => {
+                    let why = error.to_string();
+                    let invalid = failure(&self.identity.name, None, Reason::ArchiveInvalid, why);
+                    self.deletions.failures.push(invalid);
+                }
             }
         }
 
-        let (earlier, invalid) = read::deleted_before(
-            store,
-            &self.identity,
-            journal,
-            &self.archives.versions,
-            self.since,
-        )
-        .await
-        .map_err(|it| store_error(&it))?;
-        self.earlier = earlier;
-        errors.iter().chain(&invalid).try_for_each(|error| self.record(error))
-    }
-
-    /// Leaves the unread deletions to the next undo. That one overwrites nothing, so their objects
-    /// must not come back from an older backup now.
-    async fn leave_unread(&mut self) -> Result<(), SourceError> {
-        let Some(first) = self.unread.first() else { return Ok(()) };
-        if self.undo.source.until_time.is_none_or(|until| first.time <= until) {
-            self.failures.push(failures::too_many(&self.identity, MAX_DELETIONS, first.time));
-        }
-
-        let versions = &mut self.archives.versions;
-        let invalid =
-            read::remove_outdated(self.undo.store, &self.identity, &self.unread, versions)
-                .await
-                .map_err(|it| store_error(&it))?;
-        invalid.iter().try_for_each(|error| self.record(error))
+        let Self { deletions, journal, identity, .. } = self;
+        let earlier = deletions.before(journal, identity, self.since).await;
+        self.earlier = earlier.map_err(|it| store_error(&it))?;
+        deletions.leave_unread(journal, identity).await.map_err(|it| store_error(&it))
     }
 
     /// Fails the Site if it may have lost something that this undo cannot bring back.
-    async fn check_coverage(&mut self, mut foreign: Vec<BinFile>) -> Result<(), SourceError> {
-        let unusable = self.gaps.iter().filter(|gap| gap.object.is_some());
-        self.failures.extend(unusable.map(|gap| failures::unusable(&self.identity, gap)));
+    async fn check_coverage(&mut self) -> Result<(), SourceError> {
+        let unusable = self.deletions.gaps.iter().filter(|gap| gap.object.is_some());
+        self.deletions.failures.extend(unusable.map(|gap| failures::unusable(&self.identity, gap)));
 
         let is_uncovered = |gap: &&Gap| {
             gap.object.is_none()
@@ -391,36 +328,39 @@ impl<'a> SiteUndo<'a> {
                 && self.backed_up.is_none_or(|time| time > gap.to)
         };
         if !self.undo.has_bin(&self.site) {
-            self.failures.push(failures::bin_off(&self.site));
-        } else if let Some(gap) = self.gaps.iter().filter(is_uncovered).max_by_key(|it| it.to) {
-            self.failures.push(failures::uncovered(&self.identity, gap));
+            self.deletions.failures.push(failures::bin_off(&self.site));
+        } else if let Some(gap) =
+            self.deletions.gaps.iter().filter(is_uncovered).max_by_key(|it| it.to)
+        {
+            self.deletions.failures.push(failures::uncovered(&self.identity, gap));
         }
 
         let source = self.undo.source;
         let period = source.since_time..=source.until_time.unwrap_or(self.now);
-        foreign.retain(|it| period.contains(&it.time));
-        if !foreign.is_empty() {
-            let lineage = self.undo.store.lineage(&self.identity.id, Some(&self.site)).await;
-            let history = lineage.map_err(|it| store_error(&it))?.current();
-            foreign.retain(|it| history.owns(it.time));
+        if !self.foreign.has(Origin::Deletion, &period) {
+            return Ok(());
         }
-        foreign.truncate(MAX_SAMPLED_FILES);
-        let (deleted, _) =
-            read::read(self.undo.store, &self.identity, &foreign, |_| true, |_| true)
-                .await
-                .map_err(|it| store_error(&it))?;
-        self.failures.extend(failures::before_creation(&self.identity, self.since, &deleted));
+        let lineage = self.undo.store.lineage(&self.identity.id, Some(&self.site)).await;
+        let history = lineage.map_err(|it| store_error(&it))?.current();
+        let foreign = self.foreign.clone().of_history(&history).with_limit(MAX_SAMPLED);
+        let query = Query { until: source.until_time, ..Query::deletions(source.since_time) };
+        let deleted = sample(&foreign, query, |_| true).await?;
+        self.deletions.failures.extend(failures::before_creation(
+            &self.identity,
+            self.since,
+            &deleted,
+        ));
         Ok(())
     }
 
     /// Also removes the versions that cannot come back, so that they block nothing else.
     async fn observe(&mut self) -> crate::cluster::Result<Observed> {
         let Undo { ctx, coverage, disks, broken_kinds, .. } = self.undo;
-        let versions = &mut self.archives.versions;
+        let versions = &mut self.deletions.versions;
 
         let broken: Vec<_> =
             versions.extract_if(.., |it| broken_kinds.contains(&it.key.qualified_kind())).collect();
-        self.failures.extend(failures::unreadable(
+        self.deletions.failures.extend(failures::unreadable(
             &self.identity,
             broken.iter().map(|it| &it.key).filter(|key| self.undo.is_selected(key)),
         ));
@@ -446,8 +386,8 @@ impl<'a> SiteUndo<'a> {
                     .excluded_by(&self.site.spec.policy_ref.name)
                     .contains(&key.qualified_kind())
                 && !is_app(key)
-                && self.unread.is_empty()
-                && !self.gaps.iter().any(|it| it.concerns(key))
+                && self.deletions.unread_since.is_none()
+                && !self.deletions.gaps.iter().any(|it| it.concerns(key))
         };
         let gone_owners = observe::gone_owners(ctx, versions, would_be_recorded).await?;
         let live = observe::live(ctx, versions).await?;
@@ -464,7 +404,7 @@ impl<'a> SiteUndo<'a> {
             include: self.undo.include,
             needed,
             earlier: &self.earlier,
-            versions: &self.archives.versions,
+            versions: &self.deletions.versions,
             volumes: &self.undo.disks.volumes,
             live,
             apps,
@@ -483,7 +423,7 @@ impl<'a> SiteUndo<'a> {
                 selected.restored.extract_if(.., |it| it.key.home() == Some(name)).collect();
             let is_wanted = left.iter().any(|it| self.undo.is_selected(&it.key));
             // A gap may hide the namespace's deletion.
-            let may_be_accident = has_lost_all || self.gaps.iter().any(Gap::needs_backup);
+            let may_be_accident = has_lost_all || self.deletions.gaps.iter().any(Gap::needs_backup);
             match is_wanted || may_be_accident && self.undo.include.is_empty() {
                 true => choice.failures.push(problem),
                 false => choice.notices.push(problem),

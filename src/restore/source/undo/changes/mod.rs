@@ -40,7 +40,8 @@ pub async fn plan<'a>(
     undo: &Undo<'_>,
     site: &Site,
     recorded: &'a Recorded,
-    archives: &'a Archives,
+    archives: &Archives,
+    deleted: &'a [Version],
     selected: &mut Selected<'a>,
 ) -> Result<Planned> {
     let mut claims = vec![];
@@ -53,11 +54,11 @@ pub async fn plan<'a>(
         claims.extend(goes_back.then_some(*claim));
     }
     let mut deletions = BTreeMap::<_, Vec<_>>::new();
-    for version in archives.versions.iter().filter(|it| it.origin == Origin::Deletion) {
+    for version in deleted.iter().filter(|it| it.origin == Origin::Deletion) {
         deletions.entry(&version.key).or_default().push(version);
     }
     let lost = undo.namespaces.lost_by(site);
-    let mut workloads = Workloads::new(undo, archives);
+    let mut workloads = Workloads::new(undo, archives, deleted);
     let mut chosen: BTreeMap<_, _> = selected.restored.drain(..).map(|it| (&it.key, it)).collect();
     let changed = recorded
         .versions

@@ -22,7 +22,7 @@ pub async fn find(
         return Ok(BTreeSet::new());
     }
 
-    let versions = &workloads.archives.versions;
+    let versions = workloads.deleted;
     let deleted = || {
         versions
             .iter()

@@ -14,6 +14,7 @@ use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Error, Result};
 use crate::journal::archives::Archives;
+use crate::journal::facts::Version;
 use crate::restore::source::undo::fleet::Undo;
 
 pub const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
@@ -26,12 +27,13 @@ const KINDS: [(&str, &str, &str); 3] = [
 pub struct Workloads<'a> {
     pub undo: &'a Undo<'a>,
     pub archives: &'a Archives,
+    pub deleted: &'a [Version],
     by_namespace: HashMap<String, Vec<Workload>>,
 }
 
 impl<'a> Workloads<'a> {
-    pub fn new(undo: &'a Undo<'a>, archives: &'a Archives) -> Self {
-        Self { undo, archives, by_namespace: HashMap::new() }
+    pub fn new(undo: &'a Undo<'a>, archives: &'a Archives, deleted: &'a [Version]) -> Self {
+        Self { undo, archives, deleted, by_namespace: HashMap::new() }
     }
 
     /// Returns those in the namespace of an object, including the deleted ones.
@@ -60,7 +62,7 @@ impl<'a> Workloads<'a> {
             );
         }
 
-        for deleted in &self.archives.versions {
+        for deleted in self.deleted {
             if deleted.key.group == "apps" && deleted.key.namespace.as_ref() == Some(namespace) {
                 all.extend(Workload::of(&self.archives.load(self.undo.store, deleted).await?));
             }
