@@ -11,7 +11,7 @@ use super::history_limit::over_limit;
 use crate::backup::retention::is_pending;
 use crate::cluster::objects::ended_backup::Ended;
 use crate::cluster::runtime::own_lists::{open_requests, open_restores, requests};
-use crate::cluster::{Context, During, Error, Result, Shutdown};
+use crate::cluster::{Context, During, Error, Loop, Result, Shutdown, repeat};
 use crate::kinds::{Backup, BackupPurpose};
 use crate::store::{Store, layout};
 
@@ -22,20 +22,34 @@ const MAX_IN_FLIGHT: usize = 8;
 
 /// Trims a Site's history whenever one of its Backups finishes.
 pub async fn run(ctx: Context, store: Store, down: Shutdown) {
-    let trims = async {
-        loop {
-            tokio::time::sleep(TICK).await;
-            let grown = ctx.backups.lock().take_grown();
-            for sites in grown.chunks(SITES_PER_BATCH) {
-                if let Err(error) = trim(&ctx, &store, sites).await {
-                    tracing::warn!(
-                        "cannot delete old Backups; retrying after the Site's next backup: {error}"
-                    );
-                }
+    repeat(ctx.clone(), Trims { ctx, store, due: BTreeSet::new() }, down).await;
+}
+
+struct Trims {
+    ctx: Context,
+    store: Store,
+    /// The names of the Sites whose history has grown since it was last trimmed.
+    due: BTreeSet<String>,
+}
+
+impl Loop for Trims {
+    const NAME: &str = "backup-history";
+    const MAX_BACKOFF: Duration = Duration::from_secs(60);
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        let Self { ctx, store, due } = self;
+        due.extend(ctx.backups.lock().take_grown());
+
+        let mut result = Ok(TICK);
+        for names in Vec::from_iter(due.clone()).chunks(SITES_PER_BATCH) {
+            let ended = |name: &String| ctx.backups.lock().ended(name).to_vec();
+            match trim(ctx, store, &Vec::from_iter(names.iter().map(ended))).await {
+                Ok(()) => due.retain(|name| !names.contains(name)),
+                Err(error) => result = Err(error),
             }
         }
-    };
-    tokio::select! { () = trims => {}, () = down.wait() => {} }
+        result
+    }
 }
 
 async fn trim(ctx: &Context, store: &Store, sites: &[Vec<Ended>]) -> Result<()> {

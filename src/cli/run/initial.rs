@@ -8,11 +8,11 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cluster::{Context, During, Error, Result, Shutdown};
+use crate::cluster::runtime::background::DONE;
+use crate::cluster::{Context, During, Error, Loop, Result, Shutdown, repeat};
 use crate::kinds::{DeletionPolicy, RestoreDrill, names};
 use crate::store::Store;
 
-const NAME: &str = "initial-objects";
 const RETRY: Duration = Duration::from_secs(10);
 
 /// An object to create if none has its name.
@@ -53,22 +53,28 @@ where
     Ok(Box::new(Initial { resource, name, object, manager }))
 }
 
-/// Ends when an object with that name exists.
-pub async fn create(ctx: Context, store: Store, initial: Option<Box<Initial>>, down: Shutdown) {
-    let Some(initial) = initial else { return };
-    let work = async {
-        loop {
-            let error = attempt(&ctx, &store, &initial).await.err();
-            ctx.failures().record(NAME, &initial.resource.kind, error.as_ref());
-            if error.is_none() {
-                break;
-            }
-            tokio::time::sleep(RETRY).await;
+pub async fn create(ctx: Context, store: Store, missing: Vec<Initial>, down: Shutdown) {
+    repeat(ctx.clone(), Creation { ctx, store, missing }, down).await;
+}
+
+struct Creation {
+    ctx: Context,
+    store: Store,
+    /// An object leaves this list once one with its name exists, and is not created again.
+    missing: Vec<Initial>,
+}
+
+impl Loop for Creation {
+    const NAME: &str = "initial-objects";
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        for initial in self.missing.clone() {
+            let kind = &initial.resource.kind;
+            let error = attempt(&self.ctx, &self.store, &initial).await.err();
+            self.ctx.failures().record(Self::NAME, kind, error.as_ref());
+            self.missing.retain(|it| error.is_some() || it.resource.kind != *kind);
         }
-    };
-    tokio::select! {
-        () = work => {}
-        () = down.wait() => {}
+        Ok(if self.missing.is_empty() { DONE } else { RETRY })
     }
 }
 

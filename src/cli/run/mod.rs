@@ -22,6 +22,7 @@ use tracing_subscriber::EnvFilter;
 
 use self::args::LogFormat;
 use self::health::{Readiness, Stage};
+use self::initial::Initial;
 use self::ownership::StoreMetrics;
 use self::tasks::Settings;
 use crate::cli::kubeconfig;
@@ -116,8 +117,12 @@ async fn run(args: &Args) -> Result<ExitCode> {
             mover: args.mover_settings.clone(),
             data_movers: args.data_movers,
             restic: args.restic.clone().unwrap_or_else(data::default_restic),
-            initial_drill: args.initial_drill.clone(),
-            initial_policy: args.initial_policy.clone(),
+            initial: args
+                .initial_drill
+                .iter()
+                .chain(&args.initial_policy)
+                .map(|it| Initial::clone(it))
+                .collect(),
         },
         ready: ready.clone(),
         metrics,

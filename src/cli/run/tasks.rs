@@ -32,8 +32,7 @@ pub struct Settings {
     pub mover: Option<Box<MoverSettings>>,
     pub data_movers: u16,
     pub restic: PathBuf,
-    pub initial_drill: Option<Box<Initial>>,
-    pub initial_policy: Option<Box<Initial>>,
+    pub initial: Vec<Initial>,
 }
 
 /// Runs until shutdown. Dropping the future stops all tasks.
@@ -61,8 +60,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         installation::run(ctx(), movers.is_some(), down()).boxed(),
         watch_guard(ctx(), down()).boxed(),
         keys_secret::label(ctx(), settings.keys_secret, down()).boxed(),
-        initial::create(ctx(), store(), settings.initial_drill, down()).boxed(),
-        initial::create(ctx(), store(), settings.initial_policy, down()).boxed(),
+        initial::create(ctx(), store(), settings.initial, down()).boxed(),
         check::run(ctx(), store(), down()).boxed(),
         // Sites and Apps.
         site::run(ctx(), store(), fleet(), controllers, inventories(), down()).boxed(),

@@ -11,6 +11,9 @@ use crate::cluster::client::error::Result;
 /// After a failure, a loop waits at least this multiple of the attempt's duration, up to its limit.
 const PAUSE_FACTOR: u32 = 4;
 
+/// The pause of a loop that has no more work, unless it is woken.
+pub const DONE: Duration = Duration::MAX;
+
 pub trait Loop: Send {
     /// The value of the metric label `room`.
     const NAME: &str;

@@ -46,9 +46,9 @@ impl BackupIndex {
         self.open.iter().any(|(backup, of)| of == site && !self.safety.contains(backup))
     }
 
-    /// Returns the Backups of each Site for which one has finished since the last call.
-    pub fn take_grown(&mut self) -> Vec<Vec<Ended>> {
-        self.grown.drain().filter_map(|site| self.ended.get(&site).cloned()).collect()
+    /// Returns the Sites for which a Backup has finished since the last call.
+    pub fn take_grown(&mut self) -> HashSet<String> {
+        std::mem::take(&mut self.grown)
     }
 
     pub fn apply(&mut self, event: &Event<DeserializeGuard<Backup>>) {

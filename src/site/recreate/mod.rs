@@ -23,7 +23,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use self::facts::Key;
 use self::queue::{Queue, Signal};
-use crate::cluster::{Context, Shutdown};
+use crate::cluster::{Context, Shutdown, repeat};
 use crate::kinds::{App, DeletionRequest, Site, TargetKind, names};
 use crate::store::Store;
 
@@ -47,11 +47,10 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
             }),
         )
     };
-    let queue = Queue::new(ctx.clone(), store);
+    let queue = Queue::new(ctx.clone(), store, signals);
     tokio::select! {
-        () = down.wait() => {}
         _ = watches => {}
-        () = queue.run(signals) => {}
+        () = repeat(ctx.clone(), queue, down) => {}
     }
 }
 

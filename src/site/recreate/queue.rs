@@ -1,11 +1,11 @@
-//! The work queue of the recreate controller. It reconciles several objects concurrently, each on a
-//! change or after a delay, and retries failures with exponential backoff.
+//! The loop of the recreate controller. Each pass reconciles the objects that have changed or whose
+//! delay has passed.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::stream::{FuturesUnordered, StreamExt};
+use futures::stream::{self, StreamExt};
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::ResourceExt;
@@ -18,19 +18,20 @@ use super::decide::{Step, decide};
 use super::facts::{Crds, Key};
 use super::observe::{observe, observe_crds};
 use crate::cluster::objects::unapproved_delete::request_name;
+use crate::cluster::runtime::background::DONE;
 use crate::cluster::runtime::metrics::{Kind, Reconciled};
-use crate::cluster::{Context, During, Error, EventRecord, Result};
+use crate::cluster::{Context, During, Error, EventRecord, Loop, Result};
 use crate::kinds::{Reason, TargetKind, names};
 use crate::store::{Record, Records, Store};
 
 const CONCURRENCY: usize = 8;
+const MAX_PER_PASS: usize = 4 * CONCURRENCY;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of steps in one reconcile. The full sequence is shorter.
 const MAX_STEPS: usize = 16;
-/// Delay after an object's first failure. It doubles with each further failure.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
-const CRDS_MAX_AGE: Duration = Duration::from_secs(1);
+const CONFLICT_DELAY: Duration = Duration::from_millis(250);
+/// The range of the delay after a failure. It grows with the duration of the failure.
+const RETRY_DELAYS: (Duration, Duration) = (CONFLICT_DELAY, Duration::from_secs(30));
 
 pub(super) enum Signal {
     /// A Site or App with this UID is terminating or being recreated.
@@ -46,70 +47,76 @@ pub(super) struct Queue {
     store: Store,
     open: Open,
     due: BTreeMap<Key, Instant>,
-    running: HashSet<Key>,
-    failures: HashMap<Key, u32>,
+    /// When each object that keeps failing failed first.
+    failing_since: HashMap<Key, Instant>,
     requests: HashMap<String, Key>,
     /// The UIDs of CRDs whose deletion was already reported.
     reported_crds: HashSet<String>,
-    crds: Option<(Instant, Crds)>,
+    signals: UnboundedReceiver<Signal>,
+    /// The signal that has ended the last pause.
+    received: Option<Signal>,
+    is_loaded: bool,
+}
+
+impl Loop for Queue {
+    const NAME: &str = "recreate";
+    const MAX_BACKOFF: Duration = RETRY_DELAYS.1;
+
+    async fn reconcile(&mut self) -> Result<Duration> {
+        if !self.is_loaded {
+            self.load().await?;
+            self.is_loaded = true;
+        }
+        while let Some(signal) = self.received.take().or_else(|| self.signals.try_recv().ok()) {
+            self.handle_signal(signal).await;
+        }
+        self.count();
+
+        let ready = self.ready();
+        if !ready.is_empty() {
+            let limit = Err(Error::Timeout { seconds: TIMEOUT.as_secs() });
+            let crds =
+                tokio::time::timeout(TIMEOUT, observe_crds(&self.ctx)).await.unwrap_or(limit)?;
+            let start =
+                |key| reconcile(self.ctx.clone(), self.store.clone(), self.open.clone(), key, crds);
+            let all: Vec<_> = ready.into_iter().map(start).collect();
+
+            let mut results = stream::iter(all).buffer_unordered(CONCURRENCY);
+            while let Some((key, result)) = results.next().await {
+                self.finish(key, result);
+            }
+            self.count();
+        }
+
+        let next = self.due.values().min();
+        Ok(next.map_or(DONE, |time| time.saturating_duration_since(Instant::now())))
+    }
+
+    async fn woken(&mut self) {
+        // A pass that cannot load the records takes no signal.
+        if self.received.is_some() || !self.is_loaded {
+            return std::future::pending().await;
+        }
+        match self.signals.recv().await {
+            Some(signal) => self.received = Some(signal),
+            None => std::future::pending().await,
+        }
+    }
 }
 
 impl Queue {
-    pub(super) fn new(ctx: Context, store: Store) -> Self {
+    pub(super) fn new(ctx: Context, store: Store, signals: UnboundedReceiver<Signal>) -> Self {
         Self {
             ctx,
             store,
+            signals,
             open: Arc::default(),
             due: BTreeMap::new(),
-            running: HashSet::new(),
-            failures: HashMap::new(),
+            failing_since: HashMap::new(),
             requests: HashMap::new(),
             reported_crds: HashSet::new(),
-            crds: None,
-        }
-    }
-
-    pub(super) async fn run(mut self, mut signals: UnboundedReceiver<Signal>) {
-        let mut wait = INITIAL_BACKOFF;
-        while let Err(error) = self.load().await {
-            tracing::warn!(retry_in = ?wait, "{error}");
-            tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(MAX_BACKOFF);
-        }
-        let mut reconciles = FuturesUnordered::new();
-        loop {
-            let batch: Vec<Key> = self.ready(CONCURRENCY.saturating_sub(reconciles.len()));
-            if !batch.is_empty() {
-                match self.crds().await {
-                    Ok(crds) => {
-                        for key in batch {
-                            self.running.insert(key.clone());
-                            self.due.remove(&key);
-                            let (ctx, store) = (self.ctx.clone(), self.store.clone());
-                            reconciles.push(reconcile(ctx, store, self.open.clone(), key, crds));
-                        }
-                    }
-                    Err(error) => {
-                        tracing::warn!("{error}");
-                        let later = Instant::now() + INITIAL_BACKOFF * 4;
-                        self.due.extend(batch.into_iter().map(|key| (key, later)));
-                    }
-                }
-            }
-            self.count();
-            let full = reconciles.len() >= CONCURRENCY;
-            let next = self.due.values().min().copied().filter(|_| !full);
-            let sleep = async {
-                match next {
-                    Some(next) => tokio::time::sleep_until(next.into()).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                Some(signal) = signals.recv() => self.handle_signal(signal).await,
-                Some((key, result)) = reconciles.next() => self.finish(key, result),
-                () = sleep => {}
-            }
+            received: None,
+            is_loaded: false,
         }
     }
 
@@ -158,23 +165,12 @@ impl Queue {
         Ok(())
     }
 
-    fn ready(&self, limit: usize) -> Vec<Key> {
+    /// Returns the objects that have waited longest. A pass is short, so that it soon sees new signals.
+    fn ready(&self) -> Vec<Key> {
         let now = Instant::now();
-        let due = self.due.iter().filter(|(key, at)| **at <= now && !self.running.contains(key));
-        due.map(|(key, _)| key.clone()).take(limit).collect()
-    }
-
-    async fn crds(&mut self) -> Result<Crds> {
-        if let Some((at, crds)) = self.crds
-            && at.elapsed() < CRDS_MAX_AGE
-        {
-            return Ok(crds);
-        }
-        let limit = Error::Timeout { seconds: TIMEOUT.as_secs() };
-        let read = tokio::time::timeout(TIMEOUT, observe_crds(&self.ctx)).await;
-        let crds = read.unwrap_or(Err(limit))?;
-        self.crds = Some((Instant::now(), crds));
-        Ok(crds)
+        let mut due: Vec<_> = self.due.iter().filter(|(_, time)| **time <= now).collect();
+        due.sort_by_key(|(_, time)| **time);
+        due.into_iter().take(MAX_PER_PASS).map(|(key, _)| key.clone()).collect()
     }
 
     async fn handle_signal(&mut self, signal: Signal) {
@@ -190,7 +186,6 @@ impl Queue {
                 }
             }
             Signal::Crd(crd) => {
-                self.crds = None;
                 for at in self.due.values_mut() {
                     *at = now;
                 }
@@ -216,43 +211,36 @@ impl Queue {
     }
 
     fn finish(&mut self, key: Key, result: Result<Option<Duration>>) {
-        self.running.remove(&key);
-        let metrics = &self.ctx.metrics.reconciliations;
-        let count = |result| metrics.get_or_create(&Reconciled { room: "recreate", result }).inc();
-        // A signal that arrived during the reconcile has already requeued the object.
-        let is_requeued = self.due.contains_key(&key);
+        self.ctx.failures().record(Self::NAME, &key.to_string(), result.as_ref().err());
+        let now = Instant::now();
         let wait = match result {
             Ok(wait) => {
-                count("ok");
-                self.failures.remove(&key);
+                self.failing_since.remove(&key);
                 wait
             }
             Err(error) => {
-                count("error");
-                let failures = self.failures.entry(key.clone()).or_default();
-                let conflict = error.status().is_some_and(|s| s.code == 409);
-                let wait =
-                    INITIAL_BACKOFF.saturating_mul(1 << (*failures).min(10)).min(MAX_BACKOFF);
-                *failures += u32::from(!conflict);
-                if !conflict {
-                    tracing::warn!(entity = %key, retry_in = ?wait, "{error}");
-                }
-                Some(wait)
+                let labels = Reconciled { room: Self::NAME, result: "error" };
+                self.ctx.metrics.reconciliations.get_or_create(&labels).inc();
+
+                let since = *self.failing_since.entry(key.clone()).or_insert(now);
+                let delay = (now - since).clamp(RETRY_DELAYS.0, RETRY_DELAYS.1);
+                Some(if error.is_conflict() { CONFLICT_DELAY } else { delay })
             }
         };
+
         match wait {
-            Some(wait) if !is_requeued => drop(self.due.insert(key, Instant::now() + wait)),
-            Some(_) => {}
-            None if !is_requeued => self.requests.retain(|_, other| *other != key),
-            None => {}
+            Some(wait) => _ = self.due.insert(key, now + wait),
+            None => {
+                self.due.remove(&key);
+                self.requests.retain(|_, other| *other != key);
+            }
         }
     }
 
     /// Updates the gauge of objects that are neither recreated nor purged yet.
     fn count(&self) {
         for kind in [TargetKind::Site, TargetKind::App] {
-            let waiting = self.due.keys().filter(|key| !self.running.contains(key));
-            let all = waiting.chain(&self.running).filter(|key| key.kind == kind).count();
+            let all = self.due.keys().filter(|key| key.kind == kind).count();
             let label = Kind { kind: kind.to_string() };
             let gauge = self.ctx.metrics.unexpected_deletes_open.get_or_create(&label);
             gauge.set(i64::try_from(all).unwrap_or(i64::MAX));

@@ -188,3 +188,31 @@ async fn failures_of_the_store_and_of_housekeeping_are_reported() {
     office.expect_working(&["verification", "expiry", "backup-schedule"]);
     assert_eq!(office.stored("sites/site-2"), [""; 0]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn a_site_that_cannot_be_recreated_and_a_growing_history_are_reported() {
+    let Some(office) = Office::with_databases(&["acme", "bolt"]).await else { return };
+    let rooms = ["recreate", "backup-history"];
+    let backups = || office.admin.get("backups")["items"].as_array().map_or(0, Vec::len);
+
+    office.deny(&["deletionrequests"]);
+    office.kubectl(&format!(
+        "delete validatingadmissionpolicybinding {}",
+        reprieve::guard::policy::DELETE_ENTITIES
+    ));
+    eventually("the deletion", || office.admin.kubectl("delete site bolt --wait=false").ok);
+    office.expect_failing("recreate", CAUSE);
+    office.allow();
+    office.wait_for_metric(&failing("recreate"), false);
+
+    office.deny(&["backups"]);
+    for _ in 0..4 {
+        office.run("oncall", "backup acme", 0, &[]);
+    }
+    office.expect_failing("backup-history", CAUSE);
+    let before = backups();
+    office.allow();
+    rooms.iter().for_each(|room| office.wait_for_metric(&failing(room), false));
+    assert!(backups() < before, "the retry needs no further backup");
+}
