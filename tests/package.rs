@@ -132,8 +132,9 @@ fn works_when_installed_from_the_package() {
 #[test]
 #[ignore = "cargo test-all packaging"]
 fn works_when_installed_from_the_repository() {
-    if !Path::new(ROOT).join(".git").exists() {
-        println!("SKIPPED: not a Git checkout");
+    if tools::prerequisites::require("a Git checkout", fs::metadata(Path::new(ROOT).join(".git")))
+        .is_none()
+    {
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

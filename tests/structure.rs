@@ -593,6 +593,29 @@ fn only_the_gate_gives_up_a_volume() {
     );
 }
 
+/// The harness hides what a passing test prints, so `.ci/run` would not see such a skip.
+#[test]
+fn tests_report_skips_through_one_function() {
+    let tests = src().with_file_name("tests");
+    let mut paths = vec![];
+    files(&tests, &mut paths);
+    paths.sort();
+    paths.retain(|path| {
+        let text = fs::read_to_string(path).unwrap().replace("_skipped(", "");
+        ["skipped(", "\"SKIPPED", "\"skipped:"].iter().any(|word| text.contains(word))
+    });
+
+    // The others report optional steps and automatic checks, not prerequisites.
+    let names: Vec<_> = paths.iter().map(|it| it.strip_prefix(&tests).unwrap()).collect();
+    let expected = [
+        "e2e/support/checks/mod.rs",
+        "e2e/support/user/mod.rs",
+        "structure.rs",
+        "tools/prerequisites.rs",
+    ];
+    assert_eq!(names, expected.map(Path::new));
+}
+
 /// A renamed file must not drop out of these checks unnoticed.
 #[test]
 fn the_listed_modules_exist() {

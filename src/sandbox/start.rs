@@ -24,7 +24,7 @@ use super::node::options::RealNode;
 use super::node::setup;
 use super::process::Process;
 use super::process::watchdog::{self, Watchdog};
-use super::progress::{Progress, skipped};
+use super::progress::Progress;
 use super::wait::{
     install_tls_provider, is_ready, nodes_are_ready, port_was_taken, wait_for_process, wait_until,
 };
@@ -37,6 +37,7 @@ async fn start(
     real_node: Option<RealNode>,
     binaries: impl FnOnce(Progress) -> Result<Binaries> + Send + 'static,
 ) -> Result<Sandbox> {
+    binaries::system::check()?;
     install_tls_provider();
     let Options { dir, reprieve, nodes, name, static_manifests, progress } = options;
     let locate = move || {
@@ -288,7 +289,8 @@ impl Sandbox {
     }
 
     /// Like [`Sandbox::start`], for tests. If neither the binaries nor Go are available, prints the
-    /// reason to stderr and returns `None`, so that the test can be skipped.
+    /// reason to stderr and returns `None`, so that the test can be skipped. A
+    /// [variable](binaries::for_test) makes that a failure instead.
     ///
     /// # Panics
     /// Panics if the prerequisites are met but the start fails.
@@ -301,11 +303,10 @@ impl Sandbox {
     /// # Panics
     /// Panics if the prerequisites are met but the start fails.
     pub async fn for_test_with(options: Options) -> Option<Self> {
-        if let Some(reason) = binaries::unavailable() {
-            skipped(&reason);
-            return None;
-        }
-        match Self::start(options).await {
+        let found = tokio::task::spawn_blocking(binaries::for_test).await;
+        let binaries =
+            found.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?;
+        match start(options, None, |_| Ok(binaries)).await {
             Ok(sandbox) => Some(sandbox),
             Err(error) => panic!("cannot start the sandbox: {error:#}"),
         }

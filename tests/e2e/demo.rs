@@ -109,8 +109,8 @@ fn running_with(dir: &Path) -> Vec<String> {
 #[test]
 #[ignore = "cargo test-all operations"]
 fn demo_with_data_recovers_every_row_from_the_store() {
-    if let Some(reason) = reprieve::sandbox::RealNode::default().unavailable() {
-        return reprieve::sandbox::skipped(&reason);
+    if crate::tools::prerequisites::real_node(&reprieve::sandbox::RealNode::default()).is_none() {
+        return;
     }
     let tmp = tempfile::tempdir().expect("a temporary directory");
     let mut demo = Command::new(crate::support::user::REPRIEVE);

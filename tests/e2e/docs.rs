@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use reprieve::sandbox::{Progress, binaries, process};
+use reprieve::sandbox::{binaries, process};
 use serde_json::json;
 
 use crate::support::cluster::TestCluster;
@@ -193,11 +193,7 @@ fn recording_failures(program: &Path) -> String {
 #[test]
 #[ignore = "cargo test-all operations"]
 fn standalone_pages_run() {
-    if let Some(reason) = binaries::unavailable() {
-        reprieve::sandbox::skipped(&reason);
-        return;
-    }
-    let binaries = binaries::locate(Progress::Quiet).expect("the control plane builds");
+    let Some(binaries) = binaries::for_test() else { return };
     let directory = tempfile::tempdir().expect("a temporary directory");
     let cache = directory.path().canonicalize().expect("the directory exists").join("cache");
     // Acts like the aliases in .cargo/config.toml, without compiling.

@@ -22,12 +22,9 @@ const MIB: usize = 1 << 20;
 
 /// Starts a gateway with a repository for `acme`. Returns it and the root of an empty volume.
 fn start() -> Option<(Gateway, PathBuf)> {
+    crate::tools::prerequisites::root()?;
     let gateway = Gateway::start()?;
     let root = volume(&gateway);
-    if fs::metadata(&root).expect("a directory").uid() != 0 {
-        reprieve::sandbox::skipped("movers need root");
-        return None;
-    }
     gateway.create_repository("acme");
     Some((gateway, root))
 }
@@ -70,6 +67,7 @@ fn expect_failure(mover: Mover, cause: Cause, fact: &str) {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn owners_modes_links_xattrs_and_holes_survive() -> std::io::Result<()> {
     let Some((gateway, source)) = start() else { return Ok(()) };
     let at = |name: &str| source.join("data").join(name);
@@ -122,6 +120,7 @@ fn owners_modes_links_xattrs_and_holes_survive() -> std::io::Result<()> {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn each_fault_ends_in_a_failure_that_names_its_cause() -> std::io::Result<()> {
     let Some((gateway, source)) = start() else { return Ok(()) };
     let file = source.join("data/secret-name");
@@ -199,6 +198,7 @@ fn a_copy_outlasts_an_outage_of_the_store_or_the_gateway() -> std::io::Result<()
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn an_upload_completes_after_a_crash_of_the_store_has_left_only_its_etag() {
     const CONTENT: &[u8] = b"an index";
     let Some(gateway) = Gateway::start() else { return };
@@ -211,6 +211,7 @@ async fn an_upload_completes_after_a_crash_of_the_store_has_left_only_its_etag()
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn a_tenant_with_restic_and_its_ticket_deletes_nothing_and_reads_no_other_site() {
     let Some((gateway, source)) = start() else { return };
     gateway.create_repository("bolt");
@@ -243,6 +244,7 @@ fn a_tenant_with_restic_and_its_ticket_deletes_nothing_and_reads_no_other_site()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
 async fn backups_and_expiry_work_under_an_object_lock() {
     let Some((gateway, source)) = start() else { return };
     let store =
@@ -271,6 +273,7 @@ async fn backups_and_expiry_work_under_an_object_lock() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn a_resumed_copy_reuses_only_packs_that_it_has_read_back() -> std::io::Result<()> {
     for is_changed in [false, true] {
         let Some((gateway, source)) = start() else { return Ok(()) };
@@ -294,6 +297,7 @@ fn a_resumed_copy_reuses_only_packs_that_it_has_read_back() -> std::io::Result<(
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn a_salvage_counts_every_lost_file_and_a_damaged_index_costs_none() -> std::io::Result<()> {
     let Some((gateway, source)) = start() else { return Ok(()) };
     fs::create_dir(source.join("data/old"))?;
@@ -330,6 +334,7 @@ fn a_salvage_counts_every_lost_file_and_a_damaged_index_costs_none() -> std::io:
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn the_entries_of_a_storage_system_are_ignored_only_for_its_driver() -> std::io::Result<()> {
     let Some((gateway, source)) = start() else { return Ok(()) };
     let (target, driver) = (volume(&gateway), "--driver=csi.juicefs.com");
@@ -355,6 +360,7 @@ fn the_entries_of_a_storage_system_are_ignored_only_for_its_driver() -> std::io:
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn a_live_copy_outlasts_vanishing_files_but_not_an_unreadable_one() -> std::io::Result<()> {
     let Some((gateway, source)) = start() else { return Ok(()) };
     let file = source.join("data/secret-name: no such file or directory");
@@ -412,6 +418,7 @@ fn a_slow_copy_outlasts_its_timeout_and_a_stalled_one_does_not() -> std::io::Res
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn a_share_that_shows_only_the_servers_snapshots_is_filled() -> std::io::Result<()> {
     let Some((gateway, source)) = start() else { return Ok(()) };
     let add_snapshot = |root: &Path, text: &str| {

@@ -36,8 +36,11 @@ pub struct Terminal {
 
 impl Terminal {
     pub fn is_available() -> bool {
-        let version = Command::new("script").arg("--version").stdin(Stdio::null()).output();
-        version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("util-linux"))
+        crate::tools::prerequisites::command(
+            "script from util-linux",
+            Command::new("script").arg("--version"),
+        )
+        .is_some()
     }
 
     pub fn start(kubeconfig: &Path, args: &str) -> Self {
@@ -107,7 +110,6 @@ impl Drop for Terminal {
 #[ignore = "cargo test-all operations"]
 async fn nothing_happens_until_the_requester_confirms() {
     if !Terminal::is_available() {
-        reprieve::sandbox::skipped("script from util-linux is not installed");
         return;
     }
     let Some(stage) = TestCluster::start().await else { return };

@@ -167,16 +167,7 @@ impl Image {
         // Let the image's user traverse the root directory.
         Command::new("chmod").arg("755").arg(dir.path()).status().expect("chmod runs");
         let root = Root { dir, user };
-        let probe = root.chroot().args(["/reprieve", "--help"]).output().expect("chroot runs");
-        let stderr = String::from_utf8_lossy(&probe.stderr).into_owned();
-        if stderr.contains("ot permitted") || stderr.contains("ermission denied") {
-            println!(
-                "SKIPPED: cannot run the image's binary, because this user may not chroot: \
-                 {stderr}"
-            );
-            return None;
-        }
-        Some(root)
+        crate::tools::prerequisites::root().map(|()| root)
     }
 }
 

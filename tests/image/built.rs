@@ -86,9 +86,10 @@ fn expect_complete_sbom(sbom: &Value) {
 /// provides.
 fn expect_dns_resolution(root: &Root) {
     // Only root may bind port 53.
-    let dns = match UdpSocket::bind("127.53.0.1:53") {
-        Ok(dns) => dns,
-        Err(error) => return println!("SKIPPED: cannot start a DNS server: {error}"),
+    let Some(dns) =
+        crate::tools::prerequisites::require("a DNS server", UdpSocket::bind("127.53.0.1:53"))
+    else {
+        return;
     };
     thread::spawn(move || serve_dns(&dns));
     let server = TcpListener::bind("127.0.0.1:0").expect("a port");

@@ -15,6 +15,7 @@ fn run_krew_command(out: &Path, binaries: &[&Path]) -> Output {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn krew_installs_the_plugin() {
     let small = SmallBinary::build();
     let (dir, other) = (small.dir().join("krew"), small.for_another_architecture());
@@ -25,10 +26,8 @@ fn krew_installs_the_plugin() {
     let text = fs::read_to_string(&manifest).expect("a manifest");
     assert!(text.contains(&format!("uri: https://downloads.example/reprieve/{archive}")), "{text}");
 
-    let krew = match tools::go_program("krew", "sigs.k8s.io/krew/cmd/krew", "") {
-        Ok(krew) => krew,
-        Err(reason) => return println!("SKIPPED: no krew: {reason}"),
-    };
+    let krew = tools::go_program("krew", "sigs.k8s.io/krew/cmd/krew", "");
+    let Some(krew) = tools::prerequisites::require("krew", krew) else { return };
     let root = small.dir().join("root");
     let install = |archive: &Path| {
         let mut command = Command::new(&krew);

@@ -86,6 +86,7 @@ fn expect_matches_deployment(image: &Image, architecture: &str) {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn image_matches_the_deployment() {
     let small = SmallBinary::build();
     let archive = build_image(&[&small.program]);
@@ -153,6 +154,7 @@ fn image_has_an_sbom() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn image_supports_both_architectures() {
     let small = SmallBinary::build();
     let other = small.for_another_architecture();

@@ -13,9 +13,7 @@ use crate::tools;
 /// The path of crane, or `None` if it cannot be built. The reason is logged.
 static CRANE: LazyLock<Option<std::path::PathBuf>> = LazyLock::new(|| {
     let package = "github.com/google/go-containerregistry/cmd/crane";
-    tools::go_program("crane", package, "")
-        .inspect_err(|why| println!("SKIPPED: no registry: {why}"))
-        .ok()
+    tools::prerequisites::require("crane", tools::go_program("crane", package, ""))
 });
 
 struct Registry {

@@ -30,13 +30,10 @@ fn yaml(path: &str) -> Value {
 fn promtool() -> Option<PathBuf> {
     // Leave out service discovery, which is most of the code and is not needed for rules.
     let package = "github.com/prometheus/prometheus/cmd/promtool";
-    match tools::go_program("prometheus", package, "remove_all_sd") {
-        Ok(path) => Some(path),
-        Err(reason) => {
-            reprieve::sandbox::skipped(&format!("no promtool: {reason}"));
-            None
-        }
-    }
+    tools::prerequisites::require(
+        "promtool",
+        tools::go_program("prometheus", package, "remove_all_sd"),
+    )
 }
 
 #[track_caller]
@@ -50,6 +47,7 @@ fn run(promtool: &Path, args: &[&str]) {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn rules_pass_promtool_checks_and_unit_tests() {
     let Some(promtool) = promtool() else { return };
     run(
@@ -168,11 +166,9 @@ fn the_alerts_command_builds_runbook_urls_from_a_base() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn the_chart_builds_runbook_urls_from_a_base() {
-    let helm = match tools::go_program("helm", "helm.sh/helm/v4/cmd/helm", "") {
-        Ok(helm) => helm,
-        Err(reason) => return reprieve::sandbox::skipped(&format!("no Helm: {reason}")),
-    };
+    let Some(helm) = tools::helm() else { return };
     let render = |base: &str| {
         let args = "template reprieve charts/reprieve -n reprieve-system -s templates/monitoring.yaml \
              --set store.url=s3://bucket,prometheusRule.enabled=true --set";

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use reprieve::sandbox::{Progress, binaries, process};
+use reprieve::sandbox::{binaries, process};
 
 use crate::{REPRIEVE, wait_for};
 
@@ -27,11 +27,7 @@ struct CommandOutput {
 impl Machine {
     /// Prints the reason and returns `None` if no sandbox can start.
     fn new() -> Option<Self> {
-        if let Some(reason) = binaries::unavailable() {
-            reprieve::sandbox::skipped(&reason);
-            return None;
-        }
-        let binaries = binaries::locate(Progress::Quiet).expect("the binaries are available");
+        let binaries = binaries::for_test()?;
         let cache = tempfile::tempdir().expect("a temporary directory");
         Some(Self { cache, assets: binaries.folder().to_owned() })
     }

@@ -103,8 +103,7 @@ async fn tests_of_one_binary_share_a_cluster() {
 
 #[test]
 fn a_killed_holder_leaves_nothing() {
-    if let Some(reason) = binaries::unavailable() {
-        reprieve::sandbox::skipped(&reason);
+    if binaries::for_test().is_none() {
         return;
     }
     let temp = tempfile::tempdir().expect("a temporary directory");
@@ -130,7 +129,7 @@ fn a_killed_holder_leaves_nothing() {
 async fn hold_a_sandbox() {
     let Some(dir) = std::env::var_os(HOLD) else { return };
     let options = Options { dir: Some(dir.into()), nodes: 1, ..Options::new(REPRIEVE) };
-    let sandbox = Sandbox::start(options).await.expect("start succeeds");
+    let sandbox = Sandbox::for_test_with(options).await.expect("a control plane");
     fs::write(sandbox.dir().join("held"), "").expect("write succeeds");
     tokio::time::sleep(Duration::from_secs(600)).await;
 }
@@ -166,6 +165,24 @@ fn explains_the_fix_if_go_is_missing() {
     assert!(!output.status.success());
     assert!(error.contains("Go") && error.contains("REPRIEVE_ASSETS"), "{error}");
     assert!(!empty.path().join("reprieve/sandboxes/never").exists());
+}
+
+/// A skip would let `cargo test` pass without having tested a cluster.
+#[test]
+fn a_missing_control_plane_fails_a_test_unless_nothing_asks_for_one() {
+    let empty = tempfile::tempdir().expect("a temporary directory");
+    let mut test = Command::new(std::env::current_exe().expect("the path of the test binary"));
+    test.args(["--exact", "tests_of_one_binary_share_a_cluster", "--nocapture"]);
+    test.env("XDG_CACHE_HOME", empty.path()).env("PATH", empty.path());
+    test.env_remove("REPRIEVE_ASSETS").env_remove("KUBEBUILDER_ASSETS");
+
+    let failed = test.output().expect("the test binary runs");
+    let error = String::from_utf8_lossy(&failed.stderr);
+    assert!(!failed.status.success() && error.contains("needs Go 1."), "{error}");
+
+    // Other projects' tests rely on the skip.
+    let skipped = test.env_remove("REPRIEVE_TEST_CONTROL_PLANE").output().expect("it runs");
+    assert!(skipped.status.success(), "{skipped:?}");
 }
 
 async fn mutating_policies_are_served(client: &kube::Client) {

@@ -70,6 +70,7 @@ fn refused<T: std::fmt::Debug>(response: Result<T, kube::Error>, code: u16, expe
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn static_policies_apply_to_admins_and_are_hidden_from_the_api() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     policies(dir.path(), "first");

@@ -3,6 +3,8 @@
 
 #![allow(dead_code, reason = "each test uses only some of the helpers")]
 
+pub mod prerequisites;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,6 +16,11 @@ use sha2::{Digest as _, Sha256};
 /// cached. Returns the path of the binary, or the reason why it cannot be built.
 pub fn go_program(dir: &str, package: &str, tags: &str) -> Result<PathBuf, String> {
     build(dir, &["go.mod", "go.sum"], package, tags)
+}
+
+/// Returns Helm, or reports that the test is skipped.
+pub fn helm() -> Option<PathBuf> {
+    prerequisites::require("Helm", go_program("helm", "helm.sh/helm/v4/cmd/helm", ""))
 }
 
 /// Builds `tools/<dir>/main.go`, with the same caching as [`go_program`].
@@ -127,6 +134,7 @@ fn cached(
     name: &str,
     create: impl FnOnce(&Path, &Path) -> Result<(), String>,
 ) -> Result<PathBuf, String> {
+    prerequisites::expect_part(&format!("tools/{dir}"));
     let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools").join(dir);
     let mut hash = Sha256::new();
     for file in pins {

@@ -8,7 +8,7 @@ set -euo pipefail
 
 # docs/internals/testing.md describes each part.
 PARTS=(
-    standard operations workflows integrations deletion restore crashes faults model snapshots data
+    standard tools operations workflows integrations deletion restore crashes faults model snapshots data
     volumes controllers node-crashes upgrades packaging kubernetes-1.33 kubernetes-1.35
 )
 
@@ -43,7 +43,7 @@ done
 ((${#chosen[@]} > 0)) || chosen=("${PARTS[@]}")
 
 # Stable Rust needs RUSTC_BOOTSTRAP to list the reasons and to report durations.
-export RUSTC_BOOTSTRAP=1 REPRIEVE_TEST_ALL=${REPRIEVE_TEST_ALL:-1}
+export RUSTC_BOOTSTRAP=1 REPRIEVE_TEST_CONTROL_PLANE=pinned REPRIEVE_TEST_ALL=${REPRIEVE_TEST_ALL:-1}
 [[ $REPRIEVE_TEST_ALL != 1 ]] || export PROPTEST_CASES=2000 RUST_TEST_THREADS=4
 
 listing=$("$binary" -Zunstable-options --list --format json ${filters[@]+"${filters[@]}"})

@@ -36,6 +36,11 @@ pub(super) fn build(
         return Ok(binaries);
     }
 
+    // No download has these two, so a missing Go is reported before one starts.
+    if [Program::Etcd, Program::Kwok].into_iter().any(|it| installed::find(it).is_none()) {
+        Go::find()?;
+    }
+
     // Build under a temporary name, so that an interrupted build never looks complete. Go's build
     // cache lets the next build resume.
     let partial = folder.with_extension("partial");

@@ -7,6 +7,7 @@ pub(super) mod installed;
 pub(super) mod prebuilt;
 mod program;
 mod restic;
+pub(super) mod system;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use sha2::{Digest as _, Sha256};
 use self::installed::env_dir;
 use self::prebuilt::Prebuilt;
 pub use self::program::Program;
-use super::progress::Progress;
+use super::progress::{Progress, skipped};
 
 /// The pinned module is embedded, so that the build does not need a checkout.
 const GO_MOD: &str = include_str!("../../../tools/go.mod");
@@ -132,6 +133,7 @@ enum Found {
 }
 
 fn find() -> Result<Found> {
+    system::check()?;
     if let Some(folder) = env_dir("REPRIEVE_ASSETS") {
         let missing = missing(&folder);
         if !missing.is_empty() {
@@ -169,4 +171,29 @@ fn key() -> String {
         hash.update(part);
     }
     hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns the control plane for a test, as the variable `REPRIEVE_TEST_CONTROL_PLANE` asks:
+///
+/// - `any` accepts the prebuilt Kubernetes that the demo uses.
+/// - `pinned` needs the version of [`locate`].
+/// - If it is unset, this takes the pinned version, or prints why that is [`unavailable`] and returns
+///   `None`, so that the test can be skipped.
+///
+/// # Panics
+/// Panics if the build fails, or if the variable is set and the control plane is unavailable.
+pub fn for_test() -> Option<Binaries> {
+    let found = match env::var("REPRIEVE_TEST_CONTROL_PLANE").as_deref() {
+        Ok("any") => locate_any_version(Progress::Quiet),
+        Ok("pinned") => locate(Progress::Quiet),
+        Ok(other) => panic!("REPRIEVE_TEST_CONTROL_PLANE is {other:?}; set it to any or pinned"),
+        Err(_) => match unavailable() {
+            Some(reason) => {
+                skipped(&reason);
+                return None;
+            }
+            None => locate(Progress::Quiet),
+        },
+    };
+    Some(found.unwrap_or_else(|error| panic!("this test needs a control plane: {error:#}")))
 }

@@ -17,7 +17,7 @@ use reprieve::cluster::objects::pages::Freshness;
 use reprieve::cluster::objects::site_objects::{Collection, collect};
 use reprieve::cluster::{Context, shutdown};
 use reprieve::kinds::{Backup, ConditionType, Conditions, DeletionRequest, Restore, Site, crds};
-use reprieve::sandbox::{Options, Sandbox, binaries};
+use reprieve::sandbox::Sandbox;
 use reprieve::store::Store;
 use serde_json::{Value, json};
 
@@ -660,14 +660,10 @@ fn restores_a_lost_site_unchanged() {
 }
 
 async fn restore_in_process() {
-    if let Some(why) = binaries::unavailable() {
-        eprintln!("skipped: {why}");
-        return;
-    }
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let _ =
         tracing_subscriber::fmt().with_env_filter("reprieve=info").with_test_writer().try_init();
-    let sandbox = Sandbox::start(Options::new(crate::support::user::REPRIEVE)).await.unwrap();
+    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
     let client = sandbox.admin();
     install_crds(&client).await;
     // Run the controllers with exactly the operator's permissions.

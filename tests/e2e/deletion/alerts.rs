@@ -25,6 +25,7 @@ pub struct Stage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
 async fn alerts_and_the_rolling_limit_stop_purges() {
     let scenarios = [alerts_cancel_held_requests, unavailable_alertmanager_blocks_the_purge];
     let Some((sandbox, operator, stage)) = run_scenarios(scenarios).await else { return };

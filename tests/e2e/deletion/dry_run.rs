@@ -31,10 +31,7 @@ fn run_digest_script(request: &Value) -> Option<(String, bool)> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn();
-    let Ok(mut child) = child else {
-        reprieve::sandbox::skipped("python3 is not installed");
-        return None;
-    };
+    let mut child = crate::tools::prerequisites::require("python3", child)?;
     let text = request.to_string();
     child
         .stdin
@@ -48,6 +45,7 @@ fn run_digest_script(request: &Value) -> Option<(String, bool)> {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn documented_script_computes_the_example_digest() {
     let example: Value = serde_json::from_str(block("json")).expect("JSON");
     let digest = example["status"]["plan"]["digest"].as_str().expect("a digest").to_owned();

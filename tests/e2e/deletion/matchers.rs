@@ -36,6 +36,7 @@ const TEXTS: [&str; 24] = [
 ];
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn matchers_agree_with_alertmanager() {
     let route = |(n, text): (usize, &&str)| json!({"receiver": format!("r{n}"), "matchers": [text], "continue": true});
     let receivers = (0..TEXTS.len()).map(|n| json!({"name": format!("r{n}")}));

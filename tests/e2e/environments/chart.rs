@@ -95,6 +95,7 @@ fn each_example_gives_all_pods_what_its_platform_requires() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn openshift_assigns_the_ids_unless_they_are_set() {
     if HELM.is_none() {
         return;
@@ -110,6 +111,7 @@ fn openshift_assigns_the_ids_unless_they_are_set() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn an_uninstall_deletes_crds_only_without_the_guard() {
     if HELM.is_none() {
         return;

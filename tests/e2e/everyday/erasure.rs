@@ -261,6 +261,7 @@ async fn a_released_id_is_erasable_within_the_limit_and_is_named_until_then() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
 async fn a_record_says_what_a_versioned_bucket_still_holds() {
     let Some(server) = S3::start() else { return };
     let store = Store::open_with(server.options("s3://backups/a")).await.expect("open the store");

@@ -7,6 +7,7 @@ mod erasure;
 mod health;
 mod large;
 mod legal_hold;
+#[cfg(target_os = "linux")]
 mod long_history;
 mod on_change;
 mod release;

@@ -42,6 +42,7 @@ async fn write_and_read_back(store: &Store, number: usize) -> Result<(), StoreEr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
 async fn store_recovers_from_network_faults() {
     let Some(server) = S3::start() else { return };
     let proxy = Proxy::plain(server.address()).expect("start a proxy");

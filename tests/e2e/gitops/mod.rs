@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::support::install::install;
-use reprieve::sandbox::{Sandbox, skipped};
+use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use crate::support::user::{self, REPRIEVE, User, condition, request};
@@ -21,8 +21,7 @@ use states::{Health, States};
 
 /// Builds a tool in `tools/`. Returns `None` and logs the reason if that fails.
 fn build_tool(dir: &str) -> Option<PathBuf> {
-    let built = tools::own_go_program(dir);
-    built.inspect_err(|why| skipped(&format!("no tools/{dir}: {why}"))).ok()
+    tools::prerequisites::require(&format!("tools/{dir}"), tools::own_go_program(dir))
 }
 
 /// Pipes objects to a tool and returns its result for each.

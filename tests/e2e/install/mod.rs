@@ -24,14 +24,7 @@ pub const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/charts/reprieve");
 const RELEASE: &str = "reprieve -n reprieve-system";
 
 /// The path of the Helm binary, or `None` if it cannot be built. The reason is logged.
-pub static HELM: LazyLock<Option<PathBuf>> =
-    LazyLock::new(|| match tools::go_program("helm", "helm.sh/helm/v4/cmd/helm", "") {
-        Ok(path) => Some(path),
-        Err(why) => {
-            println!("SKIPPED: no Helm: {why}");
-            None
-        }
-    });
+pub static HELM: LazyLock<Option<PathBuf>> = LazyLock::new(tools::helm);
 
 /// Runs Helm as an administrator.
 fn helm(sandbox: &Sandbox, args: &str) -> Result<String, String> {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::upgraded_accident::Accident;
 use super::{Pod, REPRIEVE};
 use crate::support::user::{SITE, USERS, User, condition, expect_condition, request, sample};
-use crate::tools::{cargo, run_checked};
+use crate::tools::{cargo, prerequisites, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -26,11 +26,10 @@ static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 /// Returns a checkout of the release and its binary, which is built once and cached. Returns `None`
 /// if the repository lacks the commit.
 fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
-    let known = Command::new("git").args(["cat-file", "-e", commit]).current_dir(ROOT).status();
-    if !known.is_ok_and(|status| status.success()) {
-        println!("SKIPPED: the repository does not contain the release's commit");
-        return None;
-    }
+    let mut git = Command::new("git");
+    git.args(["cat-file", "-e", commit]).current_dir(ROOT);
+    prerequisites::command(&format!("the commit {commit}"), &mut git)?;
+
     let _turn = BUILDING.lock();
     let cache = cache_folder().expect("a cache directory").join("released");
     let binary_of = |commit: &str| cache.join(commit).join("bin/reprieve");

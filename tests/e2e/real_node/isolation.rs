@@ -6,8 +6,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use reprieve::sandbox::RealNode;
 use reprieve::sandbox::process::marked;
-use reprieve::sandbox::{RealNode, skipped};
 
 use super::stage::eventually;
 use crate::support::user::REPRIEVE;
@@ -105,8 +105,8 @@ async fn owner() {
 #[test]
 #[ignore = "cargo test-all snapshots"]
 fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
-    if let Some(reason) = RealNode::default().unavailable() {
-        return skipped(&reason);
+    if crate::tools::prerequisites::real_node(&RealNode::default()).is_none() {
+        return;
     }
     let (before, scratch) = (machine_state(), tempfile::tempdir().expect("a directory"));
     let report = scratch.path().join("directory");
@@ -187,9 +187,10 @@ fn the_node_is_isolated_and_leaves_nothing_after_sigkill() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn without_root_the_command_explains_that_in_one_line() {
-    if let Some(reason) = RealNode::default().unavailable() {
-        return skipped(&reason);
+    if crate::tools::prerequisites::real_node(&RealNode::default()).is_none() {
+        return;
     }
     // Another user may not be able to reach the build directory.
     let binary = fs::File::open(REPRIEVE).expect("open the binary");

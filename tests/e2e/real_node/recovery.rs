@@ -10,6 +10,7 @@ use crate::support::checks::{elements, text};
 use crate::support::user::{expect_condition, steps};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
 async fn rows_come_back_after_a_purge_and_after_a_lost_namespace() {
     let step = steps();
     let Some(stage) = Stage::without_bin(None, &[]).await else { return };

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use reprieve::sandbox::{Options, RealNode, Sandbox, skipped};
+use reprieve::sandbox::{Options, RealNode, Sandbox};
 use serde_json::{Value, json};
 
 use crate::plugin::PluginUser;
@@ -48,10 +48,7 @@ impl Stage {
 
     /// Like [`Self::bare`], with these options.
     pub async fn on(node: RealNode) -> Option<Self> {
-        if let Some(reason) = node.unavailable() {
-            skipped(&reason);
-            return None;
-        }
+        crate::tools::prerequisites::real_node(&node)?;
         let sandbox = Sandbox::start_with_real_node(Options::new(REPRIEVE), node)
             .await
             .expect("start the node");

@@ -24,13 +24,8 @@ const KEY: &str = "YS1rZXktZm9yLXRlc3RzLWFsb25l";
 /// be installed.
 fn packages() -> Option<&'static Path> {
     static PACKAGES: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let found = PACKAGES.get_or_init(|| match tools::node_packages("azure") {
-        Ok(path) => Some(path),
-        Err(why) => {
-            reprieve::sandbox::skipped(&format!("Azurite is unavailable: {why}"));
-            None
-        }
-    });
+    let found = PACKAGES
+        .get_or_init(|| tools::prerequisites::require("Azurite", tools::node_packages("azure")));
     found.as_deref()
 }
 

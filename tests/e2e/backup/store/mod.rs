@@ -207,6 +207,7 @@ async fn check_backend_with_prefix(server: &impl Cloud) {
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn stores_archives_on_s3() {
     let Some(server) = S3::start() else { return };
     check_backend_with_prefix(&server).await;
@@ -280,18 +281,21 @@ async fn check_bucket_errors<C: Cloud>(mut server: C) {
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn reports_s3_bucket_errors() {
     let Some(server) = S3::start() else { return };
     check_bucket_errors(server).await;
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn reports_gcs_bucket_errors() {
     let Some(server) = Gcs::start() else { return };
     check_bucket_errors(server).await;
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn reports_azure_container_errors() {
     let Some(server) = Azure::start().await else { return };
     check_bucket_errors(server).await;
@@ -312,6 +316,7 @@ fn serve_fixed_response(response: String) -> SocketAddr {
 
 /// Uses the responses of servers that have a full disk or quota, or lack conditional writes.
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn reports_a_full_bucket_and_missing_conditional_writes() {
     let full = "full";
     for (status, code, keyword) in [
@@ -332,6 +337,7 @@ async fn reports_a_full_bucket_and_missing_conditional_writes() {
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn interrupted_upload_leaves_no_archive() {
     let Some(mut server) = S3::start() else { return };
     let store = server.store("backups").await;
@@ -401,6 +407,7 @@ fn proxy(to: SocketAddr, pause: Option<Duration>) -> SocketAddr {
 }
 
 #[tokio::test]
+#[ignore = "cargo test-all tools"]
 async fn waits_for_a_slow_server_but_times_out_on_a_silent_one() {
     let Some(server) = S3::start() else { return };
     let slow = proxy(server.address(), Some(Duration::from_millis(12)));
@@ -428,6 +435,7 @@ async fn waits_for_a_slow_server_but_times_out_on_a_silent_one() {
 
 /// Uses a 300 KB tmpfs. Requires user namespaces.
 #[test]
+#[ignore = "cargo test-all tools"]
 fn reports_a_full_disk() {
     let directory = tempfile::tempdir().unwrap();
     let kubeconfig = directory.path().join("kubeconfig");
@@ -438,19 +446,28 @@ fn reports_a_full_disk() {
     std::fs::write(&kubeconfig, cluster.to_string()).unwrap();
     let disk = directory.path().join("disk");
     std::fs::create_dir(&disk).unwrap();
-    let script = "mount -t tmpfs -o size=300k none \"$1\" || exit 77
-        cat /dev/zero > \"$1/ballast\" 2>/dev/null
-        exec \"$2\" run --log-format text --store-url \"file://$1\" --kubeconfig \"$3\" --listen 127.0.0.1:0";
-    let output = Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh"])
-        .args([disk.as_os_str(), crate::support::user::REPRIEVE.as_ref(), kubeconfig.as_os_str()])
-        .output();
-    let error = output.as_ref().map(|o| String::from_utf8_lossy(&o.stderr).into_owned());
-    let error = error.unwrap_or_else(|error| error.to_string());
-    if !output.is_ok_and(|o| o.status.code() == Some(1)) {
-        assert!(!error.contains("reprieve"), "{error}");
-        reprieve::sandbox::skipped(&format!("cannot mount a tmpfs: {error}"));
+    let with_disk = |script: &str| {
+        let mut command = Command::new("unshare");
+        command.args(["--user", "--map-root-user", "--mount", "sh", "-ec"]);
+        command.arg(format!("mount -t tmpfs -o size=300k none \"$1\"\n{script}")).arg("sh");
+        command.args([
+            disk.as_os_str(),
+            crate::support::user::REPRIEVE.as_ref(),
+            kubeconfig.as_os_str(),
+        ]);
+        command
+    };
+    // Where user namespaces are restricted, `unshare` has the same exit code as the operator.
+    if crate::tools::prerequisites::command("a tmpfs in a user namespace", &mut with_disk("true"))
+        .is_none()
+    {
         return;
     }
+
+    let script = "cat /dev/zero > \"$1/ballast\" 2>/dev/null || true
+        exec \"$2\" run --log-format text --store-url \"file://$1\" --kubeconfig \"$3\" --listen 127.0.0.1:0";
+    let output = with_disk(script).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(error.contains("write") && error.contains("full"), "{error}");
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use reprieve::sandbox::{RealNode, skipped};
+use reprieve::sandbox::RealNode;
 use serde_json::{Value, json};
 
 use crate::real_node::stage::{Stage, eventually};
@@ -14,10 +14,7 @@ const IMAGE: &str = "cnpg:sandbox";
 impl Stage {
     pub(super) async fn with_cloudnative_pg() -> Option<Self> {
         let mut node = RealNode::default();
-        if let Some(reason) = node.unavailable() {
-            skipped(&reason);
-            return None;
-        }
+        crate::tools::prerequisites::real_node(&node)?;
         let manager = go_program("cloudnative-pg", &format!("{MODULE}/cmd/manager"), "");
         let paths = ["manager", "operator/manager_amd64"];
         node.add_image("cnpg", manager.expect("build CloudNativePG"), &paths);

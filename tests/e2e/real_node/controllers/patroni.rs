@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use reprieve::sandbox::{RealNode, skipped};
+use reprieve::sandbox::RealNode;
 use serde_json::json;
 
 use crate::real_node::stage::{Stage, eventually};
@@ -45,8 +45,8 @@ fn wait_for_standby(stage: &Stage, primary: &str, standby: &str) {
 #[ignore = "cargo test-all controllers"]
 async fn an_undo_of_a_wrong_image_keeps_the_failover_and_every_row() {
     let mut node = RealNode::default();
-    if let Some(reason) = node.unavailable() {
-        return skipped(&reason);
+    if crate::tools::prerequisites::real_node(&node).is_none() {
+        return;
     }
     node.add_root_image("patroni", image_root("patroni").expect("unpack Patroni"));
     let Some(stage) = &Stage::on(node).await else { return };

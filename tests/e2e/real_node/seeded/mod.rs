@@ -13,13 +13,13 @@ mod sequence;
 #[path = "../../../volumes/system.rs"]
 mod system;
 
-use reprieve::sandbox::{RealNode, skipped};
+use reprieve::sandbox::RealNode;
 
 const STEPS: u32 = 12;
 
 fn run(default_seed: u64) {
-    if let Some(reason) = RealNode::default().unavailable() {
-        return skipped(&reason);
+    if crate::tools::prerequisites::real_node(&RealNode::default()).is_none() {
+        return;
     }
     let seed = std::env::var("REPRIEVE_TEST_SEED")
         .map_or(default_seed, |seed| seed.parse().expect("REPRIEVE_TEST_SEED is a whole number"));

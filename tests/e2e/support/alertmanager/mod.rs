@@ -36,12 +36,11 @@ inhibit_rules:
 /// be built.
 pub fn binary() -> Option<&'static Path> {
     static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let found = BINARY.get_or_init(|| match tools::go_program("alertmanager", PACKAGE, "") {
-        Ok(path) => Some(path),
-        Err(error) => {
-            reprieve::sandbox::skipped(&format!("cannot build Alertmanager: {error}"));
-            None
-        }
+    let found = BINARY.get_or_init(|| {
+        tools::prerequisites::require(
+            "Alertmanager",
+            tools::go_program("alertmanager", PACKAGE, ""),
+        )
     });
     found.as_deref()
 }

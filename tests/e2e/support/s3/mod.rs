@@ -27,12 +27,8 @@ const SECRET: &str = "a-key-for-tests-alone";
 /// be built.
 pub fn binary() -> Option<&'static Path> {
     static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let found = BINARY.get_or_init(|| match tools::go_program("s3", PACKAGE, "") {
-        Ok(path) => Some(path),
-        Err(why) => {
-            reprieve::sandbox::skipped(&format!("cannot build the S3 server: {why}"));
-            None
-        }
+    let found = BINARY.get_or_init(|| {
+        tools::prerequisites::require("the S3 server", tools::go_program("s3", PACKAGE, ""))
     });
     found.as_deref()
 }
