@@ -68,7 +68,7 @@ const BY_ROLE: &str = "tests/e2e/everyday runs it as a user who has only the doc
 
 /// The blocks that do not run here: the page, the start of the block, and the reason.
 const SKIPPED: &[(&str, &str, &str)] = &[
-    ("README.md", "cargo install ", "tests/e2e/real_node/first_pages.rs runs it"),
+    ("README.md", "cp ", "tests/acceptance/run.sh and tests/image/built.rs run it"),
     ("README.md", "cargo demo", "tests/e2e/demo.rs runs the demo"),
     ("docs/install.md", "cargo install ", "needs a registry; tests/image checks the image"),
     ("docs/install.md", "helm ", "tests/e2e/install runs it"),

@@ -50,6 +50,7 @@ fn cargo_image_packages_the_operator() {
     assert!(archive.len() < MAX_SIZE, "{}", archive.len());
     expect_complete_sbom(&image.sbom(small::ARCHITECTURE));
     registry::expect_accepts(&archive, &image);
+    expect_readme_copies_the_plugin();
 
     let Some(root) = image.unpack(small::ARCHITECTURE) else { return };
     let help = expect_success(&root.run(&["run", "--help"]));
@@ -59,6 +60,18 @@ fn cargo_image_packages_the_operator() {
 }
 
 /// Checks that the SBOM lists every compiled crate, and no sandbox or test crate.
+fn expect_readme_copies_the_plugin() {
+    let copy = include_str!("../../README.md").lines().find(|line| line.starts_with("cp "));
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let copy = copy.expect("the command").replace("~/.cargo/bin", &home.path().to_string_lossy());
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &copy]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    expect_success(&shell.output().expect("the shell runs"));
+
+    let help = Command::new(home.path().join("kubectl-reprieve")).arg("--help").output();
+    assert!(expect_success(&help.expect("the plugin runs")).contains("undo"));
+}
+
 fn expect_complete_sbom(sbom: &Value) {
     let components = sbom["components"].as_array().expect("a list of components");
     let text = |component: &Value| {
