@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::attempt::Interrupted;
 use super::changes::{
-    Mode, Outcome, missing_need, undo_change, unrestorable_need, unswappable_volume,
+    Mode, Outcome, is_undone, missing_need, undo_change, unrestorable_need, unswappable_volume,
 };
 use super::context::{RestoreContext, RollbackPreview};
 use super::undo::is_regenerated;
@@ -208,9 +208,10 @@ impl RestoreContext {
                 let desired = DesiredObject::new(item, entry, &plan.name);
                 let mode =
                     saved.map_or(Mode::DryRun, |it| Mode::Write(it.changed.get(&key).copied()));
+                // An earlier pass may have written this version, and its next change is no repair.
+                let writes = saved.is_some() && !is_undone(planned, &desired.entry, &live);
                 let write = Box::pin(undo_change(writer, planned, kind, &desired, &live, mode));
-                let has_written =
-                    |it: &_| saved.is_some() && matches!(it, &Ok(Outcome::Overwritten));
+                let has_written = |it: &_| writes && matches!(it, &Ok(Outcome::Overwritten));
                 match self.cluster.journal.repair(&live, write, has_written).await? {
                     Outcome::Equal => {}
                     Outcome::Overwritten => differing.push(key),
