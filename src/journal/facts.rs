@@ -41,7 +41,8 @@ pub struct Entries {
 impl Entries {
     /// Returns the gaps that may hide a later version with the same name.
     pub fn gaps_after<'a>(&'a self, version: &'a Version) -> impl Iterator<Item = &'a Gap> {
-        self.gaps.iter().filter(|gap| gap.to >= version.seen && gap.concerns(&version.key))
+        let faults = self.gaps.iter().filter(|gap| gap.needs_backup());
+        faults.filter(|gap| gap.to >= version.seen && gap.concerns(&version.key))
     }
 }
 

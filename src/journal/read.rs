@@ -13,7 +13,7 @@ use crate::kinds::{SiteHistory, Time};
 use crate::store::journal::{BUSY, BinFile, CHANGES, JOURNAL, REPAIRS};
 use crate::store::{Expected, Identity, Store, StoreError, emptied, layout};
 
-pub const STALLED: &str = "the latest deletions are not in the backup store yet";
+pub const STALLED: &str = "the latest deletions are not known to be in the backup store yet";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Events {

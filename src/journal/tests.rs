@@ -131,7 +131,8 @@ async fn no_user_takes_an_incomplete_journal_for_a_complete_one() {
         // The former primary db-1 would overwrite the newest rows.
         let expected = is_whole.then_some("db-2");
         let primary = last_primary(&deletions.versions[0].key, &orphaned_disks(), &deletions);
-        assert_eq!(primary.as_deref().ok(), expected, "restore: {trouble:?}");
+        let certain = primary.ok().filter(|it| it.doubt.is_none()).map(|it| it.instance);
+        assert_eq!(certain.as_deref(), expected, "restore: {trouble:?}");
 
         let mut history = deletions.clone();
         let saved = deleted(&[claim("db-1", "a", "none")]).remove(0);

@@ -37,13 +37,20 @@ impl Disk {
     }
 }
 
+#[derive(Debug)]
+pub struct LastPrimary {
+    pub instance: String,
+    /// A gap in the journal that may hide a later one.
+    pub doubt: Option<Gap>,
+}
+
 /// Returns the instance that was the primary when the database last had these disks, or why it
 /// cannot start with that one.
 pub fn last_primary(
     owner: &ObjectKey,
     disks: &[Disk],
     entries: &Entries,
-) -> Result<String, String> {
+) -> Result<LastPrimary, String> {
     let journal = &entries.versions;
     // The PVCs have outlived their owner, so only its name leads to its last state.
     let is_orphaned = disks.iter().all(|disk| disk.source == ClaimSource::Existing);
@@ -71,12 +78,8 @@ pub fn last_primary(
     let claims = own.iter().filter_map(|disk| disk.deletion(journal));
     let replaceable = claims.filter(|claim| claim.seen < last_state.seen);
     let mut uncertain = replaceable.chain(is_orphaned.then_some(last_state));
-    match uncertain.find_map(|it| entries.gaps_after(it).next()) {
-        Some(Gap { from, to, cause, .. }) => Err(format!(
-            "the journal may lack its last primary, because between {from} and {to} {cause}"
-        )),
-        None => Ok(primary),
-    }
+    let doubt = uncertain.find_map(|it| entries.gaps_after(it).next()).cloned();
+    Ok(LastPrimary { instance: primary, doubt })
 }
 
 /// Snapshots and copies are taken one by one, so a replica's can be ahead of its primary's.
@@ -103,6 +106,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+    use crate::cluster::objects::gaps::API_REMOVED;
     use crate::restore::database_fixtures::{at, claim, cluster, deleted};
 
     fn disks() -> [Disk; 2] {
@@ -132,7 +136,7 @@ mod tests {
                 &Entries { versions: all[..known].into(), gaps: vec![] },
             )
         };
-        assert_eq!(primary(&disks(), 4).unwrap(), "db-2");
+        assert_eq!(primary(&disks(), 4).unwrap().instance, "db-2");
         assert!(primary(&disks(), 2).unwrap_err().contains("does not say"));
         assert!(primary(&disks(), 5).unwrap_err().contains("last volume"));
         assert!(primary(&disks()[..1], 4).unwrap_err().contains("last volume"));
@@ -145,15 +149,18 @@ mod tests {
     fn a_gap_matters_only_if_the_primary_may_have_had_a_later_volume() {
         let owner = cluster("old", &["db-2", "db-1"]);
         let claims = [claim("db-1", "a", "old"), claim("db-2", "b", "old")];
-        let primary = |order: &[Value]| {
-            let gaps = vec![Gap::new(at(10), at(20), "the API server restarted")];
+        let is_in_doubt = |order: &[Value], cause: &str| {
+            let gaps = vec![Gap::new(at(10), at(20), cause)];
             let entries = Entries { versions: deleted(order), gaps };
-            last_primary(&ObjectKey::of(&owner).unwrap(), &disks(), &entries)
+            let last = last_primary(&ObjectKey::of(&owner).unwrap(), &disks(), &entries).unwrap();
+            assert_eq!(last.instance, "db-2");
+            last.doubt.is_some()
         };
 
         let owners = [owner.clone()];
-        assert_eq!(primary(&[&owners[..], &claims].concat()).unwrap(), "db-2");
-        assert!(primary(&[&claims[..], &owners].concat()).unwrap_err().contains("restarted"));
+        assert!(!is_in_doubt(&[&owners[..], &claims].concat(), "the API server restarted"));
+        assert!(is_in_doubt(&[&claims[..], &owners].concat(), "the API server restarted"));
+        assert!(!is_in_doubt(&[&claims[..], &owners].concat(), API_REMOVED));
     }
 
     #[test]

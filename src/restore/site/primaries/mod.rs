@@ -5,14 +5,15 @@ pub(crate) mod decide;
 
 use std::collections::{BTreeMap, HashMap};
 
-use self::decide::{Disk, last_primary, replicas_to_rebuild};
+use self::decide::{Disk, LastPrimary, last_primary, replicas_to_rebuild};
 use super::attempt::{Interrupted, Seen};
 use super::context::RestoreContext;
+use crate::cluster::objects::gaps::{Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rebuild_advice;
 use crate::journal::archives::Archives;
 use crate::journal::facts::Entries;
-use crate::journal::read::{Journal, Query};
+use crate::journal::read::{Journal, Query, STALLED};
 use crate::kinds::{ClaimResult, Reason, RestoreFailure, names};
 use crate::restore::archive::Plan;
 use crate::restore::archive::databases::Database;
@@ -57,10 +58,28 @@ impl RestoreContext {
                 let has_no_replica = later.chain([&database.roles]).all(|roles| {
                     roles.instances.iter().all(|instance| Some(instance) == primary.as_ref())
                 });
+                let is_stalled = journal.gaps.iter().any(|gap| gap.fault == Fault::StalledWriter);
+                if is_stalled && !has_no_replica && self.store.check_writable().is_ok() {
+                    let why = format!("cannot choose the primary of {key}, because {STALLED}");
+                    return Err(Interrupted::Waiting(Reason::StoreUnavailable, why));
+                }
+
+                let may_guess = has_no_replica || self.accept_data_loss;
                 match last_primary(key, &disks, &journal) {
-                    Ok(last) => primary = Some(last),
-                    Err(_) if has_no_replica || self.accept_data_loss => {}
-                    Err(why) => return Err(Self::refusal(plan, key, &why)),
+                    Ok(LastPrimary { instance, doubt: Some(gap) }) if !may_guess => {
+                        let Gap { from, to, cause, .. } = gap;
+                        let why = format!(
+                            "its last known primary {instance} may have had a successor between \
+                             {from} and {to}, because {cause}"
+                        );
+                        return Err(Self::refusal(plan, key, &why, "is still that one"));
+                    }
+                    Ok(last) => primary = Some(last.instance),
+                    Err(_) if may_guess => {}
+                    Err(why) => {
+                        let condition = "has not changed since the backup";
+                        return Err(Self::refusal(plan, key, &why, condition));
+                    }
                 }
             }
 
@@ -88,12 +107,12 @@ impl RestoreContext {
         read.await.map_err(|error| Interrupted::unreadable(job, &error))
     }
 
-    fn refusal(plan: &Plan, key: &ObjectKey, why: &str) -> Interrupted {
+    fn refusal(plan: &Plan, key: &ObjectKey, why: &str, condition: &str) -> Interrupted {
         let why = format!(
             "{key} has volumes that are newer than the backup, and {why}. The wrong \
              primary would overwrite the newest rows. For the data of the backup, restore the Site \
-             with --from=snapshot or --from=store. If you know that the primary has not changed \
-             since the backup, add --accept-data-loss"
+             with --from=snapshot or --from=store. If you know that the primary {condition}, \
+             add --accept-data-loss"
         );
         Interrupted::Failed(vec![plan.notice(key, Reason::PrimaryUnknown, why)])
     }
