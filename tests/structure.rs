@@ -602,7 +602,7 @@ fn tests_report_skips_through_one_function() {
     paths.sort();
     paths.retain(|path| {
         let text = fs::read_to_string(path).unwrap().replace("_skipped(", "");
-        ["skipped(", "\"SKIPPED", "\"skipped:"].iter().any(|word| text.contains(word))
+        ["skipped(", "\"SKIPPED", "println!(\"skipped"].iter().any(|word| text.contains(word))
     });
 
     // The others report optional steps and automatic checks, not prerequisites.

@@ -48,6 +48,7 @@ fn krew_installs_the_plugin() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn rejects_unsuitable_plugin_binaries() {
     let small = SmallBinary::build();
     let script = small.dir().join("script");

@@ -102,6 +102,7 @@ fn image_matches_the_deployment() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn image_has_a_docker_manifest() {
     let small = SmallBinary::build();
     let image = Image::read(&build_image(&[&small.program]));
@@ -119,6 +120,7 @@ fn image_has_a_docker_manifest() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn image_has_an_sbom() {
     let small = SmallBinary::build();
     let image = Image::read(&build_image(&[&small.program]));
@@ -171,6 +173,7 @@ fn image_supports_both_architectures() {
 }
 
 #[test]
+#[ignore = "cargo test-all tools"]
 fn rejects_unsuitable_binaries() {
     let small = SmallBinary::build();
     let file = |name: &str, text: &str| {

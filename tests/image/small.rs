@@ -33,6 +33,7 @@ pub struct SmallBinary {
 
 impl SmallBinary {
     pub fn build() -> Self {
+        crate::tools::prerequisites::expect_part("a static C library");
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut small = Self { dir, program: PathBuf::new() };
         let list = json!([
