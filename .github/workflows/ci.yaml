@@ -39,3 +39,32 @@ jobs:
       - run: sudo chown -R "$USER" ~/.cache ~/go
       - name: Check the workflows
         run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
+
+  # Without the real node, only this job restores a volume.
+  acceptance:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tools/go.mod
+          cache: false
+      - name: Install the pinned Rust toolchain
+        run: rustup toolchain install
+      - name: Build the image and the plugin
+        run: |
+          cargo install --locked cargo-auditable
+          cargo image > reprieve.tar
+          cp "target/$(rustc --print host-tuple)/release/reprieve" ~/.cargo/bin/kubectl-reprieve
+      - name: Start kind
+        run: |
+          go install sigs.k8s.io/kind@v0.30.0
+          kind create cluster --kubeconfig kind.kubeconfig --wait 5m
+          kind load image-archive reprieve.tar
+      - name: Restore a volume
+        run: |
+          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
+          tests/acceptance/run.sh --kubeconfig kind.kubeconfig --image "reprieve:$version"

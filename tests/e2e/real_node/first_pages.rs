@@ -1,6 +1,5 @@
 //! Follows the README and the trial page on a cluster that has no Reprieve yet.
 
-use std::fs;
 use std::os::unix::fs::symlink;
 
 use super::check::expect_no_leftovers;
@@ -16,37 +15,10 @@ const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 /// The node has the image under this name, and cannot enforce memory limits.
 const NODE_VALUES: &str = "--set image.repository=reprieve,image.tag=sandbox,resources.limits=null";
 
-const TENANT: &str = r#"
-{{- $old := lookup "v1" "Secret" .Release.Namespace "password" }}
-{apiVersion: v1, kind: Secret, metadata: {name: password}, data: {value: {{ dig "data" "value" (randAlphaNum 16 | b64enc) $old | quote }} }}
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: files}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: files}
-spec:
-  strategy: {type: Recreate}
-  selector: {matchLabels: {app: files}}
-  template:
-    metadata: {labels: {app: files, revision: "{{ .Release.Revision }}"}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      securityContext: {fsGroup: 999}
-      volumes: [{name: files, persistentVolumeClaim: {claimName: files}}]
-      containers:
-        - name: app
-          image: postgres:sandbox
-          command: [sleep, "1000000"]
-          envFrom: [{secretRef: {name: password}}]
-          volumeMounts: [{name: files, mountPath: /files}]
-"#;
+const ACCEPTANCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acceptance");
 
 /// An administrator's terminal. The plugin runs in the node's network, which has the S3 server.
-fn terminal(stage: &Stage) -> Shell {
+fn terminal(stage: &Stage, helm_flags: &str) -> Shell {
     let directory = stage.sandbox.dir().join("terminal");
     let helm = stage.sandbox.helm().expect("Helm");
     let programs = [
@@ -54,7 +26,7 @@ fn terminal(stage: &Stage) -> Shell {
         ("cargo", "test \"$1\" = install".to_owned()),
         ("reprieve", format!("exec {REPRIEVE} \"$@\"")),
         ("kubectl", format!("exec {} \"$@\"", stage.sandbox.kubectl().display())),
-        ("helm", format!("exec {} \"$@\" {NODE_VALUES}", helm.get_program().display())),
+        ("helm", format!("exec {} \"$@\" {helm_flags}", helm.get_program().display())),
         (
             "kubectl-reprieve",
             format!("exec nsenter -t {} -n {PLUGIN} \"$@\"", first_process(stage.sandbox.dir())),
@@ -86,13 +58,9 @@ fn block(page: &str, start: &str) -> Block {
 }
 
 fn deploy(stage: &Stage, tenant: &str) {
-    let chart = stage.sandbox.dir().join("shop");
-    fs::create_dir_all(chart.join("templates")).unwrap();
-    fs::write(chart.join("Chart.yaml"), "{apiVersion: v2, name: shop, version: 1.0.0}").unwrap();
-    fs::write(chart.join("templates/tenant.yaml"), TENANT).unwrap();
-
     let mut helm = stage.sandbox.helm().expect("Helm");
-    run_checked(helm.args(["upgrade", "--install", "--wait", "-n", tenant, "shop"]).arg(chart));
+    helm.args(["upgrade", "--install", "--wait", "-n", tenant, "--set=image=postgres:sandbox"]);
+    run_checked(helm.arg("shop").arg(format!("{ACCEPTANCE}/tenant")));
 }
 
 /// Installs a tenant, which writes its generated password to its volume. Returns that password.
@@ -114,45 +82,47 @@ fn expect_intact(stage: &Stage, name: &str, password: &str) {
     );
 }
 
+/// Runs the acceptance script, and then checks what only this node can show.
+fn expect_accepted(stage: &Stage, flags: &str) -> Shell {
+    let shell = terminal(stage, "");
+    let script = format!(
+        "{ACCEPTANCE}/run.sh --kubeconfig {} --image reprieve:sandbox --tenant-image postgres:sandbox \
+         --set resources.limits=null {flags}",
+        stage.sandbox.admin_kubeconfig().display()
+    );
+    let run = |text: String| shell.run(&[Block { text, ..block("README.md", "") }]);
+    run(format!("{script} --work-dir acceptance"));
+    // A cluster with Reprieve is not disposable.
+    run(format!("{script} # refused"));
+
+    let mut list =
+        stage.sandbox.command(stage.sandbox.kubectl(), &stage.sandbox.admin_kubeconfig());
+    let handles =
+        run_checked(list.args(["get", "pv", "-o=jsonpath={.items[*].spec.csi.volumeHandle}"]));
+    expect_no_leftovers(stage, &handles.split(' ').map(str::to_owned).collect());
+    shell
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn the_five_commands_of_the_readme_protect_current_and_future_tenants() {
     let Some(stage) = Stage::bare(None).await else { return };
-    let passwords = ["acme", "bolt"].map(|name| add_tenant(&stage, name));
-    let volumes = stage.stored("volumes");
-    let shell = terminal(&stage);
-
-    // The reader names a bucket, and answers the question.
-    let mut five = block("README.md", "cargo install");
-    assert_eq!(five.text.lines().count(), 5);
-    five.text = five.text.replace("my-bucket", "backups").replace("--auto", "--auto --yes");
-    five.text = format!("set -o pipefail\n{} | tee check.txt", five.text.trim_end());
-    shell.run(&[five]);
-    let checked = fs::read_to_string(shell.work_dir().join("check.txt")).unwrap();
-    eprintln!("{checked}");
-    assert!(checked.contains("standard Undo: Passed") && checked.contains("Drill"));
-    expect_no_leftovers(&stage, &volumes);
+    let shell = expect_accepted(&stage, "--store s3://backups/reprieve");
 
     // From here on, each command also verifies the archives with the user's copy of the keys.
     for name in ["identity.txt", "signing.pem"] {
-        let copy = shell.work_dir().join("reprieve-keys").join(name);
+        let copy = shell.work_dir().join("acceptance/reprieve-keys").join(name);
         symlink(copy, stage.sandbox.storage_dir().unwrap().join("keys").join(name)).unwrap();
     }
-    let findings =
-        ["are encrypted", "are signed", "protectCrds is on", "bin is on", "?   DeletionPolicy"];
-    eprintln!("{}", stage.restorer.expect_line("doctor", 0, &findings));
+    stage.restorer.expect_line("backup --all", 0, &[]);
+    stage.restorer.expect_line("doctor", 0, &["are encrypted", "?   DeletionPolicy"]);
+}
 
-    let password = add_tenant(&stage, "cork");
-    stage.admin.kubectl("delete pvc,secret --all -n cork --wait=false").expect_ok();
-    stage.admin.kubectl("delete pods --all -n cork").expect_ok();
-    stage.admin.kubectl("wait --for=delete pvc/files -n cork --timeout=60s").expect_ok();
-    eprintln!("{}", stage.restorer.expect_line("undo --since 30m --yes", 0, &[]));
-    expect_intact(&stage, "cork", &password);
-    expect_intact(&stage, "acme", &passwords[0]);
-
-    stage.admin.kubectl("create namespace stray").expect_ok();
-    deploy(&stage, "stray");
-    stage.restorer.expect_line("doctor", 0, &["no Site protects the PVCs of 1 namespace: stray"]);
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all snapshots"]
+async fn the_acceptance_script_needs_no_bucket() {
+    let Some(stage) = Stage::bare(None).await else { return };
+    expect_accepted(&stage, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,7 +130,7 @@ async fn the_five_commands_of_the_readme_protect_current_and_future_tenants() {
 async fn a_trial_needs_no_image() {
     let Some(stage) = Stage::bare(None).await else { return };
     let steps = ["mkdir", "kubectl create namespace"].map(|start| block("docs/trial.md", start));
-    terminal(&stage).run(&steps);
+    terminal(&stage, NODE_VALUES).run(&steps);
     assert_eq!(stage.admin.get("secret payment -n shop")["data"]["key"], "b25seS1jb3B5");
 }
 
@@ -168,7 +138,7 @@ async fn a_trial_needs_no_image() {
 #[ignore = "cargo test-all snapshots"]
 async fn a_trial_on_a_pvc_restores_a_namespace_and_moves_to_a_bucket() {
     let Some(stage) = Stage::bare(None).await else { return };
-    let shell = terminal(&stage);
+    let shell = terminal(&stage, NODE_VALUES);
     let steps = ["kubectl reprieve init", "kubectl create namespace"];
     shell.run(&steps.map(|start| block("docs/trial.md", start)));
     let run = |text: &str| shell.run(&[Block { text: text.to_owned(), ..block("README.md", "") }]);

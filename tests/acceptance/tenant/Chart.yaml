@@ -1,0 +1,4 @@
+# A tenant with a generated password and a volume.
+apiVersion: v2
+name: shop
+version: 1.0.0

@@ -1,0 +1,2 @@
+# Any image with sh and sleep.
+image: busybox:1.37
