@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::Read as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -23,6 +22,7 @@ use crate::sandbox::process::{log_tail, output};
 const KUBELET_WAITS: &str = "/run/kubelet-waits";
 /// Marks that all other processes have started and the images are imported.
 const KUBELET_MAY_START: &str = "/run/kubelet-may-start";
+const KUBELET_STARTS: u32 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// An entry of `services.yaml`.
@@ -94,17 +94,23 @@ pub fn main(inputs: &Inputs, memory: &Path) -> Result<()> {
     }
 }
 
-/// Becomes the kubelet, in a mount namespace of its own.
+/// Runs the kubelet, in a mount namespace of its own.
 pub fn kubelet() -> Result<()> {
     ensure!(Path::new(HOME).is_dir(), "this command runs only inside a node");
     mounts::show_memory_cgroup()?;
     fs::write(KUBELET_WAITS, "")?;
     wait_for(Path::new(KUBELET_MAY_START))?;
-    let error = Command::new("kubelet")
-        .args([format!("--config={HOME}/config/kubelet.yaml"), format!("--node-ip={ADDRESS}")])
-        .arg(format!("--kubeconfig={HOME}/sandbox/kubeconfigs/kubelet.kubeconfig"))
-        .exec();
-    Err(error).context("cannot run the kubelet")
+
+    let mut kubelet = Command::new("kubelet");
+    kubelet.args([format!("--config={HOME}/config/kubelet.yaml"), format!("--node-ip={ADDRESS}")]);
+    kubelet.arg(format!("--kubeconfig={HOME}/sandbox/kubeconfigs/kubelet.kubeconfig"));
+
+    // A kubelet can crash while it starts, and expects a service manager to restart it.
+    for _ in 0..KUBELET_STARTS {
+        let status = kubelet.status().context("cannot run the kubelet")?;
+        eprintln!("the kubelet has ended with {status}");
+    }
+    bail!("the kubelet has ended {KUBELET_STARTS} times")
 }
 
 fn log_of(name: &str) -> PathBuf {

@@ -3,6 +3,7 @@
 
 mod adopt;
 mod init;
+mod released_store;
 mod upgrade;
 mod upgraded_accident;
 mod versions;

@@ -16,9 +16,9 @@ use crate::tools::{cargo, prerequisites, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-const RELEASES: [&str; 5] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df1"];
+const RELEASES: [&str; 6] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df1", "726ae27"];
 
-const FIRST_WITH_RECYCLE_BIN: &str = RELEASES[4];
+const FIRST_WITH_RECYCLE_BIN: usize = 4;
 
 /// The releases share most dependencies, so they take turns in one target directory.
 static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -51,10 +51,10 @@ fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
 }
 
 /// Starts the released operator as a local process.
-fn start(sandbox: &Sandbox, binary: &Path, account: &Path) -> Pod {
+fn start(sandbox: &Sandbox, binary: &Path, account: &Path, flags: &[String]) -> Pod {
     let listen = free_address().expect("a port").to_string();
     let mut command = sandbox.command(binary, account);
-    command.args(["run", "--store-url", &sandbox.store_url(), "--listen", &listen]);
+    command.args(["run", "--store-url", &sandbox.store_url(), "--listen", &listen]).args(flags);
     let log = fs::File::create(sandbox.dir().join("pod.log")).expect("a log");
     let process = command.stdin(Stdio::null()).stderr(log).spawn().expect("the operator starts");
     let mut pod = Pod { process, listen };
@@ -108,9 +108,16 @@ async fn upgrades_from_the_fifth_release() {
     upgrade_from(RELEASES[4]).await;
 }
 
-async fn upgrade_from(commit: &str) {
-    let Some((source, binary)) = released(commit) else { return };
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn upgrades_from_the_sixth_release() {
+    upgrade_from(RELEASES[5]).await;
+}
+
+/// Starts a cluster with the manifests and the operator of a release.
+pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(Sandbox, Pod)> {
+    let (source, binary) = released(commit)?;
+    let sandbox = Sandbox::for_test(REPRIEVE).await?;
     let admin = User::admin(&sandbox);
     let install = |dir: &str| {
         let dir = source.join(dir);
@@ -124,7 +131,13 @@ async fn upgrade_from(commit: &str) {
     ["deploy/admission", "deploy/sandbox"].into_iter().for_each(install);
     // The CRDs of a release without these settings drop them.
     sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
-    let operator = start(&sandbox, &binary, &account.expect("a token"));
+    let operator = start(&sandbox, &binary, &account.expect("a token"), flags);
+    Some((sandbox, operator))
+}
+
+async fn upgrade_from(commit: &str) {
+    let Some((sandbox, operator)) = install_release(commit, &[]).await else { return };
+    let admin = User::admin(&sandbox);
 
     let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
     for (site, number) in [("purged", 1), ("held", 2), ("asked", 3)] {
@@ -151,7 +164,8 @@ async fn upgrade_from(commit: &str) {
     });
     request_deletion("open", 3, 10);
     let held = admin.get("site held");
-    let accident = (commit == FIRST_WITH_RECYCLE_BIN).then(|| Accident::cause(&sandbox));
+    let accident =
+        RELEASES[FIRST_WITH_RECYCLE_BIN..].contains(&commit).then(|| Accident::cause(&sandbox));
     drop(operator);
 
     // Upgrade. This version must read the state that the release stored.
