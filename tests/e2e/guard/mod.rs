@@ -105,6 +105,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
 async fn enforces_every_rule_on_a_real_api_server() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     // Install these CRDs first, so that the policies are type-checked against their schemas.

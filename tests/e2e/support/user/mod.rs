@@ -193,12 +193,31 @@ impl User {
 
     /// Creates this object, as `kubectl create -f -` does.
     pub fn create(&self, object: &Value) -> CommandResult {
+        let object = &self.with_requester(object.clone());
         let path = Session::for_kubeconfig(&self.kubeconfig)
             .ok()
             .and_then(|mut session| session.path_of(&self.kubeconfig, object, false));
         let Some(path) = path else { return self.with_input("create -f -", &object.to_string()) };
         let path = format!("{path}?fieldManager=kubectl-create&fieldValidation=Strict");
         self.send(Method::POST, &path, "application/json", object)
+    }
+
+    /// Before Kubernetes 1.36, no mutating policy names the requester, so the user must do that.
+    fn with_requester(&self, mut object: Value) -> Value {
+        const REQUESTED_BY: &str = "reprieve.dev/requested-by";
+        let is_anonymous = object["kind"] == "DeletionRequest"
+            && object["metadata"]["annotations"][REQUESTED_BY].is_null();
+        let policy = json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingAdmissionPolicy"});
+        let lacks_policies = || {
+            let session = Session::for_kubeconfig(&self.kubeconfig);
+            session.is_ok_and(|mut it| it.path_of(&self.kubeconfig, &policy, false).is_none())
+        };
+
+        if is_anonymous && lacks_policies() {
+            let name = self.kubectl("auth whoami -o jsonpath={.status.userInfo.username}");
+            object["metadata"]["annotations"][REQUESTED_BY] = json!(name.expect_ok());
+        }
+        object
     }
 
     fn send(&self, method: Method, path: &str, type_: &str, body: &Value) -> CommandResult {
