@@ -82,7 +82,7 @@ fn expect_intact(stage: &Stage, name: &str, password: &str) {
     );
 }
 
-/// Runs the acceptance script, and then checks what only this node can show.
+/// Runs the acceptance script twice.
 fn expect_accepted(stage: &Stage, flags: &str) -> Shell {
     let shell = terminal(stage, "");
     let script = format!(
@@ -94,12 +94,6 @@ fn expect_accepted(stage: &Stage, flags: &str) -> Shell {
     run(format!("{script} --work-dir acceptance"));
     // A cluster with Reprieve is not disposable.
     run(format!("{script} # refused"));
-
-    let mut list =
-        stage.sandbox.command(stage.sandbox.kubectl(), &stage.sandbox.admin_kubeconfig());
-    let handles =
-        run_checked(list.args(["get", "pv", "-o=jsonpath={.items[*].spec.csi.volumeHandle}"]));
-    expect_no_leftovers(stage, &handles.split(' ').map(str::to_owned).collect());
     shell
 }
 
@@ -114,6 +108,12 @@ async fn the_five_commands_of_the_readme_protect_current_and_future_tenants() {
         let copy = shell.work_dir().join("acceptance/reprieve-keys").join(name);
         symlink(copy, stage.sandbox.storage_dir().unwrap().join("keys").join(name)).unwrap();
     }
+
+    let mut list =
+        stage.sandbox.command(stage.sandbox.kubectl(), &stage.sandbox.admin_kubeconfig());
+    let handles =
+        run_checked(list.args(["get", "pv", "-o=jsonpath={.items[*].spec.csi.volumeHandle}"]));
+    expect_no_leftovers(&stage, &handles.split(' ').map(str::to_owned).collect());
     stage.restorer.expect_line("backup --all", 0, &[]);
     stage.restorer.expect_line("doctor", 0, &["are encrypted", "?   DeletionPolicy"]);
 }
