@@ -847,6 +847,15 @@ spec:
                                     adopted too.
                                   nullable: true
                                   type: boolean
+                                keepSeconds:
+                                  description: >-
+                                    The `spec.backup.keepSeconds` of the Sites, from one hour to ten years. If
+                                    unset, it is 30 days.
+                                  format: int64
+                                  maximum: 315360000.0
+                                  minimum: 3600.0
+                                  nullable: true
+                                  type: integer
                                 schedule:
                                   description: >-
                                     The backup schedule of the Sites in cron syntax and UTC, or `none`. If unset,
@@ -1178,6 +1187,12 @@ spec:
                                 minimum: 10.0
                                 type: integer
                             type: object
+                          copyVolumes:
+                            description: |-
+                              If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
+                              Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
+                              It has no effect without the chart value `data.enabled`. Defaults to false.
+                            type: boolean
                           environment:
                             description: |-
                               `Production` or `Development`. Only `Development` allows a short retention window, so use it

@@ -46,6 +46,16 @@ spec:
       name: Last Drill
       priority: 1
       type: string
+    - description: Age of the oldest copy or snapshot in the newest verified backup
+      jsonPath: .status.savedFiles.time
+      name: Saved Files
+      priority: 1
+      type: date
+    - description: Number of PVCs whose files are not in that backup
+      jsonPath: .status.savedFiles.unsavedClaims
+      name: Unsaved PVCs
+      priority: 1
+      type: integer
     - description: Message of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
@@ -1405,6 +1415,40 @@ spec:
                 - restoreRef
                 - restoreUid
                 - verified
+                type: object
+              savedFiles:
+                description: >-
+                  How old the saved files are, and how many PVCs have none. Unset for a Site
+                  without volumes.
+                nullable: true
+                properties:
+                  time:
+                    description: The time of its oldest copy or snapshot. Unset if it has none.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  unsavedClaims:
+                    description: >-
+                      The number of PVCs of which it has neither, apart from excluded and scratch
+                      PVCs.
+                    format: int64
+                    type: integer
+                required:
+                - unsavedClaims
+                type: object
+              savedObjects:
+                description: What `backupOnChange` compares the Site's objects with.
+                nullable: true
+                properties:
+                  content:
+                    description: A digest of the same objects that ignores routine changes.
+                    type: string
+                  digest:
+                    description: The digest of that backup.
+                    type: string
+                required:
+                - content
+                - digest
                 type: object
               startedEmpty:
                 description: |-

@@ -34,6 +34,7 @@ policy:
       changes: true
       keepSeconds: 604800
     protectCrds: true
+    copyVolumes: true
     backupOnChange:
       intervalSeconds: 3600
     keepBackups:
@@ -66,7 +67,7 @@ image:
   digest: ""
   # The image pull policy.
   pullPolicy: IfNotPresent
-# Secrets for a private registry.
+# Secrets for a private registry. The operator copies them to the namespace of the movers.
 imagePullSecrets: []
 
 # The number of operator Pods. One is the leader, and the others are standbys.
@@ -113,6 +114,12 @@ data:
         memory: 2Gi
     # Tolerations for the movers, in addition to those of the tenant's Pod.
     tolerations: []
+    # A node selector for the movers. Such nodes must exist wherever the tenants have volumes.
+    nodeSelector: {}
+    # Additional labels for the movers' Pods.
+    podLabels: {}
+    # Annotations for the movers' Pods, for example to turn off a mesh's sidecar.
+    podAnnotations: {}
     # The PriorityClass of the movers.
     priorityClassName: ""
   gateway:

@@ -1,5 +1,5 @@
-# A policy for production Sites. A deletion needs two approvals, is held for three days, and is
-# cancelled by an unexpected alert.
+# The recommended policy: that of `kubectl reprieve init`, with an Alertmanager. A deletion needs two
+# approvals, is held for three days, and is cancelled by an unexpected alert.
 #
 # Applying it as `default` requires the RBAC verb `weaken` (ClusterRole reprieve-policy-admin). The
 # built-in policy names no Alertmanager and so allows no purge, which makes this one weaker.
@@ -25,11 +25,13 @@ spec:
   # The volume of a deleted PVC is kept for seven days.
   recycleBin:
     keepSeconds: 604800
-    # To undo overwrites too, keep the previous versions of changed objects, including Secrets.
-    # changes: true
-  # To back up changed objects within an hour, and to keep some backups for a year:
-  # backupOnChange: {intervalSeconds: 3600}
-  # keepBackups: {days: 7, weeks: 4, months: 12}
+    # The previous versions of changed objects are kept too, including Secrets.
+    changes: true
+  # Backups copy the files of PVCs, if the chart value data.enabled is set.
+  copyVolumes: true
+  # Changed objects are backed up within an hour, and some backups are kept for a year.
+  backupOnChange: {intervalSeconds: 3600}
+  keepBackups: {days: 7, weeks: 4, months: 12}
   # A CRD cannot be deleted while a Site has objects of it.
   protectCrds: true
   # Alert when deletions damage five Sites within ten minutes.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::json;
 
 use crate::kinds::format::{counted, listed, quoted};
-use crate::kinds::{AdoptionRule, Site, Time, names};
+use crate::kinds::{AdoptionRule, Site, Time, default_keep_seconds, names};
 
 /// The maximum number of namespaces in a Site.
 pub const MAX_NAMESPACES: usize = 16;
@@ -164,7 +164,8 @@ pub fn site(
         "id": id, "tenant": { "name": tenant }, "policyRef": { "name": rules.policy },
     });
     if let Some(schedule) = rules.rule.backup_schedule() {
-        spec["backup"] = json!({ "schedule": schedule });
+        let keep = rules.rule.keep_seconds.unwrap_or_else(default_keep_seconds);
+        spec["backup"] = json!({ "schedule": schedule, "keepSeconds": keep });
     }
     if namespace_names != [name] {
         spec["namespaces"] = json!(namespace_names);

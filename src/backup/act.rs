@@ -15,7 +15,7 @@ use super::loss::{self, Tally};
 use super::retention;
 use super::unchanged::{self, ReadBack, Unchanged};
 use crate::cluster::objects::pages::{CollectError, Freshness};
-use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, Walk};
+use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, SiteContent, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
 use crate::kinds::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
 use crate::store::{
@@ -99,6 +99,7 @@ pub async fn publish(
             stored_volumes.iter().find(|it| it.claim == volume.claim).map(|it| it.time);
     }
     let mut result = BackupResult {
+        content: read.content_digest,
         stored_volumes,
         loss: None,
         held: vec![],
@@ -200,7 +201,11 @@ async fn write_reference(
         ..job.entry.clone()
     };
     let changed = ChangedObjects::default();
-    Ok((entry, written, CollectedSite { tally, versions, changed, contents: last.contents }))
+    Ok((
+        entry,
+        written,
+        CollectedSite { tally, versions, changed, contents: last.contents, content_digest: None },
+    ))
 }
 
 async fn write_objects(
@@ -215,7 +220,7 @@ async fn write_objects(
     let header =
         Header { resource_version: walk.start_version().map(str::to_owned), ..job.header.clone() };
     let mut writer = store.write(&job.entry.location, &header).map_err(unavailable)?;
-    let read = match write(&mut writer, walk, view, job.entry.safety).await {
+    let read = match write(&mut writer, walk, view, job).await {
         Ok(read) => read,
         Err(outcome) => {
             writer.abort().await;
@@ -256,6 +261,7 @@ struct CollectedSite {
     versions: ReadVersions,
     changed: ChangedObjects,
     contents: Option<Contents>,
+    content_digest: Option<String>,
 }
 
 /// Writes all objects of a Site, then checks which of them changed during the backup.
@@ -263,21 +269,25 @@ async fn write(
     writer: &mut ArchiveWriter,
     mut walk: Walk,
     view: &View,
-    safety: Option<Safety>,
+    job: &Job,
 ) -> Result<CollectedSite, Outcome> {
     let mut tally = Tally::default();
     let mut inventory = Inventory::default();
+    let mut content = job.saves_changes.then(SiteContent::default);
     loop {
         let FullObject { object, live, derived } = match walk.next_full().await {
             Ok(Some(next)) => next,
             Ok(None) => break,
             // A repair overwrites only what its safety backup has.
-            Err(CollectError::TooDeep(_)) if safety == Some(Safety::Volumes) => continue,
+            Err(CollectError::TooDeep(_)) if job.entry.safety == Some(Safety::Volumes) => continue,
             Err(error) => return Err(discovery_failed(error)),
         };
         tally.mounts.add(&object.key, live.get());
         if !derived {
             inventory.add(&object, &view.kinds);
+            if let Some(content) = &mut content {
+                content.add(&object.key, &live.read().unwrap_or_default());
+            }
             tally.add(&object.key, object.state, Some(&live), || object.form.clone());
         }
         let entry = Entry::from(FullObject { object, live, derived });
@@ -285,7 +295,14 @@ async fn write(
     }
     let (versions, changed) =
         walk.changes(view.survey.as_deref()).await.map_err(discovery_failed)?;
-    Ok(CollectedSite { tally, versions, changed, contents: Some(inventory.finish()) })
+    let content_digest = content.map(|it| it.finish().to_string());
+    Ok(CollectedSite {
+        tally,
+        versions,
+        changed,
+        contents: Some(inventory.finish()),
+        content_digest,
+    })
 }
 
 /// Records the newest backup in the Site's status. Patches only the backup fields, and only if the
@@ -299,7 +316,11 @@ pub async fn record_last_backup(ctx: &Context, facts: &Facts, update: &SiteUpdat
     if site.status.as_ref().is_none_or(|status| status.held_backups != update.held) {
         status["heldBackups"] = json!(update.held);
     }
+    if let Some(saved) = &update.saved_objects {
+        status["savedObjects"] = json!(saved);
+    }
     if let Some(last) = &update.last_backup {
+        status["savedFiles"] = json!(update.saved_files);
         status["lastBackup"] = json!(last);
         if site.status.as_ref().map_or(&[][..], |status| &status.stored_volumes)
             != update.stored_volumes

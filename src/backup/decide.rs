@@ -6,11 +6,13 @@ use kube::ResourceExt;
 
 use super::decision::{Decision, Job, LastArchive, Next, SiteUpdate, Step};
 use super::facts::{BackupResult, Facts, Outcome};
+use super::saved_files::saved_files;
 use super::schedule::decide::unrecorded_slot;
 use crate::cluster::{EventRecord, clock_skew};
 use crate::kinds::Condition;
 use crate::kinds::SnapshotState;
 use crate::kinds::format::counted;
+use crate::kinds::saved::SavedObjects;
 use crate::kinds::{
     BackupPurpose, BackupStatus, ConditionStatus, ConditionType, Conditions, CopyState, Deletion,
     HookStatus, LastBackup, NamespaceRef, Reason, Site, SiteRef, SiteState, Time, names,
@@ -45,6 +47,12 @@ pub fn decide(facts: &Facts, now: Time) -> Step {
     }
     let reference = &facts.backup.spec.site_ref;
     let refuse = |reason, message: String| Step::Report(refused(facts, reason, message, now));
+    if let Some(restore) = facts.stopped_for() {
+        let message = format!(
+            "stopped, because Restore {restore} is replacing a PVC whose snapshot was not ready"
+        );
+        return refuse(Reason::SnapshotFailed, message);
+    }
     let Some(site) = &facts.site else {
         return refuse(Reason::SiteNotFound, format!("Site {} does not exist", reference.name));
     };
@@ -151,6 +159,7 @@ fn job(facts: &Facts, site: Identity, live: &Site, now: Time) -> Job {
         claim_rules: live.spec.claims.clone(),
         keep_backups: facts.keep_backups,
         follows_repair: backup.annotations().contains_key(crate::kinds::names::ANNOTATION_REPAIR),
+        saves_changes: facts.saves_changes && safety.is_none(),
         saves_data: facts.takes_snapshots || facts.stores_data || has_dumps(facts),
         entry: CatalogueEntry {
             format: catalogue::FORMAT.to_owned(),
@@ -300,9 +309,16 @@ fn verified(facts: &Facts, result: &BackupResult, now: Time) -> Decision {
         set(&mut status, ConditionType::LossDetected, true, held.reason().into(), &message, now);
         EventRecord::warning(held.reason().into(), message)
     });
+    let saved_files = facts.site.as_ref().and_then(|site| saved_files(&site.spec, &status));
+    let saved_objects = result
+        .content
+        .clone()
+        .map(|content| SavedObjects { digest: result.digest.clone(), content });
     Decision {
         status,
         site_update: facts.backup.safety_of().is_none().then(|| SiteUpdate {
+            saved_files,
+            saved_objects,
             last_backup: Some(last_backup),
             held: result.held.clone(),
             stored_volumes: result.stored_volumes.clone(),

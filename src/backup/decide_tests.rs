@@ -20,6 +20,8 @@ pub fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         site: site.map(|site| serde_json::from_value(site).unwrap()),
         takes_snapshots: false,
         stores_data: false,
+        skips_unsupported: false,
+        saves_changes: false,
         keep_backups: Default::default(),
         has_earlier_backup: false,
         owned: vec!["acme".to_owned()],
@@ -135,6 +137,7 @@ fn retries_until_verified_and_never_runs_again() {
     let time = job.header.time.utc().format("%Y%m%dt%H%M%Sz");
     assert_eq!(job.entry.location, format!("sites/site-1/b.bu.{time}-822b33ad-0f.jsonl.zst"));
     let result = BackupResult {
+        content: None,
         loss: None,
         held: vec![],
         location: job.entry.location,

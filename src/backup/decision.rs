@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::cluster::EventRecord;
+use crate::kinds::saved::{SavedFiles, SavedObjects};
 use crate::kinds::{
     BackupStatus, ClaimRule, HeldBackup, KeepBackups, LastBackup, LastRestore, NamespaceRef,
     StoredVolume, Time,
@@ -38,6 +39,8 @@ pub struct Job {
     pub keep_backups: KeepBackups,
     /// Whether the backup takes snapshots or copies data.
     pub saves_data: bool,
+    /// Whether backups on change compare the Site with this one.
+    pub saves_changes: bool,
     /// Whether a Restore has asked for the backup, so that the Site may have other damage.
     pub follows_repair: bool,
 }
@@ -65,6 +68,8 @@ pub struct SiteUpdate {
     pub last_backup: Option<LastBackup>,
     pub held: Vec<HeldBackup>,
     pub stored_volumes: Vec<StoredVolume>,
+    pub saved_files: Option<SavedFiles>,
+    pub saved_objects: Option<SavedObjects>,
     /// The backup's schedule slot and the next start time, if the scheduler has not recorded them.
     pub slot: Option<(Time, Option<Time>)>,
 }

@@ -20,6 +20,10 @@ pub struct Facts {
     pub takes_snapshots: bool,
     /// Whether the Site, its policy or a DeletionRequest wants the volume data in the store.
     pub stores_data: bool,
+    /// Whether only `copyVolumes` wants that, so that a PVC which cannot be copied is no failure.
+    pub skips_unsupported: bool,
+    /// Whether the policy has `backupOnChange`.
+    pub saves_changes: bool,
     pub keep_backups: KeepBackups,
     /// Whether the same DeletionRequest has an earlier Backup of this Site that runs its hooks.
     pub has_earlier_backup: bool,
@@ -51,6 +55,8 @@ pub struct BackupResult {
     pub held: Vec<HeldBackup>,
     pub location: String,
     pub digest: String,
+    /// The digest that ignores routine changes, if it was computed.
+    pub content: Option<String>,
     pub objects: i64,
     pub bytes: i64,
     /// The Backup whose archive contains the objects, if none has changed since.
@@ -70,6 +76,11 @@ pub struct BackupResult {
 }
 
 impl Facts {
+    /// Returns the Restore that cannot wait for this Backup.
+    pub fn stopped_for(&self) -> Option<&String> {
+        self.backup.metadata.annotations.as_ref()?.get(crate::kinds::names::ANNOTATION_STOPPED_FOR)
+    }
+
     pub fn is_site_purging(&self) -> bool {
         let deletion = self.site.as_ref().and_then(|site| site.status.as_ref()?.deletion.as_ref());
         deletion.is_some_and(|it| it.phase != DeletionPhase::Held)

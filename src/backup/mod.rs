@@ -25,6 +25,7 @@ mod observe;
 pub(crate) mod on_change;
 pub mod retention;
 mod runner;
+mod saved_files;
 pub mod schedule;
 mod snapshots;
 pub(crate) mod store_watch;
@@ -95,7 +96,9 @@ async fn reconcile(
     let Runner { ctx, store, .. } = &*runner;
     // Wait for the batch first, so that the facts are fresh when the decision is made.
     let survey = batches.survey_for(ctx, &backup).await;
-    let Some(mut facts) = observe::observe(ctx, &backup.name_any()).await? else {
+    let Some(mut facts) =
+        observe::observe(ctx, &backup.name_any(), runner.movers.is_some()).await?
+    else {
         return Ok(Action::await_change());
     };
     if facts.backup.has_ended() {

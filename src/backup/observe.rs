@@ -16,7 +16,7 @@ use crate::cluster::{Context, During, Error, Result, get_cached};
 use crate::kinds::{App, Backup, Deletion, DeletionPolicy, KeepBackups, Site, names};
 
 /// Reads the Backup and its Site. Returns `None` if the Backup does not exist.
-pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
+pub async fn observe(ctx: &Context, name: &str, has_movers: bool) -> Result<Option<Facts>> {
     let backups: Api<Backup> = Api::all(ctx.client.clone());
     let operation = format!("read Backup {name}");
     let Some(backup) = backups.get_opt(name).await.during(operation)? else {
@@ -47,6 +47,10 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         Some(site) if !backup.has_ended() => data_options(&policy, site, &backup),
         _ => (false, false),
     };
+    let skips_unsupported = policy["spec"]["copyVolumes"] == true
+        && has_movers
+        && !stores_data
+        && backup.safety_of().is_none();
     let api_time = match backup.has_ended() {
         true => None,
         false => Some(ctx.recent_api_time().await?),
@@ -57,7 +61,9 @@ pub async fn observe(ctx: &Context, name: &str) -> Result<Option<Facts>> {
         site,
         site_object,
         takes_snapshots,
-        stores_data,
+        stores_data: stores_data || skips_unsupported,
+        skips_unsupported,
+        saves_changes: policy["spec"]["backupOnChange"].is_object(),
         keep_backups: KeepBackups::deserialize(&policy["spec"]["keepBackups"]).unwrap_or_default(),
         has_earlier_backup: follows,
         owned,

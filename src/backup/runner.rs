@@ -56,7 +56,9 @@ impl Runner {
         let drafted = self.drafts.lock().get(&uid).map(|draft| draft.job.clone());
         let site_uid = facts.site.as_ref().and_then(ResourceExt::uid);
         let drafted = drafted.filter(|job| {
-            site_uid.as_ref() == Some(&job.header.site.uid) && !facts.is_site_purging()
+            site_uid.as_ref() == Some(&job.header.site.uid)
+                && !facts.is_site_purging()
+                && facts.stopped_for().is_none()
         });
         let mut decision =
             match drafted.map_or_else(|| decide::decide(facts, ctx.now()), Step::BackUp) {

@@ -11,7 +11,7 @@ use super::mover::PARTS;
 use super::movers::{Movers, random_hex};
 use crate::cluster::runtime::schedule::hash;
 use crate::cluster::{Error, Result};
-use crate::kinds::Time;
+use crate::kinds::{KeepBackups, Time};
 use crate::store::{DataKey, Generation, Mark, Repository, StoreError};
 use chrono::NaiveDateTime;
 
@@ -33,6 +33,22 @@ pub fn is_given_up(generation: &Generation, now: Time) -> bool {
             && age.is_ok_and(|age| age > 2 * MAX_INTERRUPTED_SECONDS)
 }
 
+/// Returns the retention by which a Site's generations are sized. Each begins with a full upload, so
+/// short ones would save no space while tiers keep them.
+pub fn with_tiers(keep_seconds: i64, tiers: KeepBackups) -> i64 {
+    keep_seconds.max(tiers.longest_seconds().min(30 * DAY))
+}
+
+fn length(keep_seconds: i64) -> i64 {
+    keep_seconds.clamp(7 * DAY, 365 * DAY)
+}
+
+/// Estimates how many generations the backups of a Site keep at a time.
+pub fn kept_generations(keep_seconds: i64, tiers: KeepBackups) -> i64 {
+    let longest = keep_seconds.max(tiers.longest_seconds());
+    (longest - 1) / length(with_tiers(keep_seconds, tiers)) + 2
+}
+
 /// Which generation a backup needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
@@ -50,7 +66,7 @@ impl Need {
         group: &str,
         now: Time,
     ) -> Self {
-        let length = keep_seconds.unwrap_or_default().clamp(7 * DAY, 365 * DAY);
+        let length = length(keep_seconds.unwrap_or_default());
         let usual = keep_seconds.unwrap_or_default().max(length) + DAY;
         let stays_longer = keep_until.is_some_and(|until| until.seconds_since(now) > usual);
         Self { length, reserved_for: stays_longer.then(|| group.to_owned()) }

@@ -1,7 +1,7 @@
 //! Builds the Job of a mover, and interprets a live one. Pure.
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::mover::restic::VOLUME;
 use super::queue::Rank;
@@ -31,7 +31,13 @@ pub struct MoverSettings {
     pub image: String,
     pub image_pull_policy: Option<String>,
     #[serde(default)]
-    image_pull_secrets: Value,
+    pub(super) image_pull_secrets: Value,
+    #[serde(default)]
+    node_selector: Map<String, Value>,
+    #[serde(default)]
+    pod_labels: Map<String, Value>,
+    #[serde(default)]
+    pod_annotations: Map<String, Value>,
     #[serde(default)]
     resources: Value,
     #[serde(default)]
@@ -150,6 +156,12 @@ impl Transfer {
             );
         }
         let labels = json!({ "app.kubernetes.io/name": "reprieve-mover" });
+        let mut metadata =
+            json!({ "labels": settings.pod_labels, "annotations": settings.pod_annotations });
+        merge(&mut metadata["labels"], labels.clone());
+        // The tenant's selector wins, because its Pod must be able to use the volume.
+        let mut node_selector = settings.node_selector.clone();
+        node_selector.extend(placement.node_selector.as_object().cloned().unwrap_or_default());
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
             "args": (["move".to_owned()].iter().chain(args).chain(&stall).collect::<Vec<_>>()),
@@ -169,7 +181,7 @@ impl Transfer {
             "securityContext": { "runAsUser": 0, "runAsGroup": 0, "seccompProfile": { "type": "RuntimeDefault" } },
             "imagePullSecrets": settings.image_pull_secrets,
             "priorityClassName": settings.priority_class_name,
-            "nodeSelector": placement.node_selector,
+            "nodeSelector": node_selector,
             "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": placement.node_affinity } },
             "tolerations": ([&settings.tolerations[..], &placement.tolerations].concat()),
             "topologySpreadConstraints": [{
@@ -184,7 +196,7 @@ impl Transfer {
                 { "action": "FailJob", "onExitCodes": { "operator": "In", "values": [EXIT_PERMANENT] } },
                 { "action": "Ignore", "onPodConditions": [{ "type": "DisruptionTarget", "status": "True" }] },
             ] },
-            "template": { "metadata": { "labels": labels }, "spec": pod },
+            "template": { "metadata": metadata, "spec": pod },
         });
         self.object("batch/v1", "Job", json!({ "spec": spec }))
     }

@@ -14,6 +14,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::job::{Direction, LiveMover, MoverSettings, Transfer};
 use super::metrics::DataMetrics;
+use super::mount_results::MountResults;
 use super::queue::{MAX_START, Queue};
 use super::report::{Cause, Failure, Report, hex};
 use super::supply::describe_taken;
@@ -57,6 +58,7 @@ pub struct Movers {
     limit: usize,
     state: Arc<Mutex<State>>,
     pub volumes: VolumeIndex,
+    pub mount_results: Arc<parking_lot::Mutex<MountResults>>,
 }
 
 #[derive(Default)]
@@ -122,6 +124,7 @@ impl Movers {
             limit: limit.into(),
             state: Arc::default(),
             volumes: VolumeIndex::default(),
+            mount_results: Arc::default(),
         }
     }
 
@@ -316,6 +319,7 @@ impl Movers {
         if provided.is_err() {
             return Ok(provided);
         }
+        super::pull_secrets::provide(&self.ctx, &self.settings.image_pull_secrets).await?;
         let job = transfer.job(&self.settings, args, placement, shared);
         // Hold the lock, so that no list from before the Job replaces this entry.
         let mut state = self.state.lock().await;

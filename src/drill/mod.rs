@@ -16,7 +16,7 @@ mod facts;
 pub(crate) mod metrics;
 mod observe;
 mod on_demand;
-mod outcome;
+pub(crate) mod outcome;
 mod run;
 pub(crate) mod timing;
 

@@ -47,8 +47,9 @@ pub fn evaluate(run: &mut DrillRun, restore: &Restore) {
     let counts = format!("{} of {} Sites restored and verified", run.verified, run.sites);
     let (outcome, reason, message) = if all {
         let seconds = run.recovery_seconds.unwrap_or_default();
+        let files = untested_files(run).map(|it| format!("; it {it}")).unwrap_or_default();
         let message = format!(
-            "{counts}: {} objects in {seconds} s; see notProved for what was not tested",
+            "{counts}: {} objects in {seconds} s{files}; see notProved for what was not tested",
             run.objects
         );
         (DrillOutcome::Succeeded, Reason::Drilled, message)
@@ -60,6 +61,14 @@ pub fn evaluate(run: &mut DrillRun, restore: &Restore) {
     run.outcome = Some(outcome);
     run.reason = Some(reason.to_string());
     run.message = Some(message);
+}
+
+/// Says how many PVCs a run has left without their files.
+pub fn untested_files(run: &DrillRun) -> Option<String> {
+    let claims = run.not_proved.iter().filter(|it| it.what == "PersistentVolumeClaim");
+    let count: i64 = claims.map(|it| it.objects).sum();
+    (count > 0)
+        .then(|| format!("restored no files of {}", crate::kinds::format::counted(count, "PVC")))
 }
 
 pub fn reason(run: &DrillRun) -> Option<Reason> {

@@ -158,6 +158,7 @@ fn restore(facts: &Facts, name: &str, archives: Vec<DrilledArchive>) -> Restore 
             exclude: None,
             revert: false,
             restart: false,
+            replace: false,
             dry_run: false,
             report: None,
             include_purged: false,

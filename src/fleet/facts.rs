@@ -15,4 +15,6 @@ pub enum Count {
 pub struct Scan {
     pub time: Time,
     pub digest: ShortDigest,
+    /// The digest that ignores routine changes.
+    pub content: ShortDigest,
 }

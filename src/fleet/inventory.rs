@@ -344,7 +344,7 @@ async fn count_loop(ctx: &Context, fleet: &Fleet, inventories: &Inventories) {
         match counted {
             Ok(Found { kinds, digests }) => {
                 if everything {
-                    let scan = |(site, digest)| (site, Scan { time: at, digest });
+                    let scan = |(site, digest, content)| (site, Scan { time: at, digest, content });
                     inventories.state().scans = digests.into_iter().map(scan).collect();
                 }
                 inventories
@@ -371,7 +371,7 @@ fn round_interval(fleet: &Fleet) -> Duration {
 
 struct Found {
     kinds: BTreeSet<String>,
-    digests: Vec<(String, ShortDigest)>,
+    digests: Vec<(String, ShortDigest, ShortDigest)>,
 }
 
 /// Fills in the object counts.
@@ -399,7 +399,8 @@ async fn count(
         let count = counts[site];
         (size.objects, size.bytes) = (count.objects, count.bytes);
     }
-    let digests = counts.into_iter().filter_map(|(site, count)| Some((site, count.digest?)));
+    let digests =
+        counts.into_iter().filter_map(|(site, count)| Some((site, count.digest?, count.content)));
     Ok(Found { kinds: used, digests: digests.collect() })
 }
 

@@ -72,7 +72,7 @@ pub enum CopyState {
     Pending,
     /// The data is in the backup store, and was checked there.
     Stored,
-    /// A backup for a DeletionRequest could not copy the data. The volume is retained instead.
+    /// The data could not be copied, and the Backup does not require it. A deletion retains the volume instead.
     Skipped,
     /// The data could not be copied, so the Backup is not verified.
     Failed,

@@ -27,6 +27,7 @@ pub(crate) mod nullable;
 mod reason;
 mod references;
 pub(crate) mod restore;
+pub mod saved;
 mod site;
 mod snapshots;
 mod time;

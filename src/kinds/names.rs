@@ -80,6 +80,10 @@ pub(crate) const ANNOTATION_CLAIM: &str = "reprieve.dev/claim";
 pub(crate) const ANNOTATION_KEPT_BECAUSE: &str = "reprieve.dev/kept-because";
 /// On a PersistentVolume that a restore has created: why it has failed its mount test.
 pub(crate) const ANNOTATION_UNMOUNTABLE: &str = "reprieve.dev/mount-test-failed";
+/// On such a PersistentVolume: when it has passed that test.
+pub(crate) const ANNOTATION_MOUNTED: &str = "reprieve.dev/mount-test-passed";
+/// On a Backup: the Restore that cannot wait for its snapshots. The Backup then fails.
+pub(crate) const ANNOTATION_STOPPED_FOR: &str = "reprieve.dev/stopped-for";
 /// On a DeletionPolicy, followed by the UID of a retained volume: the order to release it now. The value is the volume's name, a
 /// slash and the UID in its `claimRef`. The operator removes it after one attempt.
 pub(crate) const EMPTY_PREFIX: &str = "empty.reprieve.dev/";

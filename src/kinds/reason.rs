@@ -986,4 +986,8 @@ reasons! {
     StoreEmptied: Some("Follow docs/runbooks/store-emptied.md."),
     /// A volume was attached again, but nothing has mounted it, so its disk may not exist.
     VolumeUnconfirmed: Some("Mount the PVC in a Pod. If that fails, run `kubectl reprieve rollback` for the PVC."),
+    /// The store lacks files of a newer backup, so the Restore uses the newest complete one.
+    BackupPassedOver: Some("If the store is a replica that is still catching up, roll back to the newer backup later."),
+    /// An object that grants access was deleted or changed after the backup, and is restored as it was.
+    RevokedAccessRestored: Some("Revoke the access again."),
 }

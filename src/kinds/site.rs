@@ -17,6 +17,7 @@ use super::notifier::contact;
 use super::references::{NamespaceRef, ObjectRef, PlanBackup};
 use super::restore::drill::DrillOutcome;
 use super::restore::report::{EstimateBasis, StageEstimate, is_none};
+use super::saved::{SavedFiles, SavedObjects};
 use super::snapshots::SiteData;
 use super::time::Time;
 use super::volumes::{ClaimContent, ClaimRule, RestoredVolume};
@@ -48,6 +49,8 @@ use super::volumes::{ClaimContent, ClaimRule, RestoredVolume};
     printcolumn(name = "Apps", type_ = "integer", json_path = ".status.inventory.apps", description = "Number of Apps"),
     printcolumn(name = "Last Backup", type_ = "date", json_path = ".status.lastBackup.verifiedTime", description = "Time since the newest backup was verified", priority = "1"),
     printcolumn(name = "Last Drill", type_ = "string", json_path = ".status.lastDrill.outcome", description = "Outcome of the Site's last drill: Succeeded or Failed", priority = "1"),
+    printcolumn(name = "Saved Files", type_ = "date", json_path = ".status.savedFiles.time", description = "Age of the oldest copy or snapshot in the newest verified backup", priority = "1"),
+    printcolumn(name = "Unsaved PVCs", type_ = "integer", json_path = ".status.savedFiles.unsavedClaims", description = "Number of PVCs whose files are not in that backup", priority = "1"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].message", description = "Message of the Ready condition", priority = "1"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp", description = "Time since creation")
 )]
@@ -296,6 +299,12 @@ pub struct SiteStatus {
     /// The PVCs whose data is in the backup store, as of the newest verified backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stored_volumes: Vec<StoredVolume>,
+    /// How old the saved files are, and how many PVCs have none. Unset for a Site without volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_files: Option<SavedFiles>,
+    /// What `backupOnChange` compares the Site's objects with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_objects: Option<SavedObjects>,
     /// The result of the last drill that included the Site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_drill: Option<LastDrill>,

@@ -1,8 +1,10 @@
 //! The `backup ls` command.
 
+use std::collections::HashSet;
+
 use anyhow::Result;
 use kube::ResourceExt as _;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::output::{is_for_programs, is_wide, print, print_value, say, show};
 use super::session::Session;
@@ -11,7 +13,7 @@ use super::{Exit, Interrupted, dry_run, kinds};
 use crate::cli::permissions::require;
 use crate::cli::times;
 use crate::kinds::format::quoted;
-use crate::kinds::{Backup, ConditionType, Conditions as _, Restore, Site, Time};
+use crate::kinds::{Backup, ConditionType, Conditions as _, DryRunReport, Restore, Site, Time};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -19,7 +21,7 @@ pub struct Args {
     #[arg(value_name = "SITE")]
     site: Option<String>,
     /// List the backup store in every output format, and fail if that is not possible.
-    #[arg(long, requires = "site")]
+    #[arg(long)]
     store: bool,
     /// The number of backups in the table, at most 1000.
     #[arg(long, value_name = "NUMBER", default_value_t = 50, requires = "site")]
@@ -30,7 +32,7 @@ pub struct Args {
 }
 
 pub async fn list(session: &Session, args: &Args) -> Result<Exit> {
-    let Some(site) = &args.site else { return list_objects(session, None).await };
+    let Some(site) = &args.site else { return list_all(session, args.store).await };
     let id = kinds::site_id(session, site).await?;
     let needs_store = args.store || args.before.is_some();
     if !needs_store && (is_for_programs() || is_wide()) {
@@ -38,11 +40,7 @@ pub async fn list(session: &Session, args: &Args) -> Result<Exit> {
     }
     let until = args.before.map(|time| time.plus_seconds(-1));
     let spec = json!({ "source": { "sites": { "ids": [id], "atTime": until } }, "report": { "type": "Backups" } });
-    let listed = async {
-        require::<Restore>(&session.client, "create", "", "reprieve-restorer").await?;
-        dry_run::report(session, spec).await
-    };
-    match listed.await {
+    match read_store(session, spec).await {
         Ok(report) if print_value(&report)? => {}
         Ok(report) => {
             show!("{}", report::backups(&report, args.limit, &session.reader));
@@ -59,6 +57,52 @@ pub async fn list(session: &Session, args: &Args) -> Result<Exit> {
     Ok(Exit::Success)
 }
 
+/// A new cluster has no Backup objects, so this adds the Sites that only the store knows.
+async fn list_all(session: &Session, only_store: bool) -> Result<Exit> {
+    let mut known = vec![];
+    if !only_store {
+        known = print_objects(session, None).await?;
+        if is_for_programs() {
+            return Ok(Exit::Success);
+        }
+    }
+
+    let spec = json!({ "source": { "store": "All" }, "report": { "type": "Backups" } });
+    let mut report = match read_store(session, spec).await {
+        Ok(report) => report,
+        Err(error) if only_store || error.is::<Interrupted>() => return Err(error),
+        Err(error) => {
+            eprintln!("warning: the backup store was not listed: {error:#}");
+            return Ok(Exit::Success);
+        }
+    };
+    if print_value(&report)? {
+        return Ok(Exit::Success);
+    }
+
+    let ids: HashSet<_> = known.iter().filter_map(site_id).collect();
+    report.backups.retain(|it| !ids.contains(it.site_id.as_str()));
+    if !report.backups.is_empty() {
+        show!("In the backup store:\n{}", report::newest_backups(&report.backups, &session.reader));
+    } else if known.is_empty() {
+        say!("No Backups found in the backup store.");
+    }
+    if report.older_backups > 0 {
+        say!("The store has {} more Sites. To see one, name it.", report.older_backups);
+    }
+    Ok(Exit::Success)
+}
+
+async fn read_store(session: &Session, spec: Value) -> Result<DryRunReport> {
+    require::<Restore>(&session.client, "create", "", "reprieve-restorer").await?;
+    dry_run::report(session, spec).await
+}
+
+fn site_id(backup: &Backup) -> Option<&str> {
+    let site = backup.status.as_ref().and_then(|status| status.site.as_ref());
+    site.unwrap_or(&backup.spec.site_ref).id.as_deref()
+}
+
 async fn print_holds(session: &Session, id: Option<&str>) -> Result<()> {
     let has_holds = |site: &Site| {
         id.is_none_or(|id| site.spec.id == id)
@@ -73,16 +117,15 @@ async fn print_holds(session: &Session, id: Option<&str>) -> Result<()> {
 }
 
 async fn list_objects(session: &Session, id: Option<&str>) -> Result<Exit> {
-    let matches_id = |backup: &Backup| {
-        let site = backup.status.as_ref().and_then(|status| status.site.as_ref());
-        let site = site.unwrap_or(&backup.spec.site_ref);
-        id.is_none_or(|id| site.id.as_deref() == Some(id))
-    };
-    let mut all = session.list(matches_id).await?;
+    print_objects(session, id).await.map(|_| Exit::Success)
+}
+
+async fn print_objects(session: &Session, id: Option<&str>) -> Result<Vec<Backup>> {
+    let mut all = session.list(|it: &Backup| id.is_none() || site_id(it) == id).await?;
     let done = |backup: &Backup| backup.status.as_ref().and_then(|status| status.completion_time);
     all.sort_by_key(|backup| (backup.spec.site_ref.name.clone(), std::cmp::Reverse(done(backup))));
     if print(&all)? {
-        return Ok(Exit::Success);
+        return Ok(all);
     }
     if all.is_empty() {
         match id {
@@ -91,15 +134,16 @@ async fn list_objects(session: &Session, id: Option<&str>) -> Result<Exit> {
                  sites`. The store may still have archives, which `kubectl reprieve restore` finds.",
                 quoted(id, 60)
             ),
-            None => say!("No Backups found."),
+            None => say!("This cluster has no Backup objects."),
         }
-        return Ok(Exit::Success);
+        return Ok(all);
     }
     let wide = is_wide();
     let row = |backup: &Backup| {
         let status = backup.status.clone().unwrap_or_default();
         let verified = match (backup.is_verified(), status.completion_time) {
             (true, Some(time)) => session.reader.ago(time),
+            _ if backup.damage().is_some() => "no, DAMAGED".to_owned(),
             _ if backup.is_partial() => "no, partial".to_owned(),
             _ => "no".to_owned(),
         };
@@ -127,5 +171,5 @@ async fn list_objects(session: &Session, id: Option<&str>) -> Result<Exit> {
     show!("{}", session.reader.table(&head, all.iter().map(row).collect()));
     eprintln!("A tier or a hold can keep a backup longer. See `kubectl reprieve backup ls SITE`.");
     print_holds(session, id).await?;
-    Ok(Exit::Success)
+    Ok(all)
 }

@@ -64,6 +64,7 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
     };
     let DrillRun { verified, sites, objects, .. } = run;
     say!("Restored and verified {verified} of {sites} Sites ({objects} objects).");
+    print_untested_files(run);
     for failure in &run.failures {
         say!("{}: {}", failure.site, failure.message);
     }
@@ -72,6 +73,12 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
     } else {
         Exit::Unsuccessful
     })
+}
+
+pub fn print_untested_files(run: &DrillRun) {
+    if let Some(files) = crate::drill::outcome::untested_files(run) {
+        say!("The drill {files}. See docs/drills.md#test-the-data");
+    }
 }
 
 /// Starts a run, and creates a drill if there is none. Returns the drill's name and the run's token.

@@ -12,12 +12,13 @@ use super::output::{is_for_programs, print_value, say, show};
 use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::view::advice::with_flags;
-use super::view::{report, undo};
+use super::view::{fleet_plan, report, undo};
 use super::{Exit, Interrupted, kinds};
 use crate::cli::terminal::{Interrupt, confirm};
 use crate::cli::times;
 use crate::kinds::{
-    Backup, ConditionType, Conditions as _, DryRunReport, Restore, RestoreStatus, Time, names,
+    Backup, ConditionType, Conditions as _, DryRunReport, ObjectOutcome, Restore, RestoreStatus,
+    Time, names,
 };
 
 /// How often a wait checks that the operator is running.
@@ -64,16 +65,7 @@ pub async fn diff(session: &Session, args: &DiffArgs) -> Result<Exit> {
 
 /// Shows what the restore would do. Unless that is all, asks whether to continue.
 pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exit> {
-    let status = match run(session, spec).await {
-        Err(error) if !is_all && !error.is::<Interrupted>() => {
-            return Err(error
-                .context("cannot preview the restore (to restore without a preview, add --yes)"));
-        }
-        status => status?,
-    };
-    if !print_value(&status)? {
-        show_plan(session, &status);
-    }
+    let status = plan(session, spec, is_all).await?;
     let go_on = match is_all {
         true => status.conditions.is_true(ConditionType::Succeeded),
         false => tokio::task::spawn_blocking(|| confirm("Restore now?")).await??,
@@ -84,10 +76,47 @@ pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exi
     Ok(if go_on { Exit::Success } else { Exit::Unsuccessful })
 }
 
-fn show_plan(session: &Session, status: &RestoreStatus) {
+pub enum Consent {
+    NotNeeded,
+    Given,
+    Refused,
+}
+
+/// Shows the plan of `restore all`, and asks only if it replaces something.
+pub async fn review_fleet(session: &Session, spec: Value) -> Result<Consent> {
+    let counts = plan(session, spec, false).await?.report.unwrap_or_default().counts;
+    if counts.iter().all(|it| it.outcome != ObjectOutcome::Revert) {
+        return Ok(Consent::NotNeeded);
+    }
+
+    say!("Your answer also applies to the tenants that are deployed while the restore runs.");
+    if tokio::task::spawn_blocking(|| confirm("Restore with these replacements?")).await?? {
+        return Ok(Consent::Given);
+    }
+    say!("Nothing was changed.");
+    Ok(Consent::Refused)
+}
+
+async fn plan(session: &Session, spec: Value, is_all: bool) -> Result<RestoreStatus> {
+    let is_fleet = spec["source"]["store"].is_string();
+    let status = match run(session, spec).await {
+        Err(error) if !is_all && !error.is::<Interrupted>() => {
+            return Err(error
+                .context("cannot preview the restore (to restore without a preview, add --yes)"));
+        }
+        status => status?,
+    };
+    if !print_value(&status)? {
+        show_plan(session, &status, is_fleet);
+    }
+    Ok(status)
+}
+
+fn show_plan(session: &Session, status: &RestoreStatus, is_fleet: bool) {
     let reader = &session.reader;
     if let Some(plan) = &status.undo {
-        show!("{}", undo::plan(plan, status, reader));
+        let render = if is_fleet { fleet_plan::render } else { undo::plan };
+        show!("{}", render(plan, status, reader));
         return;
     }
 

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use kube::ResourceExt as _;
 use serde_json::json;
 
+use super::dry_run::Consent;
 use super::ids::{Selection, Table};
 use super::output::{is_for_programs, print, say, show};
 use super::restore_object::{create, selectors};
@@ -74,11 +75,15 @@ pub struct Args {
     /// Restart the workloads whose Pods hold a reverted value, or the token of a deleted ServiceAccount.
     #[arg(long)]
     restart: bool,
+    /// If a lost tenant was deployed again first, give its PVCs the data of the backup, and its Secrets
+    /// their values. The replaced volumes and values are kept. `restore all` asks for this instead.
+    #[arg(long, conflicts_with = "object")]
+    replace: bool,
     /// Show what would be created, skipped or refused, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Do not show a preview and ask before writing into a Site that is in service. Without a terminal, the
-    /// command never asks.
+    /// command never asks. With `restore all`, it implies --replace.
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
     /// Also use backups from before a purge, a release or an empty start. They may be another tenant's.
@@ -155,7 +160,7 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
     let refs = || names.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>();
     let ids = json!({ "ids": names, "atTime": args.at });
     let source = match (args.source, &names[..]) {
-        (Source::All, []) => json!({ "store": "All" }),
+        (Source::All, []) => json!({ "store": "All", "atTime": args.at }),
         (Source::All, _) => {
             bail!("`restore all` restores every Site in the backup store and takes no names")
         }
@@ -166,8 +171,8 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         (Source::Request, [name]) => json!({ "deletionRequestRef": { "name": name } }),
         (Source::Request, _) => bail!("`restore request` takes exactly one DeletionRequest"),
     };
-    if args.at.is_some() && !matches!(args.source, Source::Site | Source::App) {
-        bail!("--at can be used only with `restore site` and `restore app`");
+    if args.at.is_some() && !matches!(args.source, Source::Site | Source::App | Source::All) {
+        bail!("--at can be used only with `restore site`, `restore app` and `restore all`");
     }
     let mut restore = json!({
         "apiVersion": names::API_VERSION, "kind": "Restore",
@@ -194,7 +199,18 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         restore["spec"]["restart"] = json!(true);
     }
     let asks = !args.yes && is_interactive() && !is_for_programs();
-    if args.dry_run || asks && is_in_service(session, args.source, &names).await? {
+    let is_fleet = args.source == Source::All;
+    restore["spec"]["replace"] =
+        json!(args.replace || is_fleet && (args.yes || args.dry_run || asks));
+    if is_fleet && asks && !args.dry_run {
+        match dry_run::review_fleet(session, restore["spec"].clone()).await? {
+            Consent::Given => {}
+            Consent::NotNeeded => restore["spec"]["replace"] = json!(args.replace),
+            Consent::Refused => return Ok(Exit::Unsuccessful),
+        }
+    } else if args.dry_run
+        || asks && (args.replace || is_in_service(session, args.source, &names).await?)
+    {
         let exit = dry_run::preview(session, restore["spec"].clone(), args.dry_run).await?;
         if args.dry_run || exit == Exit::Unsuccessful {
             return Ok(exit);

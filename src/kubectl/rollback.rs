@@ -41,7 +41,8 @@ pub struct Args {
     claim: Vec<String>,
     #[command(flatten)]
     data: DataArgs,
-    /// If a copy in the backup store is damaged, use its intact files.
+    /// If a copy in the backup store is damaged, use its intact files. A named PVC whose disk is lost, and
+    /// that has no other source, gets an empty volume.
     #[arg(long)]
     accept_data_loss: bool,
     /// Bind the volumes that this earlier rollback has kept.
@@ -239,6 +240,7 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
             (None, Some(ClaimSource::Store)) => {
                 format!("copy of backup {}{taken}{state}", plan.backup)
             }
+            (None, Some(ClaimSource::Empty)) => "an empty volume".to_owned(),
             (None, _) => format!("snapshot of backup {}{taken}{state}", plan.backup),
         };
         vec![it.claim.clone(), gets, it.kept_volume.clone().unwrap_or_else(|| "none".to_owned())]

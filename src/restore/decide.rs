@@ -155,6 +155,7 @@ pub fn report(
     };
     status.notices.sort_by_key(|notice| {
         (
+            !is_surprising(notice),
             !is_missing_volume(&notice),
             notice.reason != Reason::AccessGranted.as_str(),
             is_common(notice),
@@ -311,6 +312,13 @@ fn set_estimate(
     status.estimate_basis = Some(basis);
 }
 
+/// In a new cluster every PVC has a notice, and those must not hide these.
+fn is_surprising(notice: &RestoreFailure) -> bool {
+    [Reason::BackupPassedOver, Reason::RevokedAccessRestored]
+        .map(Reason::as_str)
+        .contains(&notice.reason.as_str())
+}
+
 fn is_missing_volume(notice: &&RestoreFailure) -> bool {
     [Reason::DiskMissing, Reason::FilesLost].map(Reason::as_str).contains(&notice.reason.as_str())
 }
@@ -335,7 +343,9 @@ fn truncate_entries(all: &mut Vec<RestoreFailure>) {
                 .iter()
                 .any(|of| it.reason == of.as_str())
     };
-    ranked.sort_by_key(|(rank, entry)| (!is_missing_volume(&entry), *rank, !is_urgent(entry)));
+    ranked.sort_by_key(|(rank, entry)| {
+        (!is_surprising(entry) && !is_missing_volume(&entry), *rank, !is_urgent(entry))
+    });
     all.extend(ranked.into_iter().take(MAX_ENTRIES).map(|(_, entry)| entry));
 }
 

@@ -205,6 +205,7 @@ impl Reconciler {
             whole_store: restore.spec.source.store.is_some(),
             revert: restore.spec.revert,
             restart: restore.spec.restart,
+            replace: restore.spec.replace,
             accept_data_loss: restore.spec.accept_data_loss,
             run_hooks: restore.spec.run_hooks.unwrap_or(
                 restore.spec.include.is_none() && restore.spec.source.recycle_bin.is_none(),

@@ -129,5 +129,5 @@ async fn mark_stopped(sites: &Api<Site>, name: &str, restore: &str, why: &str) -
     if stage.as_deref() == Some(RESTORE_STOPPED) {
         return Ok(());
     }
-    give_up(sites, name, restore, why, None).await.during(operation)
+    give_up(sites, name, restore, why, None, None).await.during(operation)
 }

@@ -34,6 +34,8 @@ pub enum Got {
     Untouched,
     /// It is untouched, and is known to lack files of the backup. Holds the description.
     Diminished(String),
+    /// It has an old volume that nothing has mounted since.
+    Unconfirmed,
     Restored(ClaimResult),
 }
 
@@ -59,6 +61,11 @@ impl Claim {
         let name = &self.name;
         let (reason, message) = match (self.asked, &self.got) {
             (_, Got::Terminating(why)) => (Reason::ClaimTerminating, why.clone()),
+            (_, Got::Unconfirmed) => {
+                let why = "its volume is unconfirmed, because nothing has mounted it; its disk may not exist. Mount \
+               the PVC in a Pod, and restore the Site again if that fails";
+                (Reason::VolumeUnconfirmed, why.to_owned())
+            }
             (Asked::Nothing, _) => return None,
             (_, Got::Missing) => {
                 (Reason::DiskMissing, format!("PVC {name} or its volume does not exist"))

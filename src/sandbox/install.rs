@@ -151,7 +151,7 @@ impl Sandbox {
     }
 
     /// Turns on the protections of `kubectl reprieve init`, as `cargo sandbox up` does. After an installation alone, a deleted
-    /// PVC loses its volume.
+    /// PVC loses its volume. Each Site decides whether its volumes are copied.
     pub async fn turn_on_recycle_bin(&self) -> Result<()> {
         let patch = Patch::Merge(json!({ "spec": {
                 "recycleBin": { "changes": true },

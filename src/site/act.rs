@@ -1,7 +1,7 @@
 //! Applies the effects of a Site decision. No effect deletes or overwrites a tenant's objects.
 
 use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
-use k8s_openapi::api::rbac::v1::{RoleBinding, RoleRef, Subject};
+use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::decision::Effect;
 use super::facts::{Facts, NamespaceFacts};
+use crate::cluster::client::impersonate::app_binding;
 use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, create_if_absent, is_conflict,
     patch_if_unchanged, set_finalizer,
@@ -115,17 +116,9 @@ async fn create_account(ctx: &Context, facts: &mut Facts, namespace: &str) -> Re
         ..Default::default()
     };
     let accounts: Api<ServiceAccount> = Api::namespaced(ctx.client.clone(), namespace);
-    let account = ServiceAccount { metadata: metadata.clone(), ..Default::default() };
+    let account = ServiceAccount { metadata, ..Default::default() };
     let bindings: Api<RoleBinding> = Api::namespaced(ctx.client.clone(), namespace);
-    let binding = RoleBinding {
-        metadata,
-        role_ref: RoleRef {
-            api_group: Some("rbac.authorization.k8s.io".to_owned()),
-            kind: "ClusterRole".to_owned(),
-            name: names::APP_ACCOUNT.to_owned(),
-        },
-        subjects: Some(vec![subject(namespace)]),
-    };
+    let binding = app_binding(namespace);
     let (account, binding) =
         tokio::join!(create_if_absent(&accounts, &account), create_if_absent(&bindings, &binding));
     let created = [(account?, "ServiceAccount"), (binding?, "RoleBinding")];
@@ -143,21 +136,12 @@ async fn create_account(ctx: &Context, facts: &mut Facts, namespace: &str) -> Re
     Ok(())
 }
 
-fn subject(namespace: &str) -> Subject {
-    Subject {
-        kind: "ServiceAccount".to_owned(),
-        name: names::APP_ACCOUNT.to_owned(),
-        namespace: Some(namespace.to_owned()),
-        ..Default::default()
-    }
-}
-
 async fn bind_account(ctx: &Context, facts: &mut Facts, namespace: &str) -> Result<()> {
     let api: Api<RoleBinding> = Api::namespaced(ctx.client.clone(), namespace);
     let operation = format!("read RoleBinding {} in namespace {namespace}", names::APP_ACCOUNT);
     let live = api.get(names::APP_ACCOUNT).await.during(operation)?;
     let mut subjects = live.subjects.clone().unwrap_or_default();
-    subjects.push(subject(namespace));
+    subjects.extend(app_binding(namespace).subjects.into_iter().flatten());
     patch_if_unchanged(&api, &ObjectVersion::of(&live), json!({ "subjects": subjects })).await?;
     facts.repaired.push(format!("the subject of RoleBinding {namespace}/{}", names::APP_ACCOUNT));
     if let Some(facts) = facts_of(facts, namespace) {

@@ -28,6 +28,7 @@ pub fn start_if_empty(facts: &Facts, status: &mut SiteStatus, now: Time) {
         status.history = Some(SiteHistory::starting_at(now));
         status.last_backup = None;
         status.stored_volumes.clear();
+        status.saved_files = None;
     }
 }
 

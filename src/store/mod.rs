@@ -88,6 +88,7 @@ pub use crypto::encryption::Encryption;
 pub use crypto::generate;
 pub use crypto::signing::Keys;
 pub use data::generation::{DataKey, Generation, Mark, Repository};
+pub use data::health::marked_damage;
 pub use documents::drills::{DrillEvidence, DrilledBackup, DrilledSite};
 pub use documents::ledger::{Purge, Restored};
 pub use documents::messages::{DeliveredMessage, DeliveredSite, DeliveryRecord};

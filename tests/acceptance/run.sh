@@ -131,7 +131,7 @@ commands=$(sed -n '/^kubectl reprieve init /,/^kubectl reprieve check/p' "$root/
 commands=${commands/--store s3:\/\/my-bucket\/reprieve/"${store:+--store $(printf %q "$store")}"}
 commands=${commands/--set image.repository=\"\$REGISTRY\/reprieve\"/"$chart_flags"}
 bash -eux -o pipefail -c "${commands/--auto/--auto --yes} | tee check.txt"
-expect_in check.txt "Undo: Passed" "Drill"
+expect_in check.txt "Undo: Passed" "Drill" "The data survives the loss of"
 
 kubectl reprieve doctor | tee doctor.txt
 expect_in doctor.txt "are encrypted" "are signed" "protectCrds is on" "bin is on"
@@ -148,6 +148,17 @@ kubectl reprieve undo --since 30m --yes
 for tenant in cork acme bolt; do
     expect_intact "$tenant"
 done
+
+if grep -qF "Copy: Passed" check.txt; then
+    step "A tenant's files are wiped, and rolled back twice"
+    before=$(date -u +%FT%TZ)
+    in_tenant acme ": > /files/text"
+    kubectl reprieve rollback acme --at "$before" --yes
+    kubectl reprieve rollback acme --at "$before" --yes
+    expect_intact acme
+else
+    step "Files are not tested, because copies need --store and a class with snapshots"
+fi
 
 step "A namespace without the label is reported"
 kubectl create namespace stray

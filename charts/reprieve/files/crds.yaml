@@ -46,6 +46,16 @@ spec:
       name: Last Drill
       priority: 1
       type: string
+    - description: Age of the oldest copy or snapshot in the newest verified backup
+      jsonPath: .status.savedFiles.time
+      name: Saved Files
+      priority: 1
+      type: date
+    - description: Number of PVCs whose files are not in that backup
+      jsonPath: .status.savedFiles.unsavedClaims
+      name: Unsaved PVCs
+      priority: 1
+      type: integer
     - description: Message of the Ready condition
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
@@ -1406,6 +1416,40 @@ spec:
                 - restoreUid
                 - verified
                 type: object
+              savedFiles:
+                description: >-
+                  How old the saved files are, and how many PVCs have none. Unset for a Site
+                  without volumes.
+                nullable: true
+                properties:
+                  time:
+                    description: The time of its oldest copy or snapshot. Unset if it has none.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  unsavedClaims:
+                    description: >-
+                      The number of PVCs of which it has neither, apart from excluded and scratch
+                      PVCs.
+                    format: int64
+                    type: integer
+                required:
+                - unsavedClaims
+                type: object
+              savedObjects:
+                description: What `backupOnChange` compares the Site's objects with.
+                nullable: true
+                properties:
+                  content:
+                    description: A digest of the same objects that ignores routine changes.
+                    type: string
+                  digest:
+                    description: The digest of that backup.
+                    type: string
+                required:
+                - content
+                - digest
+                type: object
               startedEmpty:
                 description: |-
                   True if the operator has handled the `reprieve.dev/start-empty` annotation. To apply the
@@ -2661,6 +2705,15 @@ spec:
                                     adopted too.
                                   nullable: true
                                   type: boolean
+                                keepSeconds:
+                                  description: >-
+                                    The `spec.backup.keepSeconds` of the Sites, from one hour to ten years. If
+                                    unset, it is 30 days.
+                                  format: int64
+                                  maximum: 315360000.0
+                                  minimum: 3600.0
+                                  nullable: true
+                                  type: integer
                                 schedule:
                                   description: >-
                                     The backup schedule of the Sites in cron syntax and UTC, or `none`. If unset,
@@ -2992,6 +3045,12 @@ spec:
                                 minimum: 10.0
                                 type: integer
                             type: object
+                          copyVolumes:
+                            description: |-
+                              If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
+                              Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
+                              It has no effect without the chart value `data.enabled`. Defaults to false.
+                            type: boolean
                           environment:
                             description: |-
                               `Production` or `Development`. Only `Development` allows a short retention window, so use it
@@ -3558,6 +3617,15 @@ spec:
                         adopted too.
                       nullable: true
                       type: boolean
+                    keepSeconds:
+                      description: >-
+                        The `spec.backup.keepSeconds` of the Sites, from one hour to ten years. If
+                        unset, it is 30 days.
+                      format: int64
+                      maximum: 315360000.0
+                      minimum: 3600.0
+                      nullable: true
+                      type: integer
                     schedule:
                       description: >-
                         The backup schedule of the Sites in cron syntax and UTC, or `none`. If unset,
@@ -3887,6 +3955,13 @@ spec:
                     nullable: true
                     type: integer
                 type: object
+              copyVolumes:
+                description: |-
+                  If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
+                  Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
+                  It has no effect without the chart value `data.enabled`. Defaults to false.
+                nullable: true
+                type: boolean
               environment:
                 description: |-
                   `Production` or `Development`. Only `Development` allows a short retention window, so use it
@@ -4879,9 +4954,9 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It overwrites an object only if `spec.revert` or
-          `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the volumes of an
-          existing Site instead, and keeps the previous ones.
+          by reading it back. It overwrites an object only if `spec.revert`, `spec.replace`
+          or `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the
+          volumes of an existing Site instead, and keeps the previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -5058,6 +5133,13 @@ spec:
                 minimum: 1.0
                 nullable: true
                 type: integer
+              replace:
+                description: |-
+                  Applies to a lost Site whose tenant was deployed again before the restore. If true, its PVCs get
+                  the data of the backup, and its Secrets get their values. The replaced volumes are kept, and the
+                  Secrets are backed up first. Other existing objects stay. Defaults to false.
+                nullable: true
+                type: boolean
               report:
                 description: |-
                   Makes a dry run list the backups of one Site, or show what has changed since one of them.
@@ -5086,7 +5168,8 @@ spec:
                   type:
                     description: |-
                       `Backups` lists the catalogue up to `source.sites.atTime`, newest first and at most 1000
-                      entries. `Diff` compares the backup at that time with the Site, or with another backup.
+                      entries. `Diff` compares the backup at that time with the Site, or with another backup. With
+                      `source.store`, `Backups` lists the newest backup of each Site.
                     enum:
                     - Backups
                     - Diff
@@ -5188,6 +5271,11 @@ spec:
                     required:
                     - ids
                     type: object
+                  atTime:
+                    description: "With `store`, uses each Site's newest backup at or before this time. Example: `2026-11-20T06:00:00Z`."
+                    format: date-time
+                    nullable: true
+                    type: string
                   backupRefs:
                     description: |-
                       Restores the Sites in these Backups: at most 1000, and one per Site. A deleted Site is
@@ -5398,6 +5486,8 @@ spec:
                     source must set exactly one of deletionRequestRef, backupRefs, sites, apps,
                     store, recycleBin and drill
                   rule: "[has(self.deletionRequestRef), has(self.backupRefs), has(self.sites), has(self.apps), has(self.store), has(self.recycleBin), has(self.drill)].filter(named, named).size() == 1"
+                - message: source.atTime requires source.store; for named Sites, set source.sites.atTime
+                  rule: "!has(self.atTime) || has(self.store)"
                 - message: source is immutable; create a new Restore
                   rule: >-
                     has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) &&
@@ -5409,16 +5499,17 @@ spec:
                     oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps)
                     || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) ==
                     has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime))
-                    && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store ==
-                    oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) ||
-                    self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) &&
-                    (!has(self.recycleBin) || self.recycleBin.sinceTime ==
-                    oldSelf.recycleBin.sinceTime && (has(self.recycleBin.changes) && self.recycleBin.changes) ==
-                    (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) &&
-                    has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) && (!has(self.recycleBin.untilTime) ||
-                    self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) &&
-                    has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) ||
-                    self.recycleBin.ids == oldSelf.recycleBin.ids))
+                    && has(self.atTime) == has(oldSelf.atTime) && (!has(self.atTime) || self.atTime
+                    == oldSelf.atTime) && has(self.store) == has(oldSelf.store) && (!has(self.store)
+                    || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) &&
+                    (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) ==
+                    has(oldSelf.recycleBin) && (!has(self.recycleBin) || self.recycleBin.sinceTime ==
+                    oldSelf.recycleBin.sinceTime && (has(self.recycleBin.changes) && self.recycleBin.changes)
+                    == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) &&
+                    has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) &&
+                    (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) &&
+                    has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids)
+                    || self.recycleBin.ids == oldSelf.recycleBin.ids))
               volume:
                 description: |-
                   Restores the data of one PVC, or some of its paths, into a new PVC beside it. Nothing else is
@@ -5489,8 +5580,10 @@ spec:
                 (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)
             - message: dryRun cannot be used with rollback, which shows its own plan, or with a drill
               rule: "!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)"
-            - message: "report requires dryRun: true and exactly one ID in source.sites"
-              rule: "!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1"
+            - message: "report requires dryRun: true and exactly one ID in source.sites, or source.store for the type Backups"
+              rule: "!has(self.report) || has(self.dryRun) && self.dryRun && (has(self.source.sites) && self.source.sites.ids.size() == 1 || has(self.source.store) && self.report.type == 'Backups')"
+            - message: replace applies only to whole Sites; use revert for single objects
+              rule: "!(has(self.replace) && self.replace) || !has(self.include) && !has(self.source.recycleBin) && !has(self.source.apps)"
             - message: revert requires include, with a kind and a name in every entry
               rule: "!(has(self.revert) && self.revert) || has(self.source.recycleBin) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))"
             - message: >-
@@ -5874,6 +5967,10 @@ spec:
                     items:
                       description: A backup in the store's catalogue.
                       properties:
+                        damage:
+                          description: Why the backup may not be restorable.
+                          nullable: true
+                          type: string
                         dataBytes:
                           description: The size of its volume data and dumps in the store, in bytes.
                           format: int64
@@ -5906,6 +6003,9 @@ spec:
                           type: integer
                         site:
                           description: The name of its Site.
+                          type: string
+                        siteId:
+                          description: The ID of its Site.
                           type: string
                         time:
                           description: When the backup was taken.
@@ -6260,7 +6360,9 @@ spec:
                 nullable: true
                 type: string
               undo:
-                description: The grouped plan or the bursts of deletions, for the dry run of an undo.
+                description: >-
+                  The grouped plan or the bursts of deletions, for the dry run of an undo or of
+                  `source.store`.
                 nullable: true
                 properties:
                   bursts:

@@ -11,9 +11,10 @@ use crate::backup::claim::Claim;
 use crate::backup::claims;
 use crate::backup::facts::Facts;
 use crate::backup::snapshots::owner;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::runtime::schedule::Schedule;
 use crate::cluster::{Context, Error, EventRecord, Result};
-use crate::data::generations::Need;
+use crate::data::generations::{Need, with_tiers};
 use crate::data::mover::PARTS;
 use crate::data::report::{Cause, Failure, Report};
 use crate::data::{Direction, Movers, Progress, Rank, Transfer, cleanup, dumps, volumes};
@@ -101,7 +102,7 @@ impl Copier<'_> {
             Schedule::new("spec.backup", &backup.schedule, backup.time_zone.as_deref(), None);
         let created = self.site.metadata.creation_timestamp.as_ref().map(Time::from);
         let (Ok(schedule), Some(start)) = (schedule, created) else { return PARTS };
-        Need::new(Some(backup.keep_seconds), None, "", start)
+        Need::new(Some(with_tiers(backup.keep_seconds, self.facts.keep_backups)), None, "", start)
             .parts(start, |time| schedule.next(time))
     }
 
@@ -285,7 +286,13 @@ impl Copier<'_> {
         if self.was_interrupted(copy).await? {
             args.push("--resume".to_owned());
         }
-        let placement = placement::of_mover(self.placement(copy).await?, &source, node);
+        let mut placement = placement::of_mover(self.placement(copy).await?, &source, node);
+        // A snapshot may outlive the zone of its volume.
+        if snapshot.is_some()
+            && self.movers.volumes.is_unreachable(&self.ctx.client, &Volume::of(&source)).await?
+        {
+            placement.node_affinity = Value::Null;
+        }
         self.movers.start(transfer, &args, &placement, snapshot.is_none()).await
     }
 

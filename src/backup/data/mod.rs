@@ -18,7 +18,7 @@ use super::facts::Facts;
 use super::snapshots;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::{Context, Result, request_verification, write_status};
-use crate::data::generations::Need;
+use crate::data::generations::{Need, with_tiers};
 use crate::data::metrics::DataMetrics;
 use crate::data::{Movers, cleanup, dumps};
 use crate::hooks::dump::{Dump, Task};
@@ -53,6 +53,7 @@ fn need(facts: &Facts, site: &Site, now: Time) -> Need {
     let (backup, keep) = (&facts.backup, site.spec.backup.as_ref().map(|it| it.keep_seconds));
     // The backups on change of a Site without a schedule share their generation too.
     let keep = keep.or(backup.labels().get(names::LABEL_ON_CHANGE).map(|_| default_keep_seconds()));
+    let keep = keep.map(|seconds| with_tiers(seconds, facts.keep_backups));
     let group = backup.labels().get(names::LABEL_REQUEST_UID).cloned().or(backup.uid());
     Need::new(keep, backup.spec.keep_until_time, &group.unwrap_or_default(), now)
 }

@@ -57,6 +57,11 @@ pub fn plan(
                 );
                 (copy.state, copy.message) = (CopyState::Skipped, Some(why));
             }
+            _ if let Some(why) = unsupported(facts, live, classes)
+                .filter(|_| snapshot.is_none() || live.is_block()) =>
+            {
+                (copy.state, copy.message) = (CopyState::Skipped, Some(why));
+            }
             Some(why) if facts.backup.spec.purpose == BackupPurpose::BeforeDeletion => {
                 (copy.state, copy.message) = (CopyState::Skipped, Some(why));
             }
@@ -101,6 +106,22 @@ pub fn fail(copy: &mut DataCopy, why: &str) {
     (copy.state, copy.message) = (CopyState::Failed, Some(why.to_owned()));
 }
 
+/// Returns why `copyVolumes` leaves a PVC out. It does so even while no Pod uses it, because a copy
+/// that only some backups have would look like a loss. Copies that have worked must not stop unnoticed.
+fn unsupported(
+    facts: &Facts,
+    live: &LiveClaim,
+    classes: Option<&[serde_json::Value]>,
+) -> Option<String> {
+    let mut copied = facts.site.iter().flat_map(|it| &it.status).flat_map(|it| &it.stored_volumes);
+    let applies = facts.skips_unsupported
+        && !copied.any(|it| it.claim == live.name)
+        && live.problem().is_none();
+    let can_clone =
+        !live.has_volume() || live.shared.is_none() && snapshot_of(live, classes).is_ok();
+    problem(facts, live, can_clone, classes).filter(|_| applies)
+}
+
 /// Returns why a PVC cannot be copied. `is_quiet` means that nothing writes to what the mover reads.
 fn problem(
     facts: &Facts,
@@ -125,8 +146,9 @@ fn problem(
                 snapshot_of(live, classes).err().as_deref().unwrap_or("it is new")
             )
         });
+    let subject = if facts.skips_unsupported { "it" } else { "it is in use and" };
     Some(format!(
-        "it is in use and {why}. To read it while it is being written, which is not \
+        "{subject} {why}. To read it while it is being written, which is not \
          safe for a database, set the Site's spec.data.withoutSnapshot to Live"
     ))
 }

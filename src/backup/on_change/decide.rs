@@ -3,6 +3,7 @@
 use kube::ResourceExt;
 
 use crate::cluster::objects::activity::not_active;
+use crate::cluster::objects::digest::ShortDigest;
 use crate::cluster::objects::ended_backup::Ended;
 use crate::cluster::objects::scheduled_backup;
 use crate::cluster::runtime::schedule::hash;
@@ -55,16 +56,16 @@ pub fn decide(facts: Facts<'_>, now: Time) -> Option<Decision> {
     let is_readable = |backup: &&Ended| backup.verified || backup.is_partial;
     // A restore passes over safety backups.
     let archived = || own().filter(|backup| backup.digest.is_some() && !backup.is_safety);
-    let is_saved =
-        |scan: &Scan| archived().filter(is_readable).any(|it| it.digest == Some(scan.digest));
+    let is_saved = |scan: &Scan| archived().filter(is_readable).any(|it| has_saved(site, it, scan));
     let matched = scan.filter(is_saved).or(facts.matched.filter(is_saved));
     let backed_up = archived().filter(is_readable).filter_map(|backup| backup.created);
     let saved_time = backed_up.chain(matched.map(|it| it.time)).fold(created, Time::max);
 
     // A restore takes the newest backup, so it is not enough that an older one matches.
     let has_changed = match archived().max_by_key(|backup| backup.created).filter(is_readable) {
-        Some(newest) => scan
-            .is_some_and(|it| Some(it.time) > newest.created && Some(it.digest) != newest.digest),
+        Some(newest) => {
+            scan.is_some_and(|it| Some(it.time) > newest.created && !has_saved(site, newest, &it))
+        }
         None => true,
     };
 
@@ -82,6 +83,14 @@ pub fn decide(facts: Facts<'_>, now: Time) -> Option<Decision> {
         is_overdue: now.seconds_since(saved_time) > 2 * interval_seconds,
         due_since: is_due.then_some(interval_end),
     })
+}
+
+/// Whether only routine changes separate a backup from a scan.
+fn has_saved(site: &Site, backup: &Ended, scan: &Scan) -> bool {
+    let saved = site.status.as_ref().and_then(|status| status.saved_objects.as_ref());
+    let saved = saved.filter(|it| ShortDigest::parse(&it.digest) == backup.digest);
+    backup.digest == Some(scan.digest)
+        || saved.is_some_and(|it| ShortDigest::parse(&it.content) == Some(scan.content))
 }
 
 fn must_wait(site: &Site, now: Time) -> bool {

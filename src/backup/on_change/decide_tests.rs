@@ -23,7 +23,7 @@ fn site() -> Site {
 
 fn scan(time: i64, content: i64) -> Option<Scan> {
     let digest = ShortDigest::parse(&digest_of(&content.to_be_bytes()))?;
-    Some(Scan { time: minute(time), digest })
+    Some(Scan { time: minute(time), digest, content: digest })
 }
 
 fn saved(time: i64, content: i64) -> Ended {

@@ -10,6 +10,7 @@ use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::backup::decide::reverified;
+use crate::backup::saved_files::saved_files;
 use crate::backup::snapshots::lifetime as snapshots;
 use crate::cluster::runtime::own_lists::{PAGE, backups_of};
 use crate::cluster::{Context, During, Error, Pages, Result, patch_site_status, write_status};
@@ -156,6 +157,8 @@ async fn correct_last_backup(ctx: &Context, mut backups: Vec<Backup>) -> Result<
         .into_iter()
         .flat_map(|it| &it.copies);
     let stored: Vec<_> = copies.filter_map(DataCopy::stored_volume).collect();
-    let status = json!({ "lastBackup": good, "storedVolumes": (Some(stored).filter(|all| !all.is_empty())) });
+    let files = verified.and_then(|it| saved_files(&site.spec, it.status.as_ref()?));
+    let stored = Some(stored).filter(|all| !all.is_empty());
+    let status = json!({ "lastBackup": good, "storedVolumes": stored, "savedFiles": files });
     patch_site_status(&ctx.client, name, &site.uid().unwrap_or_default(), status).await
 }

@@ -11,6 +11,7 @@ use crate::backup::decision::{Decision, Next};
 use crate::backup::facts::Facts;
 use crate::cluster::objects::disks::snapshots::Content;
 use crate::cluster::objects::disks::users::ClaimUsers;
+use crate::cluster::objects::disks::warnings::means_lost;
 use crate::kinds::format::{counted, duration, listed};
 use crate::kinds::{
     BackupStatus, ConditionStatus, ConditionType, Conditions, Consistency, HookState, Reason,
@@ -20,6 +21,8 @@ use crate::snapshots::objects::error_of;
 
 /// Progress wakes a Backup. This check finds timeouts and missed events.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a snapshot is retried while its driver says that the disk does not exist.
+const LOST_DISK_SECONDS: i64 = 300;
 
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
@@ -125,7 +128,9 @@ pub fn next(
     new.message =
         error.filter(|it| !is_transient(it)).or(last).filter(|_| new.state != SnapshotState::Ready);
     let data = facts.site.as_ref().and_then(|site| site.spec.data.clone()).unwrap_or_default();
-    let timeout = data.snapshot_timeout();
+    let is_lost =
+        new.state == SnapshotState::Pending && new.message.as_deref().is_some_and(means_lost);
+    let timeout = data.snapshot_timeout().min(if is_lost { LOST_DISK_SECONDS } else { i64::MAX });
     if new.state != SnapshotState::Ready
         && old.start_time.is_some_and(|it| now.seconds_since(it) >= timeout)
     {

@@ -36,8 +36,6 @@ pub async fn adopt(
     mut known: Known,
     server: Option<String>,
 ) -> Result<ExitCode> {
-    require::<DeletionPolicy>(client, "patch", &rules.policy, "reprieve-policy-admin").await?;
-    policy(client, &rules.policy).await?;
     let selector = quoted(&rules.rule.selector, 200);
     if candidates.is_empty() {
         eprintln!("warning: no namespace matches the selector {selector} yet");
@@ -94,6 +92,11 @@ fn preview(steps: Vec<(Step, Vec<Candidate>)>, shown: &mut Plan) -> Vec<Candidat
     expected
 }
 
+pub async fn editable_policy(client: &Client, name: &str) -> Result<DeletionPolicy> {
+    require::<DeletionPolicy>(client, "patch", name, "reprieve-policy-admin").await?;
+    policy(client, name).await
+}
+
 /// Waits for the policy `default`, because the operator creates it shortly after an installation.
 async fn policy(client: &Client, name: &str) -> Result<DeletionPolicy> {
     let api = Api::<DeletionPolicy>::all(client.clone());
@@ -134,7 +137,9 @@ async fn save_rule(client: &Client, Rules { rule, policy: name }: &Rules) -> Res
     };
 
     if !saved.spec.adoption.contains(rule) {
-        bail!("the installed CRDs have no spec.adoption. Upgrade Reprieve, or leave out --auto");
+        bail!(
+            "the installed CRDs are too old for this rule. Upgrade Reprieve, or leave out --auto"
+        );
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::cli::permissions::require;
 use crate::cli::terminal::{confirm, listen_for_interrupts};
 use crate::cluster::runtime::schedule::Schedule;
 use crate::kinds::format::{counted, quoted};
-use crate::kinds::{AdoptionRule, Site, names};
+use crate::kinds::{AdoptionRule, DeletionPolicy, DeletionPolicySpec, Site, names};
 
 /// Arguments of `reprieve adopt`.
 #[derive(Debug, clap::Args)]
@@ -41,6 +41,10 @@ pub struct Args {
     /// The backup schedule of the Sites, in cron syntax and UTC. Use `none` for no scheduled backups.
     #[arg(long, value_name = "CRON", default_value = AdoptionRule::DEFAULT_SCHEDULE)]
     schedule: String,
+    /// How long the Sites keep every backup, such as `36h` or `30d`. Default: 1d if the DeletionPolicy
+    /// keeps daily backups for a week or more, and otherwise 30d.
+    #[arg(long, value_name = "DURATION", value_parser = keep_seconds)]
+    keep: Option<i64>,
     /// The DeletionPolicy for the new Sites.
     #[arg(long, value_name = "NAME", default_value = names::DEFAULT_POLICY)]
     policy: String,
@@ -62,6 +66,20 @@ pub struct Args {
     cluster: Connection,
 }
 
+fn keep_seconds(text: &str) -> Result<i64> {
+    let seconds = crate::cli::times::seconds(text)?;
+    anyhow::ensure!((3600..=315_360_000).contains(&seconds), "expected 1h to 3650d");
+    Ok(seconds)
+}
+
+/// Beside tiers, 30 days of hourly backups would only fill the store. An existing rule keeps its value.
+fn default_keep(policy: &DeletionPolicySpec, selector: &str) -> Option<i64> {
+    match policy.adoption.iter().find(|it| it.selector == selector) {
+        Some(rule) => rule.keep_seconds,
+        None => policy.keep_backups.filter(|it| it.days >= 7).map(|_| 86_400),
+    }
+}
+
 impl Args {
     fn rule(&self) -> AdoptionRule {
         AdoptionRule {
@@ -70,6 +88,7 @@ impl Args {
             id_from: self.id_from.clone(),
             tenant_from: self.tenant_from.clone(),
             schedule: Some(self.schedule.clone()),
+            keep_seconds: self.keep,
             include_system: self.include_system.then_some(true),
         }
     }
@@ -103,7 +122,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
     let config = args.cluster.config("adopt").await?;
     let server = config.cluster_url.to_string();
     let client = crate::cluster::client::connect::builder(config)?.build();
-    let rules = Rules { rule: args.rule(), policy: args.policy.clone() };
+    let mut rules = Rules { rule: args.rule(), policy: args.policy.clone() };
     if args.output.is_none() {
         require::<Site>(&client, "create", "", "reprieve-site-admin").await?;
         require::<Namespace>(&client, "list", "", "reprieve-site-admin").await?;
@@ -116,6 +135,19 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         known.context("cannot read the existing Sites; check that Reprieve is installed")?;
     let others = observe::foreign_label_values(&client, args.site_label.as_deref(), &candidates);
     known.others = others.await.map_err(without_sources)?;
+    let policy = match args.auto {
+        true => Some(auto::editable_policy(&client, &args.policy).await?),
+        false => kube::Api::<DeletionPolicy>::all(client.clone()).get(&args.policy).await.ok(),
+    };
+    rules.rule.keep_seconds =
+        args.keep.or(policy.and_then(|it| default_keep(&it.spec, &args.selector)));
+    if let Some(seconds) = rules.rule.keep_seconds.filter(|_| args.keep.is_none()) {
+        let keep = crate::kinds::format::duration(seconds);
+        eprintln!(
+            "New Sites keep every backup for {keep} (--keep), and then those of the policy's tiers."
+        );
+    }
+
     if args.auto {
         let confirmation = (!args.yes).then_some(server);
         return auto::adopt(&client, &rules, candidates, known, confirmation).await;

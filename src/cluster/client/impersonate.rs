@@ -3,6 +3,7 @@
 
 use http::request::Builder;
 use http::{HeaderValue, Method, Request};
+use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::Client;
 use kube::core::Status;
 use serde_json::{Value, json};
@@ -18,6 +19,17 @@ pub fn request_as(namespace: &str, account: &str) -> Option<Builder> {
     let user = format!("{}{namespace}:{account}", names::SERVICE_ACCOUNT_PREFIX);
     let user = HeaderValue::from_str(&user).ok()?;
     Some(Request::builder().header("Impersonate-User", user))
+}
+
+/// Returns the binding that gives a Site's ServiceAccount its permissions.
+pub fn app_binding(namespace: &str) -> RoleBinding {
+    let name = names::APP_ACCOUNT;
+    let binding = json!({
+        "metadata": { "name": name, "namespace": namespace },
+        "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name },
+        "subjects": [{ "kind": "ServiceAccount", "name": name, "namespace": namespace }],
+    });
+    serde_json::from_value(binding).expect("a valid RoleBinding")
 }
 
 /// Whether RBAC denied the ServiceAccount, as opposed to another cause of a 403.

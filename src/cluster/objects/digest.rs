@@ -81,10 +81,21 @@ impl SortedDigest {
 }
 
 /// The first half of a digest, for tables that have a row for each Site or Backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShortDigest([u8; 16]);
 
+impl std::fmt::Display for ShortDigest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "sha256:{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
 impl ShortDigest {
+    /// Combines digests in a way that does not depend on their order.
+    pub fn plus(self, other: Self) -> Self {
+        Self(u128::from_be_bytes(self.0).wrapping_add(u128::from_be_bytes(other.0)).to_be_bytes())
+    }
+
     pub fn parse(digest: &str) -> Option<Self> {
         let digits = digest.strip_prefix("sha256:")?.get(..32)?;
         Some(Self(u128::from_str_radix(digits, 16).ok()?.to_be_bytes()))

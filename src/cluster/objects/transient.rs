@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::key::ObjectKey;
 use super::routine::Lifetime;
+use super::routine::changes::is_always_routine;
 use super::third_party::{End, rules_of};
 
 /// Status fields in which run-once custom resources record their end time.
@@ -68,6 +69,11 @@ pub fn is_undoable(key: &ObjectKey, live: &Value) -> bool {
     let is_requested =
         key.group == crate::kinds::names::GROUP && live["status"]["deletion"].is_object();
     is_undoable_kind(&key.group, &key.kind) && !is_requested && !is_movers && is_recorded
+}
+
+/// Whether the journal and backups on change react to the changes of an object.
+pub fn has_recorded_changes(key: &ObjectKey, live: &Value) -> bool {
+    is_undoable(key, live) && !is_always_routine(Lifetime::of(live))
 }
 
 pub fn is_transient(key: &ObjectKey, live: &Value) -> bool {

@@ -37,6 +37,11 @@ impl BackupIndex {
         self.open.values().map(String::as_str).collect()
     }
 
+    /// Returns the names of a Site's unfinished Backups.
+    pub fn open_of(&self, site: &str) -> Vec<String> {
+        self.open.iter().filter(|(_, of)| *of == site).map(|(name, _)| name.clone()).collect()
+    }
+
     pub fn is_saving_changes(&self, site: &str) -> bool {
         self.on_change.iter().any(|backup| self.open.get(backup).is_some_and(|it| it == site))
     }

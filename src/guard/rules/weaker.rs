@@ -23,6 +23,7 @@ pub(super) const WHEN_LOWER: &[&str] = &[
     "backup.dataBeforePurge",
     "waves.pauseSeconds",
     "protectCrds",
+    "copyVolumes",
     "keepBackups.days",
     "keepBackups.weeks",
     "keepBackups.months",
@@ -220,6 +221,7 @@ mod tests {
     fn policy_fields_declare_their_weaker_direction() {
         let mut spec = DeletionPolicySpec::built_in();
         spec.protect_crds = true;
+        spec.copy_volumes = true;
         spec.keep_backups = Some(KeepBackups::default());
         let backup = &mut spec.backup;
         (backup.snapshots, backup.store_data, backup.data_before_purge) = (true, true, true);

@@ -26,6 +26,10 @@ pub struct AdoptionRule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub schedule: Option<String>,
+    /// The `spec.backup.keepSeconds` of the Sites, from one hour to ten years. If unset, it is 30 days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 3600, max = 315_360_000))]
+    pub keep_seconds: Option<i64>,
     /// If true, the namespaces of well-known add-ons, such as `cert-manager`, are adopted too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub include_system: Option<bool>,

@@ -18,6 +18,13 @@ pub struct KeepBackups {
     pub months: i32,
 }
 
+impl KeepBackups {
+    /// Returns about how long the longest tier lasts.
+    pub fn longest_seconds(self) -> i64 {
+        i64::from(self.days.max(self.weeks * 7).max(self.months * 30)) * 86_400
+    }
+}
+
 /// Backs up a Site when its Kubernetes objects differ from its last backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]

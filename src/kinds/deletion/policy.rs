@@ -161,6 +161,15 @@ pub struct DeletionPolicySpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub backup_on_change: Option<BackupOnChange>,
+    /// If true, backups copy the files of every PVC that can have a CSI snapshot to the backup store.
+    /// Unlike with `backup.storeData`, other PVCs are only reported, and do not make a backup partial.
+    /// It has no effect without the chart value `data.enabled`. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub copy_volumes: bool,
 }
 
 /// A kind of custom resource that owns data outside the cluster, and the setting that makes its
@@ -513,6 +522,7 @@ impl DeletionPolicySpec {
             external_kinds: vec![],
             recycle_bin: None,
             protect_crds: false,
+            copy_volumes: false,
             breaker: None,
             adoption: vec![],
             keep_backups: None,

@@ -10,7 +10,8 @@ use crate::kinds::time::Time;
 #[serde(rename_all = "camelCase")]
 pub struct ReportOptions {
     /// `Backups` lists the catalogue up to `source.sites.atTime`, newest first and at most 1000
-    /// entries. `Diff` compares the backup at that time with the Site, or with another backup.
+    /// entries. `Diff` compares the backup at that time with the Site, or with another backup. With
+    /// `source.store`, `Backups` lists the newest backup of each Site.
     #[serde(rename = "type")]
     pub type_: ReportType,
     /// For `Diff`, the name of the backup to start from. It replaces `source.sites.atTime`.
@@ -115,6 +116,12 @@ pub struct ReportedBackup {
     pub name: String,
     /// The name of its Site.
     pub site: String,
+    /// The ID of its Site.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub site_id: String,
+    /// Why the backup may not be restorable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damage: Option<String>,
     /// When the backup was taken.
     pub time: Time,
     /// The number of objects.

@@ -42,7 +42,7 @@ use crate::kinds::time::Time;
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new Restore"),
     doc = "A Restore recreates deleted Sites and Apps, lost namespaces or individual objects from \
          backups. It restores several Sites in parallel and verifies every object by reading it \
-         back. It overwrites an object only if `spec.revert` or `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the volumes of \
+         back. It overwrites an object only if `spec.revert`, `spec.replace` or `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the volumes of \
          an existing Site instead, and keeps the previous ones.",
     printcolumn(
         name = "Sites",
@@ -109,14 +109,15 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("!has(self.rollback) || !has(self.include) && !has(self.exclude) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("rollback requires exactly one Site ID or Backup as the source, and no include or exclude"))]
 #[x_kube(validation = Rule::new("(has(self.dryRun) && self.dryRun) == (has(oldSelf.dryRun) && oldSelf.dryRun) && (has(self.revert) && self.revert) == (has(oldSelf.revert) && oldSelf.revert)").message("dryRun and revert are immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("!(has(self.dryRun) && self.dryRun) || !has(self.rollback) && !has(self.source.drill)").message("dryRun cannot be used with rollback, which shows its own plan, or with a drill"))]
-#[x_kube(validation = Rule::new("!has(self.report) || has(self.dryRun) && self.dryRun && has(self.source.sites) && self.source.sites.ids.size() == 1").message("report requires dryRun: true and exactly one ID in source.sites"))]
+#[x_kube(validation = Rule::new("!has(self.report) || has(self.dryRun) && self.dryRun && (has(self.source.sites) && self.source.sites.ids.size() == 1 || has(self.source.store) && self.report.type == 'Backups')").message("report requires dryRun: true and exactly one ID in source.sites, or source.store for the type Backups"))]
+#[x_kube(validation = Rule::new("!(has(self.replace) && self.replace) || !has(self.include) && !has(self.source.recycleBin) && !has(self.source.apps)").message("replace applies only to whole Sites; use revert for single objects"))]
 #[x_kube(validation = Rule::new("!(has(self.revert) && self.revert) || has(self.source.recycleBin) || has(self.include) && self.include.all(it, has(it.kind) && has(it.name))").message("revert requires include, with a kind and a name in every entry"))]
 #[x_kube(validation = Rule::new("!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("volume requires exactly one Site ID or Backup as the source, and no rollback, include, exclude or report"))]
 #[x_kube(validation = Rule::new("has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))").message("volume is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("!self.source.?recycleBin.?listBursts.orValue(false) || has(self.dryRun) && self.dryRun").message("source.recycleBin.listBursts requires dryRun: true"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.
-    #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) && (!has(self.recycleBin) || self.recycleBin.sinceTime == oldSelf.recycleBin.sinceTime && (has(self.recycleBin.changes) && self.recycleBin.changes) == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) && has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) && (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))").message("source is immutable; create a new Restore"))]
+    #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.atTime) == has(oldSelf.atTime) && (!has(self.atTime) || self.atTime == oldSelf.atTime) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) && (!has(self.recycleBin) || self.recycleBin.sinceTime == oldSelf.recycleBin.sinceTime && (has(self.recycleBin.changes) && self.recycleBin.changes) == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) && has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) && (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))").message("source is immutable; create a new Restore"))]
     pub source: RestoreSource,
     /// The number of Sites to restore in parallel, 1 to 64. The number of concurrent API requests
     /// adapts to the latency of the API server and is shared by all Restores. Defaults to 16.
@@ -166,6 +167,15 @@ pub struct RestoreSpec {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub restart: bool,
+    /// Applies to a lost Site whose tenant was deployed again before the restore. If true, its PVCs get
+    /// the data of the backup, and its Secrets get their values. The replaced volumes are kept, and the
+    /// Secrets are backed up first. Other existing objects stay. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub replace: bool,
     /// If true, nothing is restored. `status.report` says what would be created, skipped or refused.
     /// Defaults to false. Immutable.
     #[serde(
@@ -310,6 +320,7 @@ pub(crate) fn parallelism<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("[has(self.deletionRequestRef), has(self.backupRefs), has(self.sites), has(self.apps), has(self.store), has(self.recycleBin), has(self.drill)].filter(named, named).size() == 1").message("source must set exactly one of deletionRequestRef, backupRefs, sites, apps, store, recycleBin and drill"))]
+#[x_kube(validation = Rule::new("!has(self.atTime) || has(self.store)").message("source.atTime requires source.store; for named Sites, set source.sites.atTime"))]
 pub struct RestoreSource {
     /// Restores the Sites or Apps that this DeletionRequest purged, from the backups that it
     /// recorded. Example: `{"name": "contract-ended"}`.
@@ -340,6 +351,9 @@ pub struct RestoreSource {
     /// DeletionRequest purged are skipped and listed in `status.notices`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<RestoreStore>,
+    /// With `store`, uses each Site's newest backup at or before this time. Example: `2026-11-20T06:00:00Z`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_time: Option<Time>,
     /// Undoes deletions inside existing Sites. PVCs get their volumes from the recycle bin. Example:
     /// `{"sinceTime": "2026-11-20T07:00:00Z"}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -484,7 +498,7 @@ pub struct RestoreStatus {
     /// The result of a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<DryRunReport>,
-    /// The grouped plan or the bursts of deletions, for the dry run of an undo.
+    /// The grouped plan or the bursts of deletions, for the dry run of an undo or of `source.store`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<undo::UndoReport>,
     /// The plan and the progress of a rollback.

@@ -7,13 +7,22 @@ use kube::ResourceExt as _;
 
 use crate::cli::permissions::is_allowed;
 use crate::kinds::check::{Outcome, Report};
-use crate::kinds::{DrillOutcome, RestoreDrill};
+use crate::kinds::{DrillOutcome, RestoreDrill, Site};
 use crate::kubectl::drill;
 use crate::kubectl::output::say;
 use crate::kubectl::session::Session;
 
+/// A drill with more volume data than this would outlast the check.
+const MAX_BYTES: i64 = 256 << 20;
+
+fn has_few_files(sites: &[Site]) -> bool {
+    let statuses = || sites.iter().flat_map(|site| &site.status);
+    let bytes: i64 = statuses().flat_map(|it| &it.stored_volumes).map(|it| it.bytes).sum();
+    bytes <= MAX_BYTES && statuses().any(|it| it.last_backup.is_some())
+}
+
 /// Returns `None` if a drill has succeeded before, or if none can run now.
-pub async fn run(session: &Session, timeout: Duration) -> Option<Report> {
+pub async fn run(session: &Session, sites: &[Site], timeout: Duration) -> Option<Report> {
     let drills: Vec<RestoreDrill> = session.list(|_| true).await.ok()?;
     if drills.iter().flat_map(|it| &it.status).any(|status| status.last_success_time.is_some()) {
         return None;
@@ -21,8 +30,9 @@ pub async fn run(session: &Session, timeout: Duration) -> Option<Report> {
 
     // A drill with volume data can take hours.
     let name = drill::find(session).await.ok()??;
-    let is_quick =
-        drills.iter().any(|it| it.name_any() == name && !it.spec.data && !it.spec.suspend);
+    let is_quick = drills.iter().any(|it| {
+        it.name_any() == name && (!it.spec.data || has_few_files(sites)) && !it.spec.suspend
+    });
     if !is_quick || !is_allowed::<RestoreDrill>(&session.client, "patch", &name).await {
         say!(
             "No restore drill has succeeded yet. Run `kubectl reprieve drill` with the role reprieve-restorer."
@@ -56,6 +66,7 @@ async fn run_to_end(session: &Session, name: &str, timeout: Duration) -> Result<
         "the backups of {} of {} Sites were restored and verified",
         run.verified, run.sites
     );
+    drill::print_untested_files(run);
     match run.failures.first() {
         _ if run.outcome == Some(DrillOutcome::Succeeded) => Ok(summary),
         Some(failure) => bail!("{summary}; {}: {}", failure.site, failure.message),

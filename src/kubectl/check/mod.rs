@@ -1,17 +1,24 @@
 //! The `check` command: lets the operator test undo and restores on each StorageClass in use.
 
+mod alert;
 mod first_drill;
 mod scratch;
+mod survival;
 mod targets;
 
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::api::{Api, ListParams};
 use serde::Serialize;
 
+use self::survival::Findings;
+use self::targets::Cluster;
 use super::output::{print_value, say, show};
 use super::session::Session;
 use super::view::health::Operator;
+use super::view::store_owner::trial;
 use super::{Exit, storage};
 use crate::cli::permissions::require;
 use crate::cli::text::printable;
@@ -74,7 +81,9 @@ pub async fn check(session: &Session, args: &Args) -> Result<Exit> {
     }
 
     let policies = session.list(|_| true).await?;
-    let all = targets::choose(&sites, &policies, &storage, &args.storage_class);
+    let has_trial_store = trial(session.lease(names::STORE_LEASE).await.as_ref()).is_some();
+    let mut cluster = Cluster { sites, policies, storage, has_movers: has_movers(session).await };
+    let all = targets::choose(&cluster.volumes(&args.storage_class));
     ensure!(
         !all.is_empty(),
         "no Site has a bound PVC. Adopt your namespaces first, or name a class with --storage-class"
@@ -91,10 +100,21 @@ pub async fn check(session: &Session, args: &Args) -> Result<Exit> {
         }));
     }
 
+    let outcomes = rows.iter().map(|row| row.report.result.unwrap_or(Outcome::Failed));
+    let findings = Findings { results: all.into_iter().zip(outcomes).collect(), has_trial_store };
+    // The first backups have measured the files by now.
+    for site in session.list(|_: &Site| true).await? {
+        if let Ok(at) =
+            cluster.sites.binary_search_by_key(&&site.metadata.name, |it| &it.metadata.name)
+        {
+            cluster.sites[at].status = site.status;
+        }
+    }
+
     // A check that could test nothing has proved nothing.
     let has_proof = rows.iter().any(|row| row.report.result == Some(Outcome::Passed));
     if args.storage_class.is_empty()
-        && let Some(report) = first_drill::run(session, args.timeout).await
+        && let Some(report) = first_drill::run(session, &cluster.sites, args.timeout).await
     {
         rows.push(Row { storage_class: None, policy: None, test: "Drill".to_owned(), report });
     }
@@ -102,6 +122,13 @@ pub async fn check(session: &Session, args: &Args) -> Result<Exit> {
     if !print_value(&rows)? {
         print_table(session, &rows);
     }
+    let volumes = cluster.volumes(&args.storage_class);
+    say!("\n{}", alert::describe(session, &cluster.policy(names::DEFAULT_POLICY)).await?);
+    if let Some(estimate) = survival::bucket_size(&cluster, &volumes) {
+        say!("{estimate}");
+    }
+    show!("{}", findings.describe(&volumes, &session.reader));
+
     let has_failed = rows.iter().any(|row| row.report.result == Some(Outcome::Failed));
     Ok(if has_proof && !has_failed { Exit::Success } else { Exit::Unsuccessful })
 }
@@ -117,6 +144,13 @@ async fn require_operator(session: &Session) -> Result<()> {
         Some(_) => bail!("the operator is too old for this command. Upgrade Reprieve"),
         None => bail!("no operator is running. Check `kubectl get pods -n reprieve-system`"),
     }
+}
+
+/// If the user may not list Deployments, the test of a copy finds the answer.
+async fn has_movers(session: &Session) -> bool {
+    let api = Api::<Deployment>::namespaced(session.client.clone(), names::OPERATOR_NAMESPACE);
+    let gateway = ListParams::default().fields(&format!("metadata.name={}", names::GATEWAY));
+    !api.list_metadata(&gateway).await.is_ok_and(|list| list.items.is_empty())
 }
 
 fn print_table(session: &Session, rows: &[Row]) {

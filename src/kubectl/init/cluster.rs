@@ -87,9 +87,9 @@ pub async fn has_trial_store(session: &Session) -> Result<bool> {
     Ok(with_operation(api.get_opt(STORE).await, "read the store's PVC")?.is_some())
 }
 
-pub async fn is_installed(session: &Session) -> Result<bool> {
+pub async fn has_deployment(session: &Session, name: &str) -> Result<bool> {
     let api = Api::<Deployment>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
-    Ok(with_operation(api.get_opt("reprieve").await, "read the operator's Deployment")?.is_some())
+    Ok(with_operation(api.get_opt(name).await, &format!("read the Deployment {name}"))?.is_some())
 }
 
 pub async fn create_namespace(session: &Session) -> Result<()> {

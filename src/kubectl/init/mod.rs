@@ -9,6 +9,7 @@ mod keys;
 use std::path::PathBuf;
 
 use anyhow::{Result, anyhow, bail};
+use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use self::cluster::{Entries, KEYS_SECRET, STORE};
@@ -18,7 +19,8 @@ use super::session::Session;
 use crate::cli::files::yaml;
 use crate::cli::text::printable;
 use crate::kinds::format::counted;
-use crate::kinds::names::OPERATOR_NAMESPACE;
+use crate::kinds::names::{DEFAULT_POLICY, GATEWAY, OPERATOR_NAMESPACE};
+use crate::kinds::{DeletionPolicy, RestoreDrill};
 use crate::store::survey::{Sample, Survey};
 use crate::store::{Options, Store};
 
@@ -44,6 +46,39 @@ pub struct Args {
     /// not recognized.
     #[arg(long, requires = "store")]
     skip_store_check: bool,
+    /// Do not copy the files of PVCs to the store. Backups then have only Kubernetes objects, and the
+    /// files are lost with their disks.
+    #[arg(long)]
+    no_volume_copies: bool,
+}
+
+/// The values that concern the files of PVCs.
+#[derive(Clone, Copy)]
+struct VolumeCopies {
+    /// A restore needs the movers for earlier copies, and to test old disks.
+    has_movers: bool,
+    is_on: bool,
+    is_drilled: bool,
+}
+
+impl VolumeCopies {
+    fn new(args: &Args) -> Self {
+        let has_movers = args.store.is_some();
+        let is_on = !args.no_volume_copies;
+        Self { has_movers, is_on, is_drilled: has_movers && is_on }
+    }
+
+    /// An installation keeps its settings.
+    async fn installed(session: &Session) -> Result<Self> {
+        let has_movers = cluster::has_deployment(session, GATEWAY).await?;
+        let policies = session.list(|it: &DeletionPolicy| it.name_any() == DEFAULT_POLICY).await?;
+        let drills = session.list(|it: &RestoreDrill| it.name_any() == "monthly").await?;
+        Ok(Self {
+            has_movers,
+            is_on: policies.iter().any(|it| it.spec.copy_volumes),
+            is_drilled: has_movers && drills.iter().any(|it| it.spec.data),
+        })
+    }
 }
 
 pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
@@ -54,8 +89,18 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     let keys = KeyFiles::find_or_generate(&args.keys_dir, in_cluster.as_ref())?;
 
     // An operator with a bucket already has credentials, which a new Secret would override.
-    let is_installed = cluster::is_installed(session).await?;
+    let is_installed = cluster::has_deployment(session, "reprieve").await?;
     let has_credentials = is_installed && !cluster::has_trial_store(session).await?;
+
+    let copies = match has_credentials && args.store.is_some() {
+        true => VolumeCopies::installed(session).await?,
+        false => VolumeCopies::new(args),
+    };
+    if copies.is_on && args.no_volume_copies {
+        bail!(
+            "--no-volume-copies cannot change an installation. Remove spec.copyVolumes from DeletionPolicy {DEFAULT_POLICY} instead"
+        );
+    }
 
     let mut survey = Survey::default();
     let mut new_settings = None;
@@ -95,7 +140,15 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     println!(
         "# Values for the Reprieve chart, from `kubectl reprieve init`. They contain no secret."
     );
-    print!("{}", yaml(&[values(args, &keys)?]));
+    print!("{}", yaml(&[values(args, &keys, copies)?]));
+    // The stored policy takes the place of the one in the values.
+    let is_on = survey.policy.as_ref().map_or(copies.is_on, |it| it.spec.copy_volumes);
+    match is_on && copies.has_movers {
+        true => eprintln!("Backups copy the files of every PVC that can have a CSI snapshot."),
+        false => eprintln!(
+            "warning: backups do not copy the files of PVCs by default. See docs/volume-data.md"
+        ),
+    }
     print_next_steps(args, &survey, is_installed);
     Ok(Exit::Success)
 }
@@ -155,7 +208,7 @@ async fn check_trial_store(session: &Session, args: &Args, keys: &KeyFiles) -> R
     Ok(())
 }
 
-fn values(args: &Args, keys: &KeyFiles) -> Result<Value> {
+fn values(args: &Args, keys: &KeyFiles, copies: VolumeCopies) -> Result<Value> {
     let store = match (&args.store, &args.storage_class) {
         (Some(url), _) => json!({ "url": url }),
         (None, Some(class)) => json!({ "pvc": { "enabled": true, "storageClass": class } }),
@@ -169,8 +222,9 @@ fn values(args: &Args, keys: &KeyFiles) -> Result<Value> {
             "REPRIEVE_AGE_IDENTITY_FILES": format!("{KEYS_MOUNT}/{IDENTITY}"),
             "REPRIEVE_SIGNING_KEY_FILE": format!("{KEYS_MOUNT}/{SIGNING_KEY}"),
         },
-        "policy": { "create": true },
-        "drill": { "enabled": true },
+        "data": { "enabled": copies.has_movers },
+        "policy": { "create": true, "spec": { "copyVolumes": copies.is_on } },
+        "drill": { "enabled": true, "data": copies.is_drilled },
     }))
 }
 
@@ -181,7 +235,8 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
     );
     if args.workload_identity {
         eprintln!(
-            "Add serviceAccount.annotations to the values. See docs/environments.md#workload-identity"
+            "Add serviceAccount.annotations and data.gateway.serviceAccountAnnotations to the values. \
+             See docs/environments.md#workload-identity"
         );
     }
     if let Some(policy) = &survey.policy {
@@ -205,7 +260,8 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
     );
     if survey.sites > 0 {
         eprintln!(
-            "Only one cluster can write to a store. To recover a lost cluster, see \
+            "Only one cluster can write to a store. To recover a lost cluster, then run `kubectl \
+             reprieve restore all`. See \
              docs/disaster-recovery.md"
         );
     }

@@ -15,7 +15,7 @@ use crate::kinds::{Command, DeletionRequest, RestoreDrill, RestoreSource};
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
 
 /// Patterns of API fields, and their equivalents in the plugin. `NAME` stands for [`NAME`].
-const FIELDS: [(&str, &str); 21] = [
+const FIELDS: [(&str, &str); 22] = [
     ("untilTime", "--until"),
     ("sinceTime", "--since"),
     (r"source\.recycleBin\.ids", "--site"),
@@ -26,6 +26,7 @@ const FIELDS: [(&str, &str); 21] = [
     (r"spec\.override(\.justification)?", "--override"),
     (r"spec\.retentionSeconds", "--retention-seconds"),
     (r"spec\.expectedAlerts", "--expect-alert"),
+    (r"spec\.replace\b", "--replace"),
     (r"(spec\.)?includePurged(: true)?", "--include-purged"),
     (r"(spec\.)?acceptDataLoss(: true)?", "--accept-data-loss"),
     (r"(spec\.)?runHooks: true", "--run-hooks"),

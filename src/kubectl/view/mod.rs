@@ -7,6 +7,7 @@ pub mod breaker;
 pub mod coverage;
 pub mod failures;
 pub mod finding;
+pub mod fleet_plan;
 pub mod health;
 pub mod overview;
 pub mod plan;

@@ -74,14 +74,15 @@ pub fn backups(report: &DryRunReport, limit: usize, reader: &Reader) -> String {
             it.name.clone(),
             it.time.to_string(),
             it.objects.to_string(),
-            if it.data_bytes == 0 { "none".to_owned() } else { size(it.data_bytes) },
+            data_size(it),
             if it.held { "held".to_owned() } else { until },
             printable(&it.kept_for.join(",")),
-            printable(it.loss.as_deref().unwrap_or_default()),
+            remarks(it),
         ]
     };
     let head = ["NAME", "TIME", "OBJECTS", "DATA", "KEPT UNTIL", "KEPT FOR", "LOST SINCE PREVIOUS"];
     let mut text = reader.table(&head, all[..shown].iter().map(row).collect());
+    text += &damage(&all[..shown]);
     let older = report.older_backups + (all.len() - shown) as i64;
     if let Some(last) = all[..shown].last().filter(|_| older > 0) {
         text += &format!(
@@ -91,6 +92,37 @@ pub fn backups(report: &DryRunReport, limit: usize, reader: &Reader) -> String {
         );
     }
     text
+}
+
+/// Renders the newest backup of each Site.
+pub fn newest_backups(all: &[ReportedBackup], reader: &Reader) -> String {
+    let row = |it: &ReportedBackup| {
+        vec![
+            it.site.clone(),
+            printable(&it.site_id),
+            it.name.clone(),
+            it.time.to_string(),
+            it.objects.to_string(),
+            data_size(it),
+            remarks(it),
+        ]
+    };
+    let head = ["SITE", "ID", "NEWEST BACKUP", "TIME", "OBJECTS", "DATA", "NOTE"];
+    reader.table(&head, all.iter().map(row).collect()) + &damage(all)
+}
+
+fn data_size(backup: &ReportedBackup) -> String {
+    if backup.data_bytes == 0 { "none".to_owned() } else { size(backup.data_bytes) }
+}
+
+fn remarks(backup: &ReportedBackup) -> String {
+    let mark = backup.damage.as_ref().map(|_| "(DAMAGED)");
+    printable(&Vec::from_iter(mark.into_iter().chain(backup.loss.as_deref())).join(" "))
+}
+
+fn damage(all: &[ReportedBackup]) -> String {
+    let causes = std::collections::BTreeSet::from_iter(all.iter().flat_map(|it| &it.damage));
+    causes.into_iter().map(|why| format!("Damaged: {}\n", printable(why))).collect()
 }
 
 /// Lists the source and the time of the data of each PVC.

@@ -109,7 +109,8 @@ fn as_argument(selector: &ObjectSelector) -> Option<String> {
     Some(text)
 }
 
-pub fn plan(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {
+/// Returns the totals, and a row for each group.
+pub(super) fn table(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {
     let totals = status.report.as_ref().map(report::totals).unwrap_or_default();
     let mut text =
         format!("{}. {totals}", counted(plan.sites, "Site")).trim_end().to_owned() + "\n";
@@ -127,6 +128,11 @@ pub fn plan(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> Strin
         text +=
             &reader.table(&["ACTION", "COUNT", "OBJECT", "NOTE"], rows.iter().map(cells).collect());
     }
+    text
+}
+
+pub fn plan(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {
+    let mut text = table(plan, status, reader);
     if plan.omitted > 0 {
         let omitted = counted(plan.omitted, "object");
         text += &format!("Only in the totals: {omitted}. To list them, add --site or --object.\n");
@@ -189,7 +195,7 @@ fn grants(groups: Vec<&ObjectGroup>) -> String {
     rarest_first("Access that would be granted again", rows, usize::MAX)
 }
 
-fn warnings(groups: Vec<&ObjectGroup>) -> String {
+pub(super) fn warnings(groups: Vec<&ObjectGroup>) -> String {
     let mut rows = vec![];
     for row in merged(groups, |it| (&it.kind, &it.name)) {
         match row.0.len() > MAX_ALIKE {

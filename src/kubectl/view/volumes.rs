@@ -15,6 +15,10 @@ use crate::snapshots::objects::class_of;
 const RETAIN_ADVICE: &str = "Turn on the recycle bin for these PVCs, or set the reclaim policy of \
                              their volumes to Retain. See docs/recycle-bin.md";
 
+/// The choices for a class that cannot be copied safely.
+pub const WITHOUT_SNAPSHOTS: &str = "add a VolumeSnapshotClass, use a dump hook, or set the Site's \
+    spec.data to {store: true, withoutSnapshot: Live}, which is not safe for a database";
+
 /// The storage of the cluster. Each part is empty if the user cannot read it.
 #[derive(Debug, Default)]
 pub struct Storage {
@@ -77,16 +81,18 @@ impl Storage {
         }
     }
 
-    fn advice(&self, volume: &Volume) -> String {
+    /// Whether a mover could read a clone of the volume's snapshot.
+    pub fn can_clone(&self, volume: &Volume) -> bool {
         let has_snapshots = volume
             .driver
             .as_ref()
             .is_some_and(|driver| class_of(driver, &self.snapshot_classes).is_ok());
         let class = self.classes.iter().find(|class| class.name == volume.class);
-        let can_clone = has_snapshots
-            && class.is_some_and(|it| it.provisions() && it.shares_with_mover().is_none());
+        has_snapshots && class.is_some_and(|it| it.provisions() && it.shares_with_mover().is_none())
+    }
 
-        let how = match (can_clone, volume.is_block) {
+    fn advice(&self, volume: &Volume) -> String {
+        let how = match (self.can_clone(volume), volume.is_block) {
             (true, true) => "set the Site's spec.data.snapshots",
             (true, false) => {
                 "set the Site's spec.data.snapshots, or its spec.data.store and the chart value \
@@ -95,10 +101,9 @@ impl Storage {
             (false, true) => {
                 "which has no usable snapshots, back up raw block volumes with a dump hook"
             }
-            (false, false) => {
-                "which has no usable snapshots, set the chart value data.enabled and the Site's \
-                 spec.data to {store: true, withoutSnapshot: Live}; a database needs a dump hook instead"
-            }
+            (false, false) => &format!(
+                "which has no usable snapshots, {WITHOUT_SNAPSHOTS}. Each needs the chart value data.enabled"
+            ),
         };
         format!("For StorageClass {:?}, {how}", volume.class)
     }

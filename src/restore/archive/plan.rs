@@ -50,6 +50,8 @@ pub struct Plan {
     /// Existing namespaces that are not known to belong to the site, each with an example of its
     /// content.
     pub foreign: BTreeMap<String, String>,
+    /// The namespaces in which the restore may replace what was deployed before it.
+    pub redeployed: BTreeSet<String>,
     /// The namespaces that an existing Site had recorded.
     pub recorded_namespaces: Vec<NamespaceRef>,
     /// Objects recorded after the backup, which override their archived versions.
@@ -77,6 +79,7 @@ impl Plan {
             index,
             surviving_namespaces: None,
             foreign: BTreeMap::new(),
+            redeployed: BTreeSet::new(),
             recorded_namespaces: vec![],
             late: HashMap::new(),
             only: None,
@@ -325,6 +328,10 @@ impl Plan {
             None if key.is("", "Namespace") => kept.contains(&key.name),
             None => true,
         }
+    }
+
+    pub fn is_redeployed(&self, key: &ObjectKey) -> bool {
+        key.namespace.as_ref().is_some_and(|name| self.redeployed.contains(name))
     }
 
     pub fn notice(&self, key: &ObjectKey, reason: Reason, message: String) -> RestoreFailure {

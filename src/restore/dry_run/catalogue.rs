@@ -1,15 +1,21 @@
-//! Lists the backups of one Site from the store's catalogue.
+//! Lists the backups in the store's catalogue.
+
+use futures::{StreamExt, TryStreamExt, stream};
 
 use super::tally::Tally;
+use crate::cluster::runtime::own_lists::backups_of;
 use crate::cluster::{Context, Error};
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{Reason, ReportedBackup, Time};
+use crate::kinds::{Backup, Reason, ReportedBackup, Time};
 use crate::restore::source::selection::{SourceError, store_error};
 use crate::store::Safety;
 use crate::store::expiry::{self, archives};
+use crate::store::marked_damage;
 use crate::store::{CatalogueEntry, Listing, Store, layout};
 
 const PAGE: usize = 1000;
+/// Each of this many listed backups costs a request for its files.
+const MAX_CHECKED: usize = 100;
 
 /// Returns the backups of the Site with this ID, or else with this name, oldest first.
 pub async fn entries(store: &Store, id: &str) -> Result<Vec<CatalogueEntry>, SourceError> {
@@ -72,7 +78,20 @@ pub async fn list(
     // The next page is selected by time, so backups of the same second must not be split.
     let whole = (first..all.len()).find(|at| *at == 0 || all[*at - 1].time != all[*at].time);
     first = whole.unwrap_or(first);
+    let generations = store.generations(Some(&id)).await.map_err(failed)?;
+    let objects = backups_of(ctx, &id).await.map_err(waiting)?;
+    let mut files = store.file_check();
     for (at, entry) in all.iter().enumerate().skip(first).rev() {
+        let is_its =
+            |it: &&Backup| it.status.iter().any(|it| it.location.as_ref() == Some(&entry.location));
+        let known = objects.iter().flat_map(|it| &it.0).find(is_its).and_then(Backup::damage);
+        let damage = match marked_damage(&generations, &entry.data).or(known.map(str::to_owned)) {
+            None if all.len() - at <= MAX_CHECKED => {
+                files.missing(entry, true).await.map_err(failed)?
+            }
+            damage => damage,
+        };
+
         let mut kept_for: Vec<String> = reasons[at].iter().map(ToString::to_string).collect();
         if has_legal_hold {
             kept_for.push("LegalHold".to_owned());
@@ -85,10 +104,33 @@ pub async fn list(
             keep_until_time: archives::kept_until(entry, &stored, &owner, &needed),
             held: has_legal_hold || reasons[at].contains(&archives::KeptFor::Loss),
             kept_for,
+            damage,
             ..reported(entry)
         });
     }
     tally.older_backups = i64::try_from(first).unwrap_or(i64::MAX);
+    Ok(())
+}
+
+/// Lists the newest backup of each Site.
+pub async fn list_sites(store: &Store, tally: &mut Tally) -> Result<(), SourceError> {
+    let failed = |error| store_error(&error);
+    let Listing { mut entries, refused } = store.newest_backups().await.map_err(failed)?;
+    if let Some(error) = refused.first().filter(|_| entries.is_empty()) {
+        return Err(store_error(error));
+    }
+    entries.sort_by(|a, b| a.site.name.cmp(&b.site.name));
+    tally.older_backups = entries.len().saturating_sub(PAGE) as i64;
+    entries.truncate(PAGE);
+
+    let rows = stream::iter(entries).map(|entry| async move {
+        let damage = match store.file_check().missing(&entry, false).await? {
+            None => store.data_damage(&entry.site.id, &entry.data).await?,
+            missing => missing,
+        };
+        Ok(ReportedBackup { damage, loss: remark(&entry), ..reported(&entry) })
+    });
+    tally.backups = rows.buffered(16).try_collect().await.map_err(failed)?;
     Ok(())
 }
 
@@ -100,6 +142,8 @@ pub fn reported(entry: &CatalogueEntry) -> ReportedBackup {
         objects: entry.as_backup().objects,
         data_bytes: entry.data.iter().map(|it| it.content.bytes).sum(),
         loss: None,
+        site_id: entry.site.id.clone(),
+        damage: None,
         keep_until_time: entry.keep_until_time,
         held: false,
         kept_for: vec![],

@@ -40,7 +40,8 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
     context.cluster.bulk = context.cluster.client.clone();
     let start_time = Some(context.cluster.now());
     let mut tally = Tally::new(context.is_partial());
-    tally.groups = context.options.is_undo.then(Groups::default);
+    let is_fleet = context.whole_store && restore.spec.report.is_none();
+    tally.groups = (context.options.is_undo || is_fleet).then(Groups::default);
     let (mut failures, mut notices) = match &restore.spec.source.recycle_bin {
         Some(source) if source.list_bursts => list_bursts(&context, source, &mut tally).await,
         _ => (run(&context, &facts, &mut tally).await, source::notices(&facts)),
@@ -98,6 +99,10 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
             ReportType::Diff => diff::compare(context, id, sites.at_time, options, tally).await,
         };
         return done.err().map(|error| source_failure(id, error)).into_iter().collect();
+    }
+    if spec.report.is_some() {
+        let listed = catalogue::list_sites(&context.store, tally).await;
+        return Vec::from_iter(listed.err().map(|error| source_failure("", error)));
     }
     if let Some(volume) = &spec.volume {
         let key = new_claim::key(volume);

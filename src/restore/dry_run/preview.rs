@@ -25,10 +25,12 @@ use crate::restore::site::changes::{
     Mode, Outcome, undo_change, unrestorable_need, unswappable_volume,
 };
 use crate::restore::site::context::RestoreContext;
+use crate::restore::site::namespaces::adopted;
 use crate::restore::site::prepare::ExistingSites;
+use crate::restore::site::redeployed::outdated_history;
 use crate::restore::site::revert::NO_PVC;
 use crate::restore::site::undo::{REGENERATED, is_regenerated};
-use crate::restore::site::{namespaces, results, verify, volumes};
+use crate::restore::site::{namespaces, replacements, results, verify, volumes};
 use crate::restore::verdict::{self, verdict};
 use crate::restore::volume::decide::predict;
 use crate::restore::volume::facts::Stop;
@@ -88,7 +90,19 @@ pub async fn site(
     let (kinds, since) = (context.kinds_for(&plan).await?, context.created.to_string());
     let writer = context.writer(job, &kinds, &since);
     resolve_external(&writer, &mut plan).await?;
+    if let Some(site) =
+        site.as_ref().filter(|it| context.marks(job) && !namespaces::is_in_service(it))
+    {
+        let states = context.namespace_states(site, &plan.namespaces()).await?;
+        Box::pin(adopted::adopt(context, &writer, job, site, &mut plan, &states)).await?;
+        report_namespaces(&plan, tally)?;
+    }
     let seen = verify::find_existing(&writer, &plan).await?;
+    for key in outdated_history(&context.cluster, &plan, &seen).await? {
+        tally.add(&key, Skip, "the new deployment has its own history");
+        plan.leave_out(&key);
+    }
+    report_later_events(context, job, &plan, tally).await?;
     let purged = match (&live, job.is_site()) {
         (Some(_), true) => context.purged_apps(&plan, &seen).await?,
         _ => HashSet::new(),
@@ -109,11 +123,15 @@ pub async fn site(
     let mut swapped = std::collections::BTreeMap::new();
     if let Some(swap) = context.next_swap(job, &plan, &seen, 0).await? {
         swapped = Box::pin(rollback::preview(context, swap)).await?;
+    } else if job.is_site() && !context.options.is_undo {
+        swapped =
+            Box::pin(replacements::preview(writer.provider(), &plan, &mut preview.volumes)).await?;
     }
     let mut reader = context.open(job, &plan).await?;
     while let Some(entry) = reader.next().await? {
         let key = entry.key.clone();
-        let Some(item) = plan.archived(&key) else { continue };
+        let is_reported = key.is("", "Namespace") && plan.redeployed.contains(&key.name);
+        let Some(item) = plan.archived(&key).filter(|_| !is_reported) else { continue };
         let desired = DesiredObject::new(item, entry, &plan.name);
         if let Some(planned) = swapped.get(&key.claim_name()).filter(|_| key.is_pvc()) {
             match planned {
@@ -158,6 +176,9 @@ pub async fn site(
         match side_effect(&plan, &desired).filter(|_| matches!(outcome, Create | Revert)) {
             Some(effect) if message.is_empty() => tally.warn(&key, outcome, &effect),
             Some(effect) => tally.warn(&key, outcome, &format!("{effect}; {message}")),
+            None if outcome == Revert && context.replace => {
+                tally.warn(&key, outcome, &format!("is backed up and overwritten, and its readers restart; it differs in {message}"));
+            }
             None => tally.add(&key, outcome, &message),
         }
         if outcome == Create {
@@ -197,6 +218,41 @@ pub async fn site(
     }
 }
 
+/// Names the namespaces that exist although their Site is lost.
+fn report_namespaces(plan: &Plan, tally: &mut Tally) -> Result<(), Interrupted> {
+    let key = |name: &str| ObjectKey::new("", "Namespace", None, name);
+    if let Some(name) = plan.foreign.keys().next() {
+        let why = adopted::describe_foreign(plan, name);
+        return Err(Interrupted::Failed(vec![plan.notice(&key(name), Reason::Conflict, why)]));
+    }
+
+    for name in &plan.redeployed {
+        tally.warn(&key(name), Revert, "exists already, and gets the tenant's data");
+    }
+    Ok(())
+}
+
+async fn report_later_events(
+    context: &RestoreContext,
+    job: &Job,
+    plan: &Plan,
+    tally: &mut Tally,
+) -> Result<(), Interrupted> {
+    let events = Box::pin(context.later_events(job, plan)).await?;
+    for (key, outcome) in &events.objects {
+        tally.mention(
+            key,
+            *outcome,
+            &events.describe(plan, key),
+            plan.index.grants.contains_key(key),
+        );
+    }
+    if let Some(why) = &events.gap {
+        tally.mention(&plan.index.site_key, ObjectOutcome::Changed, why, false);
+    }
+    Ok(())
+}
+
 impl Preview<'_> {
     async fn existing(
         &mut self,
@@ -227,11 +283,12 @@ impl Preview<'_> {
         let mut now = canonical_form(live.clone());
         now["apiVersion"] = json!(*desired.item.api_version);
         let fields = changed_fields(&desired.expected(), &now);
-        let is_wanted = !self.context.options.is_undo || is_regenerated(&desired.entry, &live);
+        let is_wanted =
+            !self.context.reverts_only_regenerated() || is_regenerated(&desired.entry, &live);
         if self.context.options.is_undo && is_wanted && !self.context.revert {
             return Ok((Refuse, REGENERATED.to_owned()));
         }
-        if self.context.reverts(key) && is_wanted {
+        if self.context.reverts(self.plan, key) && is_wanted {
             return Ok(match self.writer.overwrite(kind, desired, &live, true).await {
                 _ if key.is_pvc() => (Refuse, NO_PVC.to_owned()),
                 Ok(_) => (Revert, fields),
@@ -239,6 +296,7 @@ impl Preview<'_> {
             });
         }
         let is_kept = self.plan.is_in_running_part(key)
+            || self.plan.is_redeployed(key)
             || self.context.on_conflict == OnConflict::Skip
             || key.namespace.is_none()
             || key.is_pvc()
@@ -265,7 +323,10 @@ impl Preview<'_> {
         if namespace
             .is_some_and(|name| self.created.contains(&ObjectKey::new("", "Namespace", None, name)))
         {
-            note("not checked against admission, because its namespace does not exist yet");
+            // The plan of a fleet says this once.
+            if !self.context.whole_store {
+                note("not checked against admission, because its namespace does not exist yet");
+            }
         } else if *key != self.plan.index.site_key {
             // The preparation has checked the Site.
             let mut body = desired.body(&self.context.restore);

@@ -28,7 +28,7 @@ pub struct Tally {
     pub backups: Vec<ReportedBackup>,
     pub older_backups: i64,
     pub volumes: Vec<ClaimResult>,
-    /// Only an undo has these.
+    /// Only an undo and a restore of the whole store have these.
     pub groups: Option<Groups>,
 }
 
@@ -53,9 +53,24 @@ impl Tally {
         self.record(key, outcome, message, true);
     }
 
+    /// Names an event after the backup, without counting its object a second time.
+    pub fn mention(
+        &mut self,
+        key: &ObjectKey,
+        outcome: ObjectOutcome,
+        message: &str,
+        warning: bool,
+    ) {
+        let message = displayed(message, job::MAX_MESSAGE_BYTES);
+        if let Some(groups) = &mut self.groups {
+            groups.add(key, ReportedObject { object: key.displayed(), outcome, message, warning });
+        }
+    }
+
     fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
-        // A warning names everyone who gets access, as long as the report has room.
-        let is_whole = warning && self.warning_bytes < MAX_WARNING_BYTES;
+        // A warning names everyone who gets access, and a refusal its fix, as long as the report has room.
+        let is_whole =
+            (warning || outcome == ObjectOutcome::Refuse) && self.warning_bytes < MAX_WARNING_BYTES;
         let message =
             if is_whole { displayed(message, job::MAX_MESSAGE_BYTES) } else { cut(message) };
         self.warning_bytes += message.len().saturating_sub(MAX_MESSAGE_BYTES);

@@ -15,7 +15,7 @@ use crate::cluster::{
 };
 use crate::hold::write::apply_edit;
 use crate::kinds::Reason;
-use crate::kinds::{Restore, Site, names};
+use crate::kinds::{Backup, Restore, Site, SnapshotState, names};
 use crate::restore::backups::{self, default_location};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::site::status::unmark;
@@ -24,6 +24,26 @@ use crate::snapshots::cleanup;
 
 /// The backup after a rollback is kept this long if the Site has no schedule.
 const KEEP_SECONDS: i64 = 7 * 86_400;
+
+async fn stop_backups(context: &RestoreContext, facts: &Facts) -> Result<()> {
+    let api = Api::<Backup>::all(context.cluster.client.clone());
+    let open = context.cluster.backups.lock().open_of(facts.plan().map_or("", |it| &it.site));
+    for name in open {
+        let Some(backup) = api.get_opt(&name).await.during(format!("read Backup {name}"))? else {
+            continue;
+        };
+        let mut snapshots = backup.status.iter().flat_map(|it| &it.snapshots);
+        let is_in_the_way = snapshots
+            .any(|it| it.state != SnapshotState::Ready && facts.claims.contains_key(&it.claim));
+
+        if is_in_the_way && !backup.annotations().contains_key(names::ANNOTATION_STOPPED_FOR) {
+            let annotations = json!({ (names::ANNOTATION_STOPPED_FOR): context.restore });
+            let patch = json!({ "metadata": { "annotations": annotations } });
+            patch_if_unchanged(&api, &ObjectVersion::of(&backup), patch).await?;
+        }
+    }
+    Ok(())
+}
 
 pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -> Result<()> {
     let (ctx, client) = (&context.cluster, &context.cluster.client);
@@ -66,6 +86,7 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
         (Effect::RecordReplaced(volumes), Some(site)) => {
             let (all, mut volumes) =
                 (context.volumes.get(client, &context.uid).await?, volumes.clone());
+
             let mut in_use = vec![];
             for (claim, live) in &facts.claims {
                 let used = live["spec"]["volumeName"].as_str().map(str::to_owned);
@@ -132,6 +153,14 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
             patch_if_unchanged(&api, claim, json!({ "metadata": metadata })).await.map(drop)
         }
+        (Effect::KeepUnreachable, site) => {
+            let provider = context.provider_of(site.as_ref().map_or("", |it| &it.spec.id), vec![]);
+            for name in facts.claims.values().filter_map(|it| it["spec"]["volumeName"].as_str()) {
+                provider.keep_if_unreachable(name).await?;
+            }
+            Ok(())
+        }
+        (Effect::StopBackups, _) => stop_backups(context, facts).await,
         (Effect::Edit(edit), _) => apply_edit(ctx, edit).await,
         (Effect::CheckDeletion { namespace, claim }, _) => {
             delete_as_site(client, namespace, "persistentvolumeclaims", claim, true).await

@@ -6,7 +6,7 @@ use crate::kinds::{Reason, Restore, TargetKind};
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source::selection::SourceError;
 use crate::restore::source::{Facts, single};
-use crate::store::Identity;
+use crate::store::{CatalogueEntry, Identity, StoreError};
 
 /// Returns the ID of a rollback that only binds existing volumes. It works without a backup, and while the store is down.
 fn id_without_backup(restore: &Restore) -> Option<&String> {
@@ -15,10 +15,36 @@ fn id_without_backup(restore: &Restore) -> Option<&String> {
     sites.ids.first().filter(|_| !claims.is_empty() && claims.iter().all(|it| it.volume.is_some()))
 }
 
+async fn with_data(
+    context: &RestoreContext,
+    entry: &CatalogueEntry,
+) -> Result<Option<CatalogueEntry>, StoreError> {
+    let has_data = |entry: &CatalogueEntry| {
+        entry.summary.iter().flat_map(|it| it.volumes.keys()).any(|claim| entry.has_data_of(claim))
+    };
+    if has_data(entry) {
+        return Ok(None);
+    }
+
+    let history = context.store.lineage(&entry.site.id, None).await?.of(entry.time);
+    let mut catalogue = context.store.site_catalogue(&entry.site.id).await?;
+    catalogue.newest(|it| history.owns(it.time) && it.safety.is_none() && has_data(it)).await
+}
+
 pub async fn read(context: &RestoreContext, from: &Facts) -> Result<Source, SourceError> {
     let id = match context.own_backup(from).await {
         Ok(single::Source { entry, notices, volumes }) => {
-            return Ok(Source { site: entry.site.clone(), entry: Some(entry), notices, volumes });
+            let with_data = match from.restore.spec.rollback.iter().all(|it| it.claims.is_empty()) {
+                true => with_data(context, &entry).await.unwrap_or_default().map(Box::new),
+                false => None,
+            };
+            return Ok(Source {
+                site: entry.site.clone(),
+                with_data,
+                entry: Some(entry),
+                notices,
+                volumes,
+            });
         }
         Err(error) => id_without_backup(&from.restore).ok_or(error)?,
     };
@@ -32,5 +58,5 @@ pub async fn read(context: &RestoreContext, from: &Facts) -> Result<Source, Sour
         ));
     };
     let site = Identity { name: site.name, uid: site.uid, id: id.clone() };
-    Ok(Source { site, entry: None, notices: vec![], volumes: Default::default() })
+    Ok(Source { site, entry: None, with_data: None, notices: vec![], volumes: Default::default() })
 }

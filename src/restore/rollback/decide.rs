@@ -157,6 +157,13 @@ impl Decider<'_> {
         held.or(self.facts.obstacles.values().next().cloned())
     }
 
+    /// The snapshot of a lost disk never becomes ready, and its finalizer keeps the PVC.
+    fn stop_backups(&self) -> Option<Effect> {
+        let lists =
+            self.facts.claims.values().filter_map(|it| it["metadata"]["finalizers"].as_array());
+        lists.flatten().any(|it| it == SNAPSHOT_SOURCE_FINALIZER).then_some(Effect::StopBackups)
+    }
+
     fn refuse(&self, why: &str) -> Decision {
         let reason = if self.facts.restore.spec.cancel {
             Reason::CancelledByUser
@@ -203,11 +210,12 @@ impl Decider<'_> {
         }
         let confirmed = facts.restore.spec.rollback.as_ref().and_then(|it| it.confirm.as_ref());
         if confirmed == Some(&planned.digest) || facts.is_part_of_undo() {
-            return self.enter(
-                &planned,
-                RollbackStage::Preparing,
-                "checking the data to roll back to",
-            );
+            let mut decision =
+                self.enter(&planned, RollbackStage::Preparing, "checking the data to roll back to");
+            if facts.data.values().any(|it| !it.cluster.unreachable.is_empty()) {
+                decision.effects.push(Effect::KeepUnreachable);
+            }
+            return decision;
         }
         let state = match confirmed {
             Some(_) => "spec.rollback.confirm is not the digest of the current plan",
@@ -307,7 +315,11 @@ impl Decider<'_> {
         }
         let plan = &self.with_provided(plan);
         if let Some(why) = self.obstacle() {
-            return self.running(Some(plan.clone()), Reason::RollingBack, &why);
+            let effects = Vec::from_iter(self.stop_backups());
+            return Decision {
+                effects,
+                ..self.running(Some(plan.clone()), Reason::RollingBack, &why)
+            };
         }
         let may_delete = facts.claims.iter().map(|(claim, live)| Effect::CheckDeletion {
             namespace: split_claim(claim).0.to_owned(),
@@ -424,6 +436,7 @@ impl Decider<'_> {
         let stage_time = if reverts && !effects.is_empty() { self.now } else { plan.stage_time };
         let plan = &RollbackStatus { stage_time, ..plan.clone() };
         let requeue = if effects.is_empty() { POLL_INTERVAL } else { POLL_INTERVAL / 10 };
+        effects.extend(self.stop_backups());
         let message = match stop::describe_reversal(plan) {
             Some(reversal) => format!("{message}; {reversal}"),
             None => message,

@@ -68,6 +68,8 @@ pub struct Source {
     pub notices: Vec<RestoreFailure>,
     /// The volume or data source that each PVC had in the backup.
     pub volumes: BTreeMap<String, String>,
+    /// The newest backup that has volume data, if this one has none.
+    pub with_data: Option<Box<CatalogueEntry>>,
 }
 
 /// The state of the snapshot or copy that a PVC gets.
@@ -85,6 +87,11 @@ pub fn awaits_fill_in_place(planned: &RollbackVolume) -> bool {
     planned.volume.is_none()
         && target.is_some()
         && original(planned)["spec"]["volumeName"].as_str() == target
+}
+
+/// Whether the PVC gets an empty volume, because its disk is lost.
+pub fn starts_empty(planned: &RollbackVolume) -> bool {
+    planned.data.as_ref().is_some_and(|it| it.source == crate::kinds::ClaimSource::Empty)
 }
 
 /// Returns the PVC as it was before the rollback.
@@ -140,7 +147,7 @@ impl Facts {
         self.lost_namespaces.iter().any(|it| it == split_claim(claim).0)
     }
 
-    /// Whether an undo has created this rollback. Its user has confirmed the undo, which also waits for the workloads.
+    /// Whether an undo or a restore has created this rollback. Its user has confirmed that, and it also waits for the workloads.
     pub fn is_part_of_undo(&self) -> bool {
         self.restore
             .owner_references()
@@ -182,6 +189,10 @@ pub enum Effect {
     MarkSite,
     UnmarkSite,
     Edit(Edit),
+    /// End the Site's Backups that are waiting for a snapshot of one of the PVCs.
+    StopBackups,
+    /// Keep the current volumes that no node can reach from expiring, even if their zone returns.
+    KeepUnreachable,
     /// Check with a dry run that a PVC can be deleted.
     CheckDeletion {
         namespace: String,

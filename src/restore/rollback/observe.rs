@@ -9,7 +9,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::facts::Source;
-use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original};
+use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original, starts_empty};
 use super::plan::{manifest_for, requested, with_mapped_class};
 use crate::cluster::objects::disks::users::{ClaimUsers, mounted_by};
 use crate::cluster::objects::disks::volume::Volume;
@@ -266,6 +266,9 @@ async fn read_data(
         let mut data = provider.observe(wanted, live, &manifest).await?;
         if it.volume.is_some() {
             data.options.from = DataSource::Volume;
+        } else {
+            data.wanted.may_be_empty =
+                data.loss().is_some() && (data.options.accepts_loss || facts.is_part_of_undo());
         }
         all.insert(it.claim, data);
     }
@@ -309,7 +312,14 @@ async fn stage(
     }
     let is_cancelled =
         facts.restore.spec.cancel || facts.restore.metadata.deletion_timestamp.is_some();
-    for planned in plan.volumes.iter().filter(|it| it.volume.is_none() && !is_cancelled) {
+    let mut open: Vec<_> = plan
+        .volumes
+        .iter()
+        .filter(|it| it.volume.is_none() && !starts_empty(it) && !is_cancelled)
+        .collect();
+    // The later PVCs of a Pod follow the first.
+    open.sort_by_key(|it| &it.claim);
+    for planned in open {
         let claim = &planned.claim;
         let is_stopped = facts.users.is_unused(claim)
             && facts

@@ -73,8 +73,12 @@ pub fn check_site<'a>(facts: &'a Facts, name: &str, id: &str) -> Result<&'a Site
     let has_stopped = |name: &String| {
         restore.is_some_and(|it| it.stage == RESTORE_STOPPED && it.restore_ref.name == *name)
     };
+    let is_owner =
+        |name: &String| facts.restore.owner_references().iter().any(|it| it.name == *name);
     match site.annotations().get(names::ANNOTATION_RESTORE) {
-        Some(other) if *other != facts.restore.name_any() && !has_stopped(other) => {
+        Some(other)
+            if *other != facts.restore.name_any() && !has_stopped(other) && !is_owner(other) =>
+        {
             Err(format!("Restore {other} is working on Site {name}; wait until it has ended"))
         }
         _ => Ok(site),
@@ -99,8 +103,13 @@ pub fn plan(
     let site = check_site(facts, &source.site.name, &source.site.id)?;
     let claims = requested(&facts.restore, source);
     if claims.is_empty() {
+        let other = source.with_data.iter().map(|it| {
+            format!("backup {} has volume data; to use that one, add --at {}", it.backup, it.time)
+        });
+        let dumps = source.entry.as_ref().and_then(|it| it.load_dumps());
+        let sources: String = other.chain(dumps).map(|it| format!("; {it}")).collect();
         return Err(format!(
-            "backup {backup} has no snapshots and no copies; set spec.data.snapshots or spec.data.store on the Site for \
+            "backup {backup} has no snapshots and no copies{sources}; set spec.data.snapshots or spec.data.store on the Site for \
              future backups, or name a PVC whose earlier volume is retained"
         ));
     }

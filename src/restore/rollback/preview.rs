@@ -1,4 +1,4 @@
-//! Plans the rollback of an undo without creating it.
+//! Plans the rollback of an undo or a restore without creating it.
 
 use super::decide::decide;
 use super::observe::observe;
@@ -18,15 +18,11 @@ pub async fn preview(context: &RestoreContext, rollback: Restore) -> Result<Roll
         let planned = plan.volumes.iter().find(|it| it.claim == wanted.claim)?;
         let kept = planned.kept_volume.iter().map(|it| format!("its current volume {it} is kept"));
         let stopped = plan.workloads.iter().map(|it| format!("{it} is restarted"));
-        Some(
-            Vec::from_iter(
-                [format!("gets its volume {} back", planned.volume.as_ref()?)]
-                    .into_iter()
-                    .chain(kept)
-                    .chain(stopped),
-            )
-            .join("; "),
-        )
+        let gets = match &planned.volume {
+            Some(volume) => format!("gets its volume {volume} back"),
+            None => planned.data.as_ref()?.message.clone(),
+        };
+        Some(Vec::from_iter([gets].into_iter().chain(kept).chain(stopped)).join("; "))
     };
     let refusal = status
         .conditions

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::facts::{Effect, Facts, original};
+use super::facts::{Effect, Facts, original, starts_empty};
 use super::plan::with_mapped_class;
 use super::stop::{Handover, handover, is_contested};
 use super::units;
@@ -16,10 +16,11 @@ use crate::hold::gate::{Action, Safeguard, permit};
 use crate::hold::read::version_of;
 use crate::hold::volumes::with_claim;
 use crate::hold::volumes::{edit_for, held};
-use crate::kinds::ClaimSource;
+use crate::kinds::{ClaimResult, ClaimSource};
 use crate::kinds::{RollbackStage, RollbackStatus, RollbackVolume, names};
 use crate::restore::archive::transform::with_later_writers;
 use crate::restore::objects::diff::lacks_managed_fields;
+use crate::restore::volume::claim::without_source;
 use crate::snapshots::objects::provision_from;
 
 /// How many earlier volumes the annotation of a PVC lists.
@@ -75,6 +76,11 @@ pub fn rolled_back(facts: &Facts, planned: &RollbackVolume) -> Value {
                 claim["spec"]["dataSource"].take();
                 claim["spec"]["dataSourceRef"].take();
             }
+        }
+        None if starts_empty(planned) => {
+            claim = with_mapped_class(&facts.restore, claim);
+            claim["spec"]["volumeName"].take();
+            without_source(&mut claim);
         }
         None => {
             claim = with_mapped_class(&facts.restore, claim);
@@ -136,6 +142,12 @@ pub fn has_reached(live: &Value, goal: &Value) -> bool {
     live["metadata"]["deletionTimestamp"].is_null()
         && match wanted["volumeName"].is_string() {
             true => spec["volumeName"] == wanted["volumeName"],
+            false
+                if let Some((by, result)) = ClaimResult::recorded_on(goal)
+                    && result.source == ClaimSource::Empty =>
+            {
+                ClaimResult::recorded_on(live).is_some_and(|(of, _)| of == by)
+            }
             false => spec["dataSource"]["name"] == wanted["dataSource"]["name"],
         }
 }

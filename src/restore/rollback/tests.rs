@@ -183,6 +183,7 @@ impl World {
             rollbacks: self.other.iter().chain([&self.restore]).cloned().collect(),
             data: self.claims.keys().map(|it| (it.clone(), self.data_of(it, &entry))).collect(),
             source: Some(Ok(Source {
+                with_data: None,
                 site: entry.site.clone(),
                 entry: Some(entry),
                 notices: vec![],

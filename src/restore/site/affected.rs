@@ -51,7 +51,7 @@ impl RestoreContext {
                         format!("{key}: {why}"),
                     ));
                 }
-                Problem::Unready(why) => format!("is not ready after the undo: {why}"),
+                Problem::Unready(why) => format!("is not ready after the recovery: {why}"),
                 Problem::Paused => "has no Pods until you resume its rollout".to_owned(),
             };
             failures.push(notice(&plan.name, &key, "apps/v1", Reason::WaitingForReady, why));

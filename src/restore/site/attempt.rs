@@ -92,13 +92,26 @@ pub struct AttemptProgress {
     pub verified: Option<(VerifiedSite, Vec<RestoreFailure>)>,
     pub hooks_started: Option<Instant>,
     pub fills: Fills,
-    /// The ended rollbacks of an undo.
+    /// How often the creation has begun again.
+    pub repeats: u8,
+    /// The ended rollbacks that have replaced its PVCs.
     pub swaps: Vec<crate::kinds::Restore>,
     /// The data of the PVCs, once the site has ended.
     pub volumes: Vec<ClaimResult>,
 }
 
 impl AttemptProgress {
+    /// Lets the next attempt look at the existing objects again. Returns false after several times.
+    pub fn begin_again(&mut self) -> bool {
+        if self.repeats == 3 {
+            return false;
+        }
+        self.repeats += 1;
+        self.created = None;
+        self.read_back = None;
+        true
+    }
+
     /// Records the stage durations of a site that was just verified. `verify` is the read-back
     /// time.
     pub fn measure(&mut self, objects: i64, verify: Duration, waited: bool) {
@@ -136,7 +149,8 @@ pub struct Created {
     pub kept: HashSet<ObjectKey>,
     /// Objects that were not created, and that verification skips.
     pub left_out: HashSet<ObjectKey>,
-    /// Objects that an undo takes out of its plan, because a PVC did not get its volume back.
+    /// Objects that are taken out of the plan, because a PVC did not get its volume back, or because
+    /// they are the history of something that has started anew.
     pub unswapped: Vec<ObjectKey>,
     /// The workloads that were restarted for a restored value, as `Kind/namespace/name`.
     pub restarted: Vec<String>,

@@ -21,7 +21,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result, request_verification};
 use crate::data::Movers;
 use crate::kinds::format::listed;
-use crate::kinds::{OnConflict, Reason, Restore, RestoreData, Site, Time, names};
+use crate::kinds::{OnConflict, RESTORE_STOPPED, Reason, Restore, RestoreData, Site, Time, names};
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::plan::matches;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
@@ -65,6 +65,8 @@ pub struct RestoreContext {
     pub revert: bool,
     /// Whether workloads that hold outdated values are restarted.
     pub restart: bool,
+    /// Whether a tenant that was deployed before its restore gets the PVCs and Secrets of the backup.
+    pub replace: bool,
     pub accept_data_loss: bool,
     pub run_hooks: bool,
     pub volumes: VolumeIndex,
@@ -397,8 +399,11 @@ impl RestoreContext {
             return Err(Interrupted::failed(job, reason, why));
         }
         let by = live.annotations().get(names::ANNOTATION_RESTORE);
-        // Take over if the other Restore has ended or was deleted.
-        if let Some(by) = by.filter(|by| **by != self.restore)
+        let record = live.status.as_ref().and_then(|status| status.restore.as_ref());
+        let has_stopped = record
+            .is_some_and(|it| it.stage == RESTORE_STOPPED || it.restore_ref.name == self.restore);
+        // Take over if the other Restore has given up on the Site, has ended or was deleted.
+        if let Some(by) = by.filter(|by| **by != self.restore && !has_stopped)
             && self.is_running(by).await?
         {
             let why = format!("the Site is being restored by Restore {by}");

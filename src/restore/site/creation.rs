@@ -8,12 +8,14 @@ use super::changes::CHANGED_AGAIN;
 use super::context::RestoreContext;
 use super::create::create;
 use super::namespaces;
+use super::redeployed::outdated_history;
 use super::revert::Reverted;
 use super::swap::{has_resumed, held_back};
 use super::verify::find_existing;
+use crate::kinds::format::listed;
 use crate::kinds::{Reason, Site};
 use crate::restore::archive::Plan;
-use crate::restore::job::Job;
+use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 
 pub struct Creation<'a> {
@@ -38,6 +40,14 @@ impl Creation<'_> {
             return create(context, writer, job, plan, None, done, progress.wait_expired).await;
         }
 
+        // Nothing is overwritten unless the data can come back too.
+        let replaced = match context.options.is_undo {
+            true => None,
+            false => {
+                Box::pin(context.next_replacement(writer, job, plan, progress.swaps.len())).await?
+            }
+        };
+
         // The Secrets come first, because a swap starts the workloads that read them.
         let mut notices = vec![];
         let mut reverted = context.revert_named(writer, job, site, plan).await?;
@@ -51,8 +61,12 @@ impl Creation<'_> {
         held_back.iter().for_each(|key| plan.leave_out(key));
 
         let mut seen = find_existing(writer, plan).await?;
-        let swapped = context.swap_claims(job, plan, &seen, &progress.swaps).await?;
-        for key in &swapped.left_out {
+        let swapped = match context.options.is_undo {
+            true => context.swap_claims(job, plan, &seen, &progress.swaps).await?,
+            false => context.replace_claims(job, plan, replaced, &progress.swaps).await?,
+        };
+        let outdated = outdated_history(&context.cluster, plan, &seen).await?;
+        for key in swapped.left_out.iter().chain(&outdated) {
             plan.leave_out(key);
             seen.remove(key);
         }
@@ -104,7 +118,14 @@ impl Creation<'_> {
         // The workloads may not start until these are resolved.
         progress.wait_expired |= !taken.is_empty() || !swapped.failures.is_empty();
         created.refused.extend(swapped.failures.into_iter().chain(taken));
-        created.unswapped = [swapped.left_out, held_back].concat();
+        if !outdated.is_empty() {
+            let names = listed(&Vec::from_iter(outdated.iter().map(ToString::to_string)), 30);
+            let why =
+                format!("not restored, because the new deployment has its own history: {names}");
+            notices.push(failure(&job.name, None, Reason::Excluded, why));
+        }
+        created.unswapped = [swapped.left_out, held_back, outdated].concat();
+        created.kept.extend(created.existed.iter().filter(|key| plan.is_redeployed(key)).cloned());
         created.left_out.extend(purged);
         for (key, grant) in plan.index.grants.iter().filter(|(key, _)| plan.item(key).is_some()) {
             let is_new =

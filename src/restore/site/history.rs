@@ -2,7 +2,7 @@
 
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
-use super::namespaces;
+use super::namespaces::is_in_service;
 use crate::cluster::describe;
 use crate::kinds::{Reason, Site, Time};
 use crate::restore::job::Job;
@@ -19,10 +19,6 @@ pub struct Crossing {
 
 fn unavailable(error: StoreError) -> Interrupted {
     Interrupted::waiting(Reason::StoreUnavailable, error)
-}
-
-fn is_in_service(site: &Site) -> bool {
-    namespaces::recorded(site).is_some_and(|all| !all.is_empty())
 }
 
 impl RestoreContext {

@@ -12,6 +12,7 @@ pub mod creation;
 pub mod drill;
 mod history;
 pub mod hooks;
+mod later_events;
 pub mod leftovers;
 pub mod mounts;
 pub mod namespaces;
@@ -23,8 +24,11 @@ pub mod read_back;
 pub mod reader;
 pub mod readiness;
 pub mod recreated;
+pub mod redeployed;
+pub mod replacements;
 pub mod restart;
 pub mod results;
+mod retry;
 pub mod revert;
 pub mod safety;
 pub mod stage;
@@ -108,7 +112,10 @@ impl RestoreContext {
         if !matches!(attempt, Err(Interrupted::Waiting(..))) {
             attempt = self.conclude(job, &plan, progress, attempt).await;
             plan.notices.extend(results::mixed_notices(job, &plan, &progress.volumes));
-            plan.notices.extend(mounts::unconfirmed_notices(&plan, &progress.volumes));
+            match Box::pin(self.later_events(job, &plan)).await {
+                Ok(events) => drop(plan.notices.splice(..0, events.notices(&plan))),
+                Err(waiting) => attempt = Err(waiting),
+            }
         }
         if let Some(repair) = Repair::of(&attempt, &plan, progress) {
             attempt = Box::pin(self.back_up_repair(job, &plan, repair)).await.and(attempt);
@@ -133,7 +140,7 @@ impl RestoreContext {
         if let Some(verified) = self.verified_before(&live) {
             return Ok(verified);
         }
-        if progress.created.is_none() {
+        if progress.created.is_none() && !prepared.fresh {
             progress.swaps = self.ended_swaps(job, plan).await?;
         }
         self.check_restorable(job, &live).await?;
@@ -182,9 +189,16 @@ impl RestoreContext {
         if progress.created.is_none() {
             self.stages.set(&job.name, SiteStage::Creating);
             terminating::release(self, &writer, job, plan, &states).await?;
-            adopted::adopt(self, &writer, job, plan, &states).await?;
+            Box::pin(adopted::adopt(self, &writer, job, &live, plan, &states)).await?;
             let stage = Creation { context: self, writer: &writer, job, site: &live, done };
-            let outcome = Box::pin(stage.run(plan, progress, prepared.fresh)).await?;
+            let outcome = match Box::pin(stage.run(plan, progress, prepared.fresh)).await {
+                // A deployment may have created an object since the existing ones were listed.
+                Err(Interrupted::Failed(failures)) if self.replace && progress.begin_again() => {
+                    let why = failures.first().map_or("", |it| &it.message);
+                    return Err(Interrupted::waiting(Reason::Progressing, why));
+                }
+                outcome => outcome?,
+            };
             progress.created = Some(Box::new(outcome));
             self.stages.set(&job.name, SiteStage::Verifying);
         }
@@ -209,7 +223,7 @@ impl RestoreContext {
                     if outcome.at.is_none_or(|at| at.elapsed() > MOUNT_DELAY)
                         && let Some(warning) = writer.unusable_claim(plan).await
                     {
-                        self.check_disks(job, plan).await?;
+                        self.check_disks(job, plan, progress).await?;
                         why.push(warning);
                     }
                     let why = why.join("; ");
@@ -217,13 +231,16 @@ impl RestoreContext {
                 }
                 result => result?,
             };
+        Box::pin(self.await_mounts(job, plan, progress)).await?;
         let mut not_serving = vec![];
         if verified.left_out == 0 {
             let mut restarted = swap::restarted(&progress.swaps);
             restarted.extend(outcome.restarted.iter().cloned());
             not_serving =
                 Box::pin(self.check_started(plan, restarted, progress.wait_expired)).await?;
-            if self.options.is_undo && not_serving.is_empty() {
+            let was_deployed =
+                self.replace && outcome.existed.iter().any(|key| key.group == "apps");
+            if (self.options.is_undo || was_deployed) && not_serving.is_empty() {
                 not_serving = Box::pin(self.check_affected(plan, progress.wait_expired)).await?;
             }
         }

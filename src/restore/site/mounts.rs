@@ -1,26 +1,73 @@
 //! Reports the existing volumes that a restore has bound, and whose disks are lost or untested.
 
-use super::attempt::Interrupted;
+use kube::Client;
+use serde_json::Value;
+
+use super::attempt::{AttemptProgress, Interrupted};
 use super::context::RestoreContext;
 use super::volumes::claim_key;
-use crate::cluster::objects::disks::users::is_mounted;
-use crate::cluster::objects::disks::volumes::split_claim;
-use crate::cluster::objects::disks::warnings::{means_lost, volume_warnings};
-use crate::kinds::{ClaimResult, ClaimSource, Command, Reason, RestoreFailure};
+use crate::cluster::objects::disks::users::{ClaimUsers, is_mounted};
+use crate::cluster::objects::disks::warnings::lost_disk;
+use crate::kinds::{ClaimResult, ClaimSource, Command, Reason};
 use crate::restore::archive::plan::Plan;
 use crate::restore::job::Job;
 
-pub fn unconfirmed_notices(plan: &Plan, results: &[ClaimResult]) -> Vec<RestoreFailure> {
-    let why = "its volume is unconfirmed, because nothing has mounted it; its disk may not exist";
-    let all = results.iter().filter(|it| it.unconfirmed);
-    all.map(|it| plan.notice(&claim_key(&it.claim), Reason::VolumeUnconfirmed, why.to_owned()))
-        .collect()
+/// How long a controller may need to create its first Pod.
+const POD_DELAY: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Whether a PVC has got an untested disk, which no Pod has mounted.
+pub async fn is_unconfirmed(
+    client: &Client,
+    claim: &str,
+    live: &Value,
+) -> Result<bool, Interrupted> {
+    Ok(ClaimResult::recorded_on(live).is_some_and(|(_, it)| it.unconfirmed)
+        && !is_mounted(client, claim).await?)
 }
 
 impl RestoreContext {
-    /// Fails if a driver says that a disk does not exist, because its Pods would never start.
-    pub async fn check_disks(&self, job: &Job, plan: &Plan) -> Result<(), Interrupted> {
-        let (client, mut lost) = (&self.cluster.client, vec![]);
+    /// Waits while a Pod is about to mount an untested disk, even if it was not ready in the backup.
+    pub async fn await_mounts(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        progress: &mut AttemptProgress,
+    ) -> Result<(), Interrupted> {
+        let client = &self.cluster.client;
+        if progress.wait_expired || self.options.is_undo {
+            return Ok(());
+        }
+
+        let is_recent =
+            progress.created.iter().flat_map(|it| it.at).any(|at| at.elapsed() < POD_DELAY);
+        for key in plan.affected_claims() {
+            let claim = key.claim_name();
+            let live = self.read_claim(&claim).await?.unwrap_or_default();
+            if !is_unconfirmed(client, &claim, &live).await? {
+                continue;
+            }
+
+            let users = ClaimUsers::read(client, &key.namespace.iter().cloned().collect()).await?;
+            if is_recent || !users.is_unused(&claim) {
+                self.check_disks(job, plan, progress).await?;
+                return Err(Interrupted::waiting(
+                    Reason::WaitingForReady,
+                    format!("no Pod has mounted PVC {claim} yet"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the wait if a driver says that a disk does not exist, because its Pods would never start.
+    /// A restore from a backup then begins again, and treats that volume as missing.
+    pub async fn check_disks(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        progress: &mut AttemptProgress,
+    ) -> Result<(), Interrupted> {
+        let mut lost = vec![];
         for claim in plan.affected_claims().map(|key| key.claim_name()) {
             let result = self
                 .read_claim(&claim)
@@ -29,17 +76,20 @@ impl RestoreContext {
             let result = result
                 .filter(|it| matches!(it.source, ClaimSource::Volume | ClaimSource::Reattached));
             if let Some(volume) = result.and_then(|it| it.volume)
-                && let Some(why) =
-                    volume_warnings(client, split_claim(&claim).0).await.about_volume(&volume)
-                && means_lost(&why)
-                && !is_mounted(client, &claim).await?
+                && let Some(why) = lost_disk(&self.cluster.client, &claim, &volume).await?
             {
                 lost.push((claim, why));
             }
         }
-        if lost.is_empty() {
-            return Ok(());
+
+        let Some((claim, why)) = lost.first() else { return Ok(()) };
+        if !self.options.is_undo && progress.begin_again() {
+            return Err(Interrupted::waiting(
+                Reason::Progressing,
+                format!("the disk of PVC {claim} is lost: {why}"),
+            ));
         }
+
         let entry = self
             .store
             .entry_of(&job.backup.location)

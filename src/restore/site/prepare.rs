@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use super::attempt::{Interrupted, Preparation, Prepared, Seen};
 use super::context::RestoreContext;
 use super::namespaces::{self, NamespaceState};
-use super::verify;
+use super::{replacements, verify};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, EntityRef, Pages, Result, lookup};
 use crate::kinds::format::listed;
@@ -172,6 +172,9 @@ impl RestoreContext {
                 !self.whole_store && self.hooks_of(&live).iter().any(|it| it.dump.is_some());
             if intact
                 && !(loads_dumps || self.revert || self.options.is_undo)
+                && Box::pin(replacements::preview(&self.provider(job), &plan, &mut vec![]))
+                    .await?
+                    .is_empty()
                 && let Some(changed) = self.only_changed(job, &live, &mut plan).await?
                 && let Some(verified) = self.evaluate_volumes(job, &live, &plan, &changed).await?
             {

@@ -2,8 +2,8 @@
 
 use super::attempt::{Attempt, AttemptProgress, Interrupted};
 use super::context::RestoreContext;
+use super::mounts::is_unconfirmed;
 use super::volumes::{claim_key, terminating};
-use crate::cluster::objects::disks::users::is_mounted;
 use crate::cluster::objects::key::ObjectKey;
 use crate::hold::volumes::release_bound;
 use crate::kinds::format::{counted, size};
@@ -114,10 +114,18 @@ impl RestoreContext {
                     if result.source != ClaimSource::Empty {
                         release_bound(&self.cluster, live, &self.uid, &job.site.id).await?;
                     }
-                    let unconfirmed =
-                        result.unconfirmed && !is_mounted(&self.cluster.client, &name).await?;
+                    let unconfirmed = is_unconfirmed(&self.cluster.client, &name, live).await?;
                     results.push(ClaimResult { unconfirmed, ..result.clone() });
+                    if unconfirmed {
+                        claim.got = Got::Unconfirmed;
+                    }
                 } else {
+                    // A rollback of this Restore, or an earlier Restore, may have bound an untested disk.
+                    if !plan.is_in_running_part(key)
+                        && is_unconfirmed(&self.cluster.client, &name, live).await?
+                    {
+                        claim.got = Got::Unconfirmed;
+                    }
                     let is_compared = !self.options.wants_latest
                         && plan.claims.content(&name) == ClaimContent::Data;
                     let result = existing(self, job, name, live);
@@ -196,13 +204,14 @@ impl RestoreContext {
         let outcome = self.results(job, plan).await.map(|(results, outcome)| {
             let swapped =
                 progress.swaps.iter().flat_map(|it| &it.status).flat_map(|it| &it.volumes);
-            let with_source = |result: ClaimResult| match swapped
-                .clone()
-                .rfind(|it| it.volume == result.volume)
-            {
-                Some(swap) => ClaimResult { newer: result.newer, ..swap.clone() },
-                None => result,
-            };
+            let with_source =
+                |result: ClaimResult| match swapped.clone().rfind(|it| it.claim == result.claim) {
+                    Some(swap) if swap.volume.is_none() => swap.clone(),
+                    Some(swap) if swap.volume == result.volume => {
+                        ClaimResult { newer: result.newer, unconfirmed: false, ..swap.clone() }
+                    }
+                    _ => result,
+                };
             progress.volumes = results.into_iter().map(with_source).collect();
             outcome
         });
@@ -219,9 +228,10 @@ impl RestoreContext {
         found.retain(|it| {
             refused.iter().all(|known| known.object != it.object) || verified.left_out == 0
         });
-        // A Site whose PVC only lacks files returns to service, so that its backups continue.
+        // A Site whose PVC only lacks files or a test returns to service, so that its backups continue.
+        let minor = [Reason::FilesLost, Reason::VolumeUnconfirmed].map(Reason::as_str);
         let may_serve = job.scope == JobScope::Site
-            && found.iter().all(|it| it.reason == Reason::FilesLost.as_str());
+            && found.iter().all(|it| minor.contains(&it.reason.as_str()));
         if verified.left_out == 0 && !may_serve {
             return Err(Interrupted::Failed(found));
         }

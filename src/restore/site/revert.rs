@@ -26,7 +26,7 @@ use crate::restore::backups::{self, SAFETY_SECONDS};
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::outcome::is_transient;
-use crate::store::{Expected, Identity};
+use crate::store::{Expected, Identity, OtherCluster};
 
 pub const NO_PVC: &str =
     "a PVC cannot be reverted; to get its data back, use kubectl reprieve rollback";
@@ -50,14 +50,19 @@ pub struct Reverted {
 
 impl RestoreContext {
     /// Whether a revert overwrites this object. Naming its namespace is not enough.
-    pub fn reverts(&self, key: &ObjectKey) -> bool {
-        if self.options.is_undo {
-            return self.revert && key.is("", "Secret");
+    pub fn reverts(&self, plan: &Plan, key: &ObjectKey) -> bool {
+        if self.reverts_only_regenerated() {
+            return (self.revert || plan.is_redeployed(key)) && key.is("", "Secret");
         }
         let mut named = self.selection.include.iter();
         self.revert
             && named
                 .any(|it| it.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name))
+    }
+
+    /// Whether only the Secrets that were recreated with other values are overwritten.
+    pub fn reverts_only_regenerated(&self) -> bool {
+        self.options.is_undo || self.replace
     }
 
     /// Reverts the named objects that differ from the backup, and returns a notice for each.
@@ -68,7 +73,7 @@ impl RestoreContext {
         site: &Site,
         plan: &Plan,
     ) -> Result<Reverted, Interrupted> {
-        if !self.revert && job.overwrites.is_empty() {
+        if !self.revert && job.overwrites.is_empty() && plan.redeployed.is_empty() {
             return Ok(Reverted::default());
         }
         let swap = &Box::pin(self.preview_swap(writer, job, plan)).await?;
@@ -82,13 +87,25 @@ impl RestoreContext {
         let name = before.name_any();
         let Some(before) = api.get_opt(&name).await? else {
             if !tried.keys.is_empty() {
+                // A new cluster takes the store over soon, but a rehearsal never does.
+                let stays_unwritable = self.store.is_read_only()
+                    || self.store.other_cluster() == OtherCluster::Running;
+                if let (Err(error), true) = (self.store.check_writable(), stays_unwritable) {
+                    let why = format!(
+                        "nothing was overwritten, because it cannot be backed up first: {error}"
+                    );
+                    return Err(Interrupted::failed(job, Reason::NoSafetyBackup, why));
+                }
                 create_if_absent(&api, &before).await?;
                 return Err(Interrupted::waiting(
                     Reason::BackingUp,
                     format!("waiting for Backup {name}"),
                 ));
             }
-            if !self.options.is_undo && missing == 0 && !self.has_created(writer, plan).await? {
+            if !self.reverts_only_regenerated()
+                && missing == 0
+                && !self.has_created(writer, plan).await?
+            {
                 let why = format!(
                     "the named objects match backup {}; choose an earlier one with atTime (see \
                      kubectl reprieve backup ls site/{})",
@@ -99,9 +116,9 @@ impl RestoreContext {
             }
             return Ok(tried);
         };
-        let saved = match self.saved(job, site, &before).await {
+        let saved = match self.saved(job, plan, site, &before).await {
             // The deletions of an undo of changes need no safety backup.
-            Err(Interrupted::Failed(failures)) if !self.revert => {
+            Err(Interrupted::Failed(failures)) if !self.revert && !self.replace => {
                 let why = failures.first().map(|it| it.message.clone()).unwrap_or_default();
                 let refuse = |key| plan.notice(key, Reason::VerifyFailed, why.clone());
                 return Ok(Reverted {
@@ -134,7 +151,13 @@ impl RestoreContext {
         Ok(find_existing(writer, plan).await?.values().any(|seen| seen.is_ours))
     }
 
-    async fn saved(&self, job: &Job, site: &Site, backup: &Backup) -> Result<Saved, Interrupted> {
+    async fn saved(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        site: &Site,
+        backup: &Backup,
+    ) -> Result<Saved, Interrupted> {
         let (name, status) = (backup.name_any(), backup.status.clone().unwrap_or_default());
         if !backup.has_ended() {
             return Err(Interrupted::waiting(
@@ -162,7 +185,7 @@ impl RestoreContext {
         while let Some(entry) = reader.next_raw().await.map_err(unreadable)? {
             if job.overwrites.contains_key(&entry.key) {
                 saved.changed.insert(entry.key.clone(), Content::of(&entry.object()));
-            } else if self.reverts(&entry.key) {
+            } else if self.reverts(plan, &entry.key) {
                 saved.digests.insert(entry.key, entry.digest);
             }
         }
@@ -184,7 +207,9 @@ impl RestoreContext {
         while let Some(entry) = reader.next().await? {
             self.check_entry(job, plan, &entry)?;
             let key = entry.key.clone();
-            let Some(item) = plan.archived(&key) else { continue };
+            let is_relevant =
+                self.revert || job.overwrites.contains_key(&key) || self.reverts(plan, &key);
+            let Some(item) = plan.archived(&key).filter(|_| is_relevant) else { continue };
             let Ok(kind) = writer.kind(&item.api_version, &key) else { continue };
             let Some(live) = writer.read(kind, &key).await? else {
                 missing += 1;
@@ -219,10 +244,10 @@ impl RestoreContext {
                 }
                 continue;
             }
-            if !self.reverts(&key) {
+            if !self.reverts(plan, &key) {
                 continue;
             }
-            if self.options.is_undo && !is_regenerated(&entry, &live)
+            if self.reverts_only_regenerated() && !is_regenerated(&entry, &live)
                 || plan.is_equal(&key, live.clone(), false)
             {
                 // An earlier attempt has overwritten it, and may have stopped right after that.

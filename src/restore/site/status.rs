@@ -19,7 +19,7 @@ use crate::cluster::{
     patch_status_if_unchanged, request_verification,
 };
 use crate::kinds::{
-    ConditionStatus, ConditionType, Conditions, PlanBackup, RESTORE_STOPPED, Reason,
+    Command, ConditionStatus, ConditionType, Conditions, PlanBackup, RESTORE_STOPPED, Reason,
     RestoreFailure, Site, SiteHistory, SiteRestore, SiteState, Time, VerifiedSite, names,
 };
 use crate::restore::archive::index::Index;
@@ -223,11 +223,11 @@ impl RestoreContext {
     pub async fn settle(
         &self,
         job: &Job,
-        attempt: Attempt,
+        mut attempt: Attempt,
         objects: (i64, i64),
         index: Option<&Index>,
     ) -> Attempt {
-        let written = match &attempt {
+        let written = match &mut attempt {
             Err(Interrupted::Waiting(..)) => return attempt,
             Ok(verified) => {
                 let history = self.record_in_ledger(job).await;
@@ -315,7 +315,7 @@ impl RestoreContext {
     async fn give_up(
         &self,
         job: &Job,
-        failures: &[RestoreFailure],
+        failures: &mut [RestoreFailure],
         objects: (i64, i64),
     ) -> kube::Result<()> {
         // A partly restored App keeps its annotation, like a Site that this restore created.
@@ -326,8 +326,24 @@ impl RestoreContext {
             Some(object) => format!("{object}: {}", failure.message),
             None => failure.message.clone(),
         });
-        give_up(&self.sites(), &job.name, &self.restore, &why.unwrap_or_default(), Some(objects))
-            .await
+        let command = match failures.iter().all(|it| it.reason == Reason::SiteLives.as_str()) {
+            true => None,
+            false => self.retry_command(job, failures).await.ok(),
+        };
+        if let (Some(first), Some(command), true) =
+            (failures.first_mut(), &command, self.whole_store)
+        {
+            first.message += &format!(". To try this Site again, run `{command}`");
+        }
+        give_up(
+            &self.sites(),
+            &job.name,
+            &self.restore,
+            &why.unwrap_or_default(),
+            Some(objects),
+            command,
+        )
+        .await
     }
 }
 
@@ -347,6 +363,7 @@ pub async fn give_up(
     restore: &str,
     why: &str,
     objects: Option<(i64, i64)>,
+    command: Option<String>,
 ) -> kube::Result<()> {
     let Some(live) = site_of_restore(sites, name, restore).await? else { return Ok(()) };
     // An existing Site that had no namespaces counts as newly created.
@@ -362,26 +379,22 @@ pub async fn give_up(
         .filter(|(_, total)| *total > 0)
         .unwrap_or_else(|| record.as_ref().map_or((0, 0), |n| (n.objects_done, n.objects_total)));
     let backup = record.and_then(|record| record.backup).filter(|backup| !backup.is_empty());
-    let message = format!("{why}; {}", how_to_continue(name, backup.as_deref()));
-    let message: String = message.chars().take(2000).collect();
+    let advice = command.map(|it| format!("`{it}`")).unwrap_or_else(|| {
+        let time = backup.map(|it| format!(", with --at unless backup {it} is the newest"));
+        format!(
+            "`{}`{}",
+            Command::Restore { id: &live.spec.id, at: None },
+            time.unwrap_or_default()
+        )
+    });
+    let why: String = why.chars().take(1500).collect();
+    let message: String = format!("{why}; to continue, run {advice}").chars().take(2000).collect();
     let restore = json!({
         "restoreRef": { "name": restore }, "stage": RESTORE_STOPPED, "objectsDone": done,
         "objectsTotal": total, "place": null, "places": null, "message": message,
         "estimatedCompletionTime": null, "noLaterThanTime": null, "estimateBasis": null, "stages": null,
     });
     write_status(sites, &live, json!({ "restore": restore })).await
-}
-
-fn how_to_continue(site: &str, backup: Option<&str>) -> String {
-    let Some(backup) = backup else {
-        return "to continue, create a new Restore for this Site".to_owned();
-    };
-    let restore = json!({
-        "apiVersion": names::API_VERSION, "kind": "Restore",
-        "metadata": { "generateName": format!("{site}-") },
-        "spec": { "source": { "backupRefs": [{ "name": backup }] } },
-    });
-    format!("to continue, run: echo '{restore}' | kubectl create -f -")
 }
 
 /// Returns the Site if its annotation or `status.restore` names this Restore. After an interruption

@@ -1,4 +1,4 @@
-//! Lets an undo give terminating and recreated PVCs their volumes back. It creates a rollback for them, and waits for its end.
+//! Lets an undo or a restore give existing PVCs other volumes. It creates a rollback for them, and waits for its end.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -8,6 +8,7 @@ use serde_json::json;
 use super::attempt::{Interrupted, Seen};
 use super::changes::unswappable_volume;
 use super::context::{RestoreContext, RollbackPreview};
+use super::replacements;
 use super::verify::find_existing;
 use super::volumes::claim_key;
 use crate::cluster::create_if_absent;
@@ -15,7 +16,7 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{
-    ConditionType, Conditions, Reason, Restore, RestoreFailure, RollbackClaim, names,
+    ConditionType, Conditions, Reason, Restore, RestoreFailure, RestoreIds, RollbackClaim, names,
 };
 use crate::restore::archive::Plan;
 use crate::restore::job::{Job, Overwrite, failure};
@@ -74,13 +75,15 @@ fn with_workloads(plan: &Plan, claims: &[ObjectKey]) -> Vec<ObjectKey> {
 impl RestoreContext {
     fn rollback_name(&self, job: &Job, number: usize) -> String {
         let digest = digest_of(format!("{}/{}", self.uid, job.name).as_bytes());
-        format!("undo-{}-{number}", &digest["sha256:".len()..][..12])
+        let prefix = if self.options.is_undo { "undo" } else { "replace" };
+        format!("{prefix}-{}-{number}", &digest["sha256:".len()..][..12])
     }
 
     /// Returns the rollbacks that this undo has created for a Site, once they have all ended.
     pub async fn ended_swaps(&self, job: &Job, plan: &Plan) -> Result<Vec<Restore>, Interrupted> {
         let (api, mut all) = (Api::<Restore>::all(self.cluster.client.clone()), vec![]);
-        let may_have = self.options.is_undo && plan.items().any(|(_, it)| it.volume_name.is_some());
+        let may_have =
+            plan.items().any(|(_, it)| it.volume_name.is_some() || it.data_name().is_some());
         while may_have && let Some(it) = api.get_opt(&self.rollback_name(job, all.len())).await? {
             if !it.has_ended() {
                 return Err(Interrupted::Waiting(Reason::RollingBack, outcome(&it).1));
@@ -115,6 +118,10 @@ impl RestoreContext {
                 claims.push(RollbackClaim { claim: key.claim_name(), volume: facts.wanted.volume });
             }
         }
+        Ok(exists.then(|| self.rollback(job, claims, number)))
+    }
+
+    fn rollback(&self, job: &Job, mut claims: Vec<RollbackClaim>, number: usize) -> Restore {
         claims.truncate(MAX_CLAIMS);
         let owner = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "name": self.restore, "uid": self.uid });
         let rollback = json!({
@@ -125,7 +132,62 @@ impl RestoreContext {
                 "acceptDataLoss": self.accept_data_loss,
             },
         });
-        Ok(exists.then(|| serde_json::from_value(rollback).expect("a valid Restore")))
+        serde_json::from_value(rollback).expect("a valid Restore")
+    }
+
+    /// Returns the rollback that gives existing PVCs the data of the job's backup, if any need that.
+    pub async fn next_replacement(
+        &self,
+        writer: &ObjectWriter<'_>,
+        job: &Job,
+        plan: &Plan,
+        number: usize,
+    ) -> Result<Option<Restore>, Interrupted> {
+        let claims = replacements::prepare(writer.provider(), plan).await?;
+        if claims.is_empty() {
+            return Ok(None);
+        }
+
+        let entry = self.store.entry_of(&job.backup.location).await;
+        let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;
+        let at_time = entry.map(|it| it.time).or(plan.index.time);
+        let mut next = self.rollback(job, claims, number);
+        next.spec.source.sites = Some(RestoreIds { ids: vec![job.site.id.clone()], at_time });
+        next.spec.data = Some(self.data.clone());
+        next.spec.include_purged = self.include_purged;
+        if plan.redeployed.is_empty() || number > 0 {
+            return Ok(Some(next));
+        }
+
+        // The Secrets are overwritten first, and would not fit a volume that has to stay.
+        let preview = (self.preview_rollback)(self, next.clone()).await?;
+        match preview.into_iter().find_map(|(claim, planned)| Some((claim, planned.err()?))) {
+            None => Ok(Some(next)),
+            Some((_, why)) if self.cluster.now().seconds_since(self.created) < SETTLE_SECONDS => {
+                Err(Interrupted::Waiting(Reason::RollingBack, why))
+            }
+            Some((claim, why)) => Err(Interrupted::Failed(vec![plan.notice(
+                &claim_key(&claim),
+                Reason::DiskMissing,
+                why,
+            )])),
+        }
+    }
+
+    /// Returns once that rollback has succeeded. A Site must not go into service without its data.
+    pub async fn replace_claims(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        next: Option<Restore>,
+        ended: &[Restore],
+    ) -> Result<Swapped, Interrupted> {
+        let swapped = self.run_swap(job, plan, next, ended).await?;
+        if swapped.failures.is_empty() {
+            return Ok(swapped);
+        }
+        let lacks_data = |it| RestoreFailure { reason: Reason::DiskMissing.to_string(), ..it };
+        Err(Interrupted::Failed(swapped.failures.into_iter().map(lacks_data).collect()))
     }
 
     /// Plans the next rollback if recorded state depends on it. That state is written first, so that
@@ -162,11 +224,22 @@ impl RestoreContext {
         seen: &HashMap<ObjectKey, Seen>,
         ended: &[Restore],
     ) -> Result<Swapped, Interrupted> {
+        let next = self.next_swap(job, plan, seen, ended.len()).await?;
+        self.run_swap(job, plan, next, ended).await
+    }
+
+    async fn run_swap(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        next: Option<Restore>,
+        ended: &[Restore],
+    ) -> Result<Swapped, Interrupted> {
         let done = ended.iter().map(outcome).filter(|it| it.0);
         let notices = done
             .map(|(_, message)| failure(&job.name, None, Reason::RolledBack, message))
             .collect();
-        let Some(next) = self.next_swap(job, plan, seen, ended.len()).await? else {
+        let Some(next) = next else {
             return Ok(Swapped { notices, ..Swapped::default() });
         };
         if let Some(last) = ended.last() {

@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kube::{Api, ResourceExt};
 
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
-use super::{fuller, undo};
+use super::{complete, fuller, undo};
 use crate::cluster::{Context, describe, lookup};
 use crate::kinds::{
     DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, Site, TargetKind, Time,
@@ -87,7 +87,8 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     let source = &restore.spec.source;
     let named = source.sites.as_ref().or(source.apps.as_ref());
     let since = source.recycle_bin.as_ref().map(|it| ("sinceTime", it.since_time));
-    let time = since.or(named.and_then(|it| Some(("atTime", it.at_time?))));
+    let time =
+        since.or(named.and_then(|it| it.at_time).or(source.at_time).map(|at| ("atTime", at)));
     if let Some(why) = time.and_then(|(field, at)| future_time_error(field, at, restore)) {
         return Err(SourceError::Refused(Reason::TimeNotCome, why));
     }
@@ -133,7 +134,11 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         purges.good.retain(|p| {
             last_restored.get(p.id.as_str()).is_none_or(|last_restored| *last_restored < p.time)
         });
-        let mut choice = selection::all(&listing, &purges.good);
+        let mut passed =
+            complete::choose(store, &restore.spec, &mut listing).await.map_err(stopped)?;
+        let mut choice = selection::all(&listing, &purges.good, source.at_time);
+        passed.retain(|it| choice.chosen.iter().any(|chosen| chosen.site.name == it.site));
+        choice.notices.splice(..0, passed);
         choice.failures.extend(selection::refused(&purges.refused));
         choice.failures.extend(selection::refused(&restored.refused));
         fuller::report_held_backups(store, &mut choice).await.map_err(stopped)?;

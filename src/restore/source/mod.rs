@@ -2,6 +2,7 @@
 //! catalogue.
 
 pub mod catalogue;
+mod complete;
 mod fuller;
 pub mod selection;
 pub mod single;

@@ -176,7 +176,7 @@ pub fn apps(
 }
 
 /// Chooses backups for all sites, except those that a DeletionRequest purged.
-pub fn all(listing: &Listing, purges: &[Purge]) -> Choice {
+pub fn all(listing: &Listing, purges: &[Purge], at: Option<Time>) -> Choice {
     let mut choice = Choice { failures: refused(&listing.refused), ..Choice::default() };
     let mut purged: HashMap<&str, &Purge> = HashMap::new();
     for purge in purges.iter().filter(|purge| purge.kind == TargetKind::Site) {
@@ -195,7 +195,7 @@ pub fn all(listing: &Listing, purges: &[Purge]) -> Choice {
         };
         match purged.get(id).filter(applies) {
             Some(purge) => left_out.push(*purge),
-            None => choice.choose_newest(id, &entries, None, None),
+            None => choice.choose_newest(id, &entries, at, None),
         }
     }
     if !left_out.is_empty() {

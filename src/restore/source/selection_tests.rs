@@ -125,7 +125,8 @@ fn an_app_comes_from_the_newest_backup_that_has_it() {
 fn restores_one_site_per_name() {
     // An older site with the same name and a different ID.
     let all = listing(vec![entry("s-1", "acme", 1, &[]), entry("s-2", "acme", 5, &[])]);
-    for choice in [super::all(&all, &[]), sites(&ids(&["s-1", "s-2"]), None, &all, &HashMap::new())]
+    for choice in
+        [super::all(&all, &[], None), sites(&ids(&["s-1", "s-2"]), None, &all, &HashMap::new())]
     {
         assert_eq!(chosen(&choice), ["acme-5"]);
         assert_eq!(reasons(&choice.failures), ["NameTaken"]);
@@ -133,7 +134,7 @@ fn restores_one_site_per_name() {
     }
     // One ID under two names.
     let all = listing(vec![entry("s-1", "old", 1, &[]), entry("s-1", "acme", 5, &[])]);
-    let choice = super::all(&all, &[]);
+    let choice = super::all(&all, &[], None);
     assert_eq!((chosen(&choice), reasons(&choice.notices)), (vec!["acme-5"], vec!["AmbiguousId"]));
 }
 
@@ -161,7 +162,7 @@ fn purge(id: &str, uid: &str) -> Purge {
 #[test]
 fn skips_purged_sites() {
     let all = listing(vec![entry("s-1", "acme", 5, &[]), entry("s-2", "bolt", 5, &[])]);
-    let choice = super::all(&all, &[purge("s-1", "acme-uid")]);
+    let choice = super::all(&all, &[purge("s-1", "acme-uid")], None);
     assert_eq!(chosen(&choice), ["bolt-5"]);
     assert_eq!(reasons(&choice.notices), ["PurgedOnPurpose"]);
     let message = &choice.notices[0].message;
@@ -173,11 +174,11 @@ fn skips_purged_sites() {
     let mut again = entry("s-1", "acme", 7, &[]);
     again.site.uid = "another".into();
     let all = listing(vec![entry("s-1", "acme", 5, &[]), again]);
-    assert_eq!(chosen(&super::all(&all, &[purge("s-1", "acme-uid")])), ["acme-7"]);
+    assert_eq!(chosen(&super::all(&all, &[purge("s-1", "acme-uid")], None)), ["acme-7"]);
     // The site was purged again, and its later backups have expired.
     let again = Purge { time: at(9), ..purge("s-1", "another") };
     let all = listing(vec![entry("s-1", "acme", 5, &[])]);
-    assert_eq!(chosen(&super::all(&all, &[again])), Vec::<String>::new());
+    assert_eq!(chosen(&super::all(&all, &[again], None)), Vec::<String>::new());
     // A purged site is still selected if it is named by ID.
     let all = listing(vec![entry("s-1", "acme", 5, &[])]);
     assert_eq!(chosen(&sites(&ids(&["s-1"]), None, &all, &HashMap::new())), ["acme-5"]);
@@ -188,7 +189,7 @@ fn reports_a_purged_app_that_is_restored_with_its_site() {
     let purged = Purge { kind: TargetKind::App, ..purge("a-1", "app-uid") };
     let notices_at = |time| {
         let all = listing(vec![entry("s-1", "acme", time, &[app("a-1", "shop")])]);
-        let choice = super::all(&all, std::slice::from_ref(&purged));
+        let choice = super::all(&all, std::slice::from_ref(&purged), None);
         assert_eq!(chosen(&choice), [format!("acme-{time}")]);
         choice.notices
     };
@@ -204,7 +205,7 @@ fn reports_unreadable_catalogue_entries() {
     let mut all = listing(vec![entry("s-1", "acme", 5, &[])]);
     let location = "sites/s-2/b.json".to_owned();
     all.refused.push(StoreError::Entry { location, damage: Damage::Unsigned });
-    let choice = super::all(&all, &[]);
+    let choice = super::all(&all, &[], None);
     assert_eq!(chosen(&choice), ["acme-5"]);
     assert_eq!(reasons(&choice.failures), ["CatalogueEntryRefused"]);
     assert_eq!(choice.failures[0].object.as_deref(), Some("sites/s-2/b.json"));
@@ -219,7 +220,7 @@ fn reports_unreadable_catalogue_entries() {
 #[test]
 fn reports_missing_kinds_with_their_crds() {
     let all = listing(vec![entry("s-1", "acme", 1, &[]), entry("s-2", "bolt", 1, &[])]);
-    let mut choice = super::all(&all, &[]);
+    let mut choice = super::all(&all, &[], None);
     choice.report_missing_kinds(&all, |_, _| true);
     assert_eq!(choice.notices, []);
     choice.report_missing_kinds(&all, |_, kind| kind != "Certificate");

@@ -6,7 +6,7 @@ use super::claim::{Binding, Provided};
 use super::decide::{Chosen, choose, needs_answer, passed_over, reinstated};
 use super::facts::{Answer, Facts, Source, Stop, Unusable};
 use super::provider::{Provider, readable};
-use super::wording::with_lost_files;
+use super::wording::{MAY_BE_NEWER, with_lost_files};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
@@ -47,6 +47,9 @@ impl Provider<'_> {
             match Box::pin(self.attempt(&facts, chosen.clone(), manifest)).await? {
                 Ok(provided) => {
                     let passed = passed_over(&facts, &chosen.source);
+                    for volume in &passed {
+                        self.keep_if_unreachable(&volume.name).await?;
+                    }
                     self.mark_replaced(&passed).await?;
                     self.record_replaced(passed.into_iter().map(|it| it.name).collect()).await?;
                     if let Some(volume) = reinstated(&facts, &chosen.source) {
@@ -67,6 +70,38 @@ impl Provider<'_> {
                 }
             }
         }
+    }
+
+    /// Returns the best source that has passed its mount test, if it needs one. It fills no volume.
+    pub async fn choose_tested(&self, mut facts: Facts) -> Result<Chosen, Stop> {
+        let chosen = choose(&facts)?;
+        if chosen.source == Source::Reattach
+            && let Err(why) = self.reattach(&facts).await?
+        {
+            facts.failed.push((chosen.source, why));
+            return choose(&facts);
+        }
+        Ok(chosen)
+    }
+
+    /// Keeps a replaced volume from expiring, because it has the newest data once its zone is back.
+    pub async fn keep_if_unreachable(&self, name: &str) -> Result<(), crate::cluster::Error> {
+        if let Some(live) = volumes::volume(self.ctx, name).await?
+            && self.index.is_unreachable(&self.ctx.client, &Volume::of(&live)).await?
+        {
+            self.keep_disk(name).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn keep_disk(&self, name: &str) -> Result<(), crate::cluster::Error> {
+        if let Some(live) = volumes::volume(self.ctx, name).await?
+            && live["metadata"]["annotations"][names::ANNOTATION_KEEP_DISK].is_null()
+        {
+            let patch = json!({ "metadata": { "annotations": { (names::ANNOTATION_KEEP_DISK): MAY_BE_NEWER } } });
+            untyped::patch(&self.ctx.client, &untyped::in_any_version(&live), patch).await?;
+        }
+        Ok(())
     }
 
     /// Makes this Restore the holder of a retained volume that a missing PVC is about to get.

@@ -67,7 +67,7 @@ pub fn notice_reason(result: &ClaimResult) -> Option<Reason> {
 
 /// Removes the snapshot or PVC from which a lost volume was first provisioned. That source may be gone, and
 /// it lacks all later writes. Returns a note if the PVC still has a volume populator.
-fn without_source(claim: &mut Value) -> Option<String> {
+pub fn without_source(claim: &mut Value) -> Option<String> {
     let spec = claim["spec"].as_object_mut()?;
     for field in ["dataSource", "dataSourceRef"] {
         let kind = spec.get(field).and_then(|source| source["kind"].as_str());

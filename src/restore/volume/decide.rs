@@ -37,7 +37,8 @@ pub fn sources(facts: &Facts) -> Vec<Candidate> {
     let volumes = [later(facts), original(facts), reattach(facts)]
         .into_iter()
         .flatten()
-        .filter(|_| uses_volumes);
+        .filter(|_| uses_volumes)
+        .map(|it| within_reach(facts, it));
     let (mut best, mut lesser): (Vec<_>, Vec<_>) = volumes.partition(|it| it.doubt.is_none());
     best.extend(copies(facts));
     lesser.extend(reserved(facts).filter(|_| operation == Operation::Restore));
@@ -61,6 +62,29 @@ pub fn sources(facts: &Facts) -> Vec<Candidate> {
     }
     best.append(&mut lesser);
     best
+}
+
+/// Puts a volume that no node can use after the backup's data. Without such data it is still tried,
+/// because an autoscaler may add a node.
+fn within_reach(facts: &Facts, mut it: Candidate) -> Candidate {
+    let name = match &it.source {
+        Source::Later(name) => name,
+        _ => facts.wanted.volume.as_deref().unwrap_or_default(),
+    };
+    let is_forced = facts.options.from == DataSource::Volume || is_undone(facts);
+    if is_forced || !facts.is_unreachable(name) || matches!(it.data, Err(Unusable::Absent(_))) {
+        return it;
+    }
+
+    let why = format!(
+        "its volume {name} is kept but not used, because no ready node can reach it; if a node will \
+         be added, restore with --from=volume instead"
+    );
+    match facts.wanted.may_be_empty && facts.options.accepts_loss {
+        true => it.data = absent(why),
+        false => it.doubt = Some(why),
+    }
+    it
 }
 
 /// Returns the first usable source, or why the PVC must wait or cannot get its data.
@@ -198,6 +222,7 @@ pub fn present(facts: &Facts) -> VolumeSource {
         _ if live.is_lost || live.volume.as_ref().is_some_and(|it| it.half_filled_by.is_some()) => {
             VolumeSource::Unknown
         }
+        _ if facts.loss().is_some() => VolumeSource::Unknown,
         _ if is_original => VolumeSource::Original,
         _ if live.is_from_snapshot && (replaces || is_users_choice) => VolumeSource::Snapshot,
         _ if replaces => VolumeSource::Supplied,

@@ -72,6 +72,26 @@ impl Facts {
         self.cluster.others.iter().filter(is_later)
     }
 
+    pub fn is_unreachable(&self, volume: &str) -> bool {
+        self.cluster.unreachable.iter().any(|it| it == volume)
+    }
+
+    /// Returns why the disk of the existing PVC counts as lost. Its node may only be restarting or
+    /// scaled away, so a disk that is out of reach counts only if the user asks for other data.
+    pub fn loss(&self) -> Option<String> {
+        let live = self.live.as_ref()?;
+        if let Some(why) = &live.disk_error {
+            return Some(format!("its disk is lost: {why}"));
+        }
+
+        let name = &live.volume.as_ref()?.name;
+        // In a restore, the accepted loss may be that of another PVC.
+        let gives_up = self.options.accepts_loss && self.wanted.operation == Operation::Rollback
+            || matches!(self.options.from, DataSource::Snapshot | DataSource::Store);
+        (gives_up && self.is_unreachable(name))
+            .then(|| format!("no ready node can reach its volume {name}"))
+    }
+
     /// Whether a mover can test that the disk of the recorded volume exists.
     pub fn can_test_mount(&self) -> bool {
         self.cluster.has_movers && !self.recorded.iter().any(|it| Volume::of(&it.manifest).is_block)
@@ -168,6 +188,8 @@ pub struct Catalogued {
     pub snapshot: Option<CataloguedSnapshot>,
     pub copy: Option<CataloguedData>,
     pub snapshot_is_older: bool,
+    /// The command that loads the backup's dumps, if it has any.
+    pub load_dumps: Option<String>,
     /// The PVC, and the others of its Pods that have data.
     pub set: Vec<String>,
     pub mixed: Mixed,
@@ -225,6 +247,7 @@ impl Catalogued {
             copy: copy.map(|(_, it)| it.clone()),
             set: Vec::from_iter(entry.set_of(claim)),
             mixed: entry.mixed(claim),
+            load_dumps: entry.load_dumps(),
             saved_separately: entry.saved_separately(claim),
             unreadable: None,
         }
@@ -249,6 +272,8 @@ pub struct LiveClaim {
     pub volume: Option<Volume>,
     pub is_deleting: bool,
     pub is_lost: bool,
+    /// The driver's report that the disk does not exist.
+    pub disk_error: Option<String>,
     /// Whether a restore has created it, and is about to bind its volume.
     pub awaits_binding: bool,
     /// The volumes that it declares to replace.
@@ -275,6 +300,7 @@ impl LiveClaim {
             data_source: text(&spec["dataSource"]["name"]),
             is_from_snapshot: spec["dataSource"]["kind"] == SNAPSHOT,
             is_ours: false,
+            disk_error: None,
             awaits_binding: live["metadata"]["annotations"]
                 [crate::kinds::names::ANNOTATION_RESTORE]
                 .is_string(),
@@ -299,6 +325,8 @@ pub struct Cluster {
     /// The volume that a mover's PVC would get.
     pub supply: Supply,
     pub has_movers: bool,
+    /// The volumes of the PVC that no ready node can use.
+    pub unreachable: Vec<String>,
     /// The CSI drivers whose volumes can have snapshots. Read only if a controller gets the volume.
     pub snapshot_drivers: Vec<String>,
 }

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::facts::{Facts, Operation, Stop, Unusable};
 use super::provider::Provider;
+use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::request_verification;
 use crate::data::handover::{Recipient, hand_over, handed_over};
 use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
@@ -204,22 +205,44 @@ impl Provider<'_> {
 
     /// Places the mover as the PVC's Pod was, so that a class with `WaitForFirstConsumer` provisions the
     /// volume where that Pod can run. The later PVCs of one Pod wait for the first, and follow it.
-    /// If the PVC already has a volume, its Pod runs where that one is.
+    /// If the PVC already has a volume that a node can reach, its Pod runs where that one is.
     async fn placement(&self, facts: &Facts, copy: &CataloguedData) -> Result<Placement, Stop> {
+        let current = facts.live.as_ref().and_then(|live| live.volume.clone());
+        let followed =
+            match (current.filter(|it| !facts.is_unreachable(&it.name)), &copy.placement.beside) {
+                (None, Some(first)) => {
+                    self.volume_of_first(&self.restored_name(first), copy).await?
+                }
+                (current, _) => current,
+            };
+
         let mut placement = copy.placement.clone();
-        let current = facts.live.as_ref().map(|_| facts.wanted.target.clone());
-        let beside = placement.beside.as_deref().map(|first| self.restored_name(first));
-        let Some(first) = current.or(beside) else { return Ok(placement) };
-        match volumes::claim_and_volume(self.ctx, &first).await? {
-            (None, _) if self.fills.may_follow(&first) => {
-                return Err(waiting(format!("waiting for PVC {first}, which the same Pod uses")));
-            }
-            (_, Some(volume)) if volume["spec"]["nodeAffinity"]["required"].is_object() => {
-                placement.node_affinity = volume["spec"]["nodeAffinity"]["required"].clone();
-            }
-            _ => {}
+        if let Some(required) = followed.and_then(|it| it.node_affinity) {
+            placement.node_affinity = serde_json::from_str(&required).unwrap_or_default();
         }
         Ok(placement)
+    }
+
+    /// Returns the volume that the first PVC of a Pod keeps or gets.
+    async fn volume_of_first(
+        &self,
+        first: &str,
+        copy: &CataloguedData,
+    ) -> Result<Option<Volume>, Stop> {
+        let (claim, volume) = volumes::claim_and_volume(self.ctx, first).await?;
+        if let Some(volume) = volume.as_ref().map(Volume::of)
+            && !self.index.is_unreachable(&self.ctx.client, &volume).await?
+        {
+            return Ok(Some(volume));
+        }
+        if let Some(filled) = handed_over(self.ctx, &self.transfer(first, copy)).await? {
+            return Ok(volumes::volume(self.ctx, &filled.volume).await?.as_ref().map(Volume::of));
+        }
+
+        match self.fills.is_open(first) || claim.is_none() && self.fills.may_follow(first) {
+            true => Err(waiting(format!("waiting for PVC {first}, which the same Pod uses"))),
+            false => Ok(None),
+        }
     }
 }
 

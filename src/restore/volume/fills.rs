@@ -57,6 +57,10 @@ impl Fills {
         self.0.lock().volumes.contains_key(claim)
     }
 
+    pub fn is_open(&self, claim: &str) -> bool {
+        self.0.lock().volumes.get(claim).is_some_and(|fill| !fill.is_done)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.lock().volumes.is_empty()
     }

@@ -43,7 +43,9 @@ impl Provider<'_> {
     ) -> Result<MountTest, Stop> {
         let (volume, transfer, copy) =
             (Volume::of(manifest), self.mount_transfer(facts), facts.backup.copy.as_ref());
-        let Some(movers) = self.movers.filter(|_| !volume.is_block) else {
+        let Some(movers) =
+            self.movers.filter(|_| !volume.is_block && !facts.is_unreachable(&volume.name))
+        else {
             return Ok(MountTest::Impossible);
         };
         let warning = async || {
@@ -53,7 +55,24 @@ impl Provider<'_> {
         };
         let progress = movers.poll(&transfer).await?;
         self.fills.record(&transfer, work_of(0, 0), &progress);
+        let is_out_of_reach = {
+            let mut all = movers.mount_results.lock();
+            let results = all.of(&self.owner.uid, &volume.class);
+            match &progress {
+                Progress::Ended(Report::Failed(it)) if it.cause == Cause::Timeout => {
+                    _ = results.timeouts.insert(volume.name.clone())
+                }
+                Progress::Ended(Report::Done) => results.has_passed = true,
+                _ => {}
+            }
+            results.is_out_of_reach()
+        };
+
         let result = match progress {
+            Progress::Queued | Progress::Turn | Progress::Running(_) if is_out_of_reach => {
+                movers.withdraw(&transfer).await;
+                Some(MountTest::Impossible)
+            }
             Progress::Queued => None,
             Progress::Turn => {
                 volumes::provide_alias(self.ctx, &transfer, manifest).await?;

@@ -6,14 +6,15 @@ use super::decide::choose;
 use super::facts::{Cluster, Facts, LiveClaim, Operation, Source, Stop, Wanted};
 use super::provider::{Provider, readable};
 use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::disks::warnings::lost_disk;
 use crate::data::supply::{Supply, matches};
 use crate::data::volumes;
 use crate::hold::volumes::bound_to;
-use crate::kinds::{SiteHistory, Time};
+use crate::kinds::{ClaimResult, ClaimSource, SiteHistory, Time};
 use crate::snapshots::api;
 use crate::snapshots::objects::{class_of, provision_from};
 use crate::store::catalogue::sets::Mixed;
-use crate::store::{CatalogueEntry, Mark, Repository, Safety};
+use crate::store::{CatalogueEntry, CataloguedData, Mark, Repository, Safety};
 
 impl Provider<'_> {
     /// Reads what is needed to judge the PVC `live`, which has the target's name.
@@ -37,7 +38,7 @@ impl Provider<'_> {
             }
             _ => None,
         };
-        let live = match live {
+        let mut live = match live {
             Some(live) => {
                 let is_its = volume
                     .as_ref()
@@ -51,6 +52,17 @@ impl Provider<'_> {
             None => None,
         };
         let mut cluster = Cluster { has_movers: self.movers.is_some(), ..Cluster::default() };
+        // A volume that this Restore has provisioned is not lost, and an undo binds only what the bin has.
+        let is_new = |it: &ClaimResult| {
+            matches!(it.source, ClaimSource::Store | ClaimSource::Snapshot | ClaimSource::Empty)
+        };
+        if let Some(live) =
+            live.as_mut().filter(|it| !self.options.is_undo && !it.restored.iter().any(is_new))
+            && let Some(bound) = &live.volume
+        {
+            live.disk_error = lost_disk(&self.ctx.client, &wanted.target, &bound.name).await?;
+            cluster.unreachable = self.unreachable(vec![bound]).await?;
+        }
         if volume.is_some() && backup.volume_uid.is_none() && backup.cluster.is_some() {
             cluster.id = Some(self.ctx.cluster_id().await?.to_string());
         }
@@ -83,6 +95,9 @@ impl Provider<'_> {
             let history = self.history().await?;
             facts.cluster.others.retain(|it| it.is_of_history(&history));
         }
+        let unreachable =
+            self.unreachable(facts.volume.iter().chain(&facts.cluster.others).collect()).await?;
+        facts.cluster.unreachable.extend(unreachable);
         // Most restores end here, and need nothing else.
         if choose(&facts).is_ok_and(|it| it.source == Source::Original) && !facts.backup.has_data()
         {
@@ -99,6 +114,8 @@ impl Provider<'_> {
         facts.cluster.storage_class = class;
         if facts.volume.is_none() && facts.wanted.operation == Operation::Restore {
             facts.recorded = self.recorded(&facts, &all).await?;
+            let recorded = facts.recorded.as_ref().map(|it| Volume::of(&it.manifest));
+            facts.cluster.unreachable.extend(self.unreachable(recorded.iter().collect()).await?);
         }
         if let Some(copy) = facts.backup.copy.as_ref().filter(|_| self.movers.is_some()) {
             let repository = Repository::new(self.site_id, &copy.generation);
@@ -113,6 +130,16 @@ impl Provider<'_> {
         Ok(facts)
     }
 
+    async fn unreachable(&self, volumes: Vec<&Volume>) -> Result<Vec<String>, Stop> {
+        let mut names = vec![];
+        for volume in volumes {
+            if self.index.is_unreachable(&self.ctx.client, volume).await? {
+                names.push(volume.name.clone());
+            }
+        }
+        Ok(names)
+    }
+
     /// Returns the history to which the backup belongs.
     pub async fn history(&self) -> Result<SiteHistory, Stop> {
         let lineage = readable(self.store.lineage(self.site_id, None).await)?.unwrap_or_default();
@@ -120,14 +147,18 @@ impl Provider<'_> {
         Ok(entries.first().map_or_else(|| lineage.current(), |entry| lineage.of(entry.time)))
     }
 
-    /// Finds the newest backup with other data of the PVC. Copies in one generation share their files, so
-    /// they do not count if this backup's copy is damaged.
+    /// Finds the newest backup with other data of the PVC. A later copy in the same generation
+    /// would share any damage, but an earlier one may not.
     pub(super) async fn other_backup(&self, facts: &Facts) -> Result<Option<(String, Time)>, Stop> {
         let (claim, backup) = (&facts.wanted.claim, &facts.backup);
         let history = self.history().await?;
         let has_other = |entry: &CatalogueEntry| {
-            let is_other = |generation: &String| {
-                backup.copy.as_ref().is_none_or(|it| it.generation != *generation)
+            let is_other = |other: &CataloguedData| {
+                let has_failed = facts.is_damaged
+                    || facts.failed.iter().any(|(it, _)| matches!(it, Source::Store(_)));
+                backup.copy.as_ref().is_none_or(|it| {
+                    it.generation != other.generation || has_failed && other.time < it.time
+                })
             };
             let is_new =
                 |handle: &String| backup.snapshot.as_ref().is_none_or(|it| it.handle != *handle);
@@ -136,7 +167,7 @@ impl Provider<'_> {
                 && entry.safety != Some(Safety::Volumes)
                 && entry.mixed(claim) == Mixed::default()
                 && (backup.mixed != Mixed::default() && entry.has_data_of(claim)
-                    || entry.copy_of(claim).is_some_and(|it| is_other(&it.generation))
+                    || entry.copy_of(claim).is_some_and(is_other)
                     || entry.own_snapshot_of(claim).is_some_and(|it| is_new(&it.handle)))
         };
         let newest =

@@ -37,7 +37,8 @@ impl Options {
     pub fn of(restore: &Restore) -> Self {
         let (spec, source) = (&restore.spec, &restore.spec.source);
         let data = spec.data.clone().unwrap_or_default();
-        let has_time = source.sites.iter().chain(&source.apps).any(|it| it.at_time.is_some());
+        let has_time = source.sites.iter().chain(&source.apps).any(|it| it.at_time.is_some())
+            || source.at_time.is_some();
         Self {
             from: data.from.unwrap_or_default(),
             wants_latest: !has_time && source.backup_refs.is_none() && spec.rollback.is_none(),

@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 use super::facts::{Facts, Recorded, Stop, Unusable};
 use super::mount_test::MountTest;
 use super::provider::{Provider, readable};
-use super::wording::storage_of;
-use super::wording::unmountable;
+use super::wording::{MAY_BE_NEWER, storage_of, unmountable};
 use crate::cluster::objects::disks::index::Volumes;
 use crate::cluster::objects::disks::volume::Volume;
+use crate::cluster::objects::disks::warnings::means_lost;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::untyped;
 use crate::cluster::{EventRecord, create_if_absent};
 use crate::data::volumes;
 use crate::hold::volumes::held;
-use crate::kinds::{Reason, names};
+use crate::kinds::{DataSource, Reason, names};
 use crate::restore::archive::storage_classes;
 use crate::snapshots::api::check_storage_class;
 use crate::store::CatalogueEntry;
@@ -86,15 +86,22 @@ impl Provider<'_> {
             facts.recorded.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();
         let (what, backup) = (storage_of(&manifest), &facts.backup.name);
         let mut test = self.test_mount(facts, &manifest).await?;
-        if test == MountTest::Impossible && facts.needs_mount_test() {
+        let has_alternative = facts.backup.has_data() && facts.options.from != DataSource::Volume;
+        if test == MountTest::Impossible && has_alternative && facts.can_test_mount() {
             // The volume is kept, so that a user can still choose it.
-            test = MountTest::Failed("no mover could run".to_owned());
+            test = MountTest::Failed("no mover could reach it".to_owned());
         }
         if let MountTest::Failed(why) = &test {
             manifest["spec"]["claimRef"]["uid"] = json!(self.owner.uid);
             manifest["metadata"]["annotations"][names::ANNOTATION_REPLACED_FOR] =
                 json!(self.owner.uid);
             manifest["metadata"]["annotations"][names::ANNOTATION_UNMOUNTABLE] = json!(why);
+            if !means_lost(why) {
+                manifest["metadata"]["annotations"][names::ANNOTATION_KEEP_DISK] =
+                    json!(MAY_BE_NEWER);
+            }
+        } else if test == MountTest::Passed {
+            manifest["metadata"]["annotations"][names::ANNOTATION_MOUNTED] = json!(self.ctx.now());
         }
         let summary = Volume::of(&manifest);
         storage_classes::map(&mut manifest, &self.data.storage_classes);

@@ -11,6 +11,8 @@ use crate::kinds::format::{counted, size};
 use crate::kinds::{ClaimResult, ClaimSource, Command, Consistency, Reason, names};
 
 const MAX_NAMED: usize = 3;
+/// The value of `reprieve.dev/keep-disk` on a volume that was passed over without being seen.
+pub const MAY_BE_NEWER: &str = "a restore could not use this disk, which may have newer data";
 
 /// Joins sentences. The first stays in lower case, because it follows the name of the PVC.
 fn sentences(all: impl IntoIterator<Item = String>) -> String {
@@ -222,7 +224,11 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
     let offers_backup =
         is_from_bin && data.is_newer && backup.has_data() && wanted.operation == Operation::Restore;
     let fills_existing = is_stored && (volume.is_some() || facts.cluster.supply == Supply::Spare);
+    let is_unreachable =
+        chosen.doubt.is_some() && volume.as_ref().is_some_and(|it| facts.is_unreachable(it));
     let remarks = [
+        is_unreachable
+            .then(|| "no ready node can reach that volume, so its Pods wait for one".to_owned()),
         fills_existing.then(|| {
             "a directory .snapshot that the volume already has is not restored".to_owned()
         }),
@@ -254,9 +260,12 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
         time: data.time,
         newer: data.is_newer,
         unconfirmed: match chosen.source {
+            _ if is_unreachable => true,
             Source::Reattach => !facts.can_test_mount(),
             // An earlier attempt has created the PersistentVolume.
-            Source::Original => facts.volume.iter().any(|it| it.is_recreated && it.is_reserved()),
+            Source::Original => {
+                facts.volume.iter().any(|it| it.is_recreated && it.is_reserved() && !it.is_tested)
+            }
             _ => false,
         },
         volume,
@@ -327,7 +336,7 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
     });
     let advice = (wanted.operation == Operation::Restore && blocked.is_none()).then(|| {
         format!(
-            "the PVC would lack its data, so neither it nor the workloads were created. Create a \
+            "the PVC would lack its data, so the restore has stopped before the workloads. Create a \
              PersistentVolume with the data and with spec.claimRef {}, then restore again. To continue \
              without the data, restore with --accept-data-loss",
             wanted.target
@@ -338,6 +347,7 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
         .filter_map(why_not)
         .chain([lacks, later_volumes(facts, None)])
         .chain(other)
+        .chain(backup.load_dumps.clone())
         .chain(advice);
     Stop::Failed(blocked.unwrap_or(Reason::DiskMissing), sentences(reasons))
 }
@@ -346,7 +356,7 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
 pub fn other_data(facts: &Facts) -> String {
     let (live, old) =
         (facts.live.clone().unwrap_or_default(), facts.wanted.data_name().unwrap_or_default());
-    if let Some(why) = live.volume.as_ref().and_then(|it| it.half_filled()) {
+    if let Some(why) = live.volume.as_ref().and_then(|it| it.half_filled()).or(facts.loss()) {
         return why;
     }
     match &live.volume_name {
@@ -385,5 +395,12 @@ pub fn other_data_advice(facts: &Facts) -> String {
          restore again. To continue without the data, restore with --accept-data-loss",
         names::ANNOTATION_REPLACES_VOLUME
     );
-    sentences([other_data(facts)].into_iter().chain(retained).chain(saved).chain([rest]))
+    sentences(
+        [other_data(facts)]
+            .into_iter()
+            .chain(retained)
+            .chain(saved)
+            .chain(backup.load_dumps.clone())
+            .chain([rest]),
+    )
 }

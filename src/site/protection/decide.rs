@@ -126,7 +126,8 @@ fn describe_binned(id: &str, volumes: &[&Volume]) -> Option<String> {
         }
     }
     Some(format!(
-        "PVC {} was deleted, and the recycle bin keeps the data at least until {until}; to get it back, run `{}`{later}",
+        "PVC {} was deleted, and the recycle bin keeps the data at least until {until}; to get it back, run `{}`{later}; \
+         if other objects were deleted too, run `kubectl reprieve undo` instead",
         listed(&claims, 5),
         Command::FromBin { id, volumes: first }
     ))

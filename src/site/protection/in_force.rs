@@ -51,6 +51,7 @@ pub fn protections(name: &str, policy: &DeletionPolicySpec) -> Vec<&'static str>
         ("spec.adoption", !policy.adoption.is_empty()),
         ("spec.keepBackups", policy.keep_backups.is_some_and(|it| it != KeepBackups::default())),
         ("spec.backupOnChange", policy.backup_on_change.is_some()),
+        ("spec.copyVolumes", policy.copy_volumes),
         ("spec.breaker", breaker.is_some()),
         ("the breaker's mode Freeze", breaker.is_some_and(|it| it.mode == BreakerMode::Freeze)),
     ];

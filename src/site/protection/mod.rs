@@ -19,8 +19,18 @@ struct ByReason {
     reason: &'static str,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct BySite {
+    /// An alert with the label `site` would block that Site's deletion.
+    name: String,
+}
+
 metrics! {
     pub struct ProtectionMetrics {
+        /// The time of the oldest copy or snapshot in the newest verified backup, for each Site that has one
+        saved_files: Family<BySite, Gauge> = "site_saved_files_timestamp_seconds",
+        /// PVCs whose files are not in the newest verified backup of their Site
+        unsaved_claims: Gauge = "unsaved_claims",
         /// Sites without a current backup, by reason: BackupOverdue or NoSchedule
         not_current: Family<ByReason, Gauge> = "sites_without_current_backup",
         /// Sites with a backup that is held because a later backup lacks many of its objects or a
@@ -49,6 +59,9 @@ impl ProtectionMetrics {
 impl ControllerMetrics for ProtectionMetrics {
     fn refresh(&self) {
         let sites = self.sites.lock().clone();
+        if sites.is_some() {
+            self.saved_files.clear();
+        }
         let sites = sites.map(|sites| sites.state()).unwrap_or_default();
         let count = |type_: ConditionType, reason: Option<Reason>| {
             let conditions = sites
@@ -72,9 +85,20 @@ impl ControllerMetrics for ProtectionMetrics {
             .set(count(ConditionType::DeletionScheduled, Some(Reason::ScheduledRequestLost)));
         self.loss_detected.set(count(ConditionType::LossDetected, None));
         self.missing_data.set(count(ConditionType::DataRestored, None));
+
+        let mut unsaved = 0;
+        for site in sites.iter().flat_map(|site| &site.0) {
+            let Some(files) = site.status.as_ref().and_then(|it| it.saved_files) else { continue };
+            unsaved += files.unsaved_claims;
+            if let Some((time, name)) = files.time.zip(site.metadata.name.clone()) {
+                self.saved_files.get_or_create(&BySite { name }).set(time.utc().timestamp());
+            }
+        }
+        self.unsaved_claims.set(unsaved);
     }
 
     fn clear(&self) {
         self.watch(None);
+        self.saved_files.clear();
     }
 }

@@ -10,7 +10,9 @@ use super::storage::{CataloguedSnapshot, Storage};
 use super::tiers::{Tier, Tiers};
 use crate::cluster::objects::disks::sets::ClaimSet;
 use crate::cluster::objects::exclusions;
-use crate::kinds::{BackupPurpose, ChangedObjects, PlanBackup, ReadVersions, Tenant, Time};
+use crate::kinds::{
+    BackupPurpose, ChangedObjects, Command, PlanBackup, ReadVersions, Tenant, Time,
+};
 use crate::store::archive::format::Identity;
 
 pub const FORMAT: &str = "reprieve.dev/catalogue/v1";
@@ -284,6 +286,16 @@ impl CatalogueEntry {
     pub fn has_data_of(&self, claim: &str) -> bool {
         self.copy_of(claim).is_some()
             || self.storage.as_ref().is_some_and(|it| it.snapshot_of(claim).is_some())
+    }
+
+    /// Advises the command that loads the dumps of this backup, if it has any.
+    pub fn load_dumps(&self) -> Option<String> {
+        let dump = &self.data.iter().find(|it| it.volume.is_none())?.name;
+        let restore = Command::Restore { id: &self.site.id, at: Some(self.time) };
+        Some(format!(
+            "backup {} has the dump {dump}; to load it, run `{restore} --load-dumps`",
+            self.backup
+        ))
     }
 
     /// Returns the copy of a PVC or dump in the store.

@@ -150,14 +150,6 @@ impl Store {
         self.has_file(repository, CONFIG).await
     }
 
-    pub async fn has_restic_snapshot(
-        &self,
-        repository: &Repository,
-        id: &str,
-    ) -> Result<bool, StoreError> {
-        self.has_file(repository, &format!("snapshots/{}", layout::segment(id))).await
-    }
-
     async fn has_file(&self, repository: &Repository, name: &str) -> Result<bool, StoreError> {
         let path = Path::from(format!("{}/{name}", repository.directory()));
         Ok(self.get(&path).await?.is_some())

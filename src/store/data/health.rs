@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
+use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 
-use super::generation::{Mark, Repository};
+use super::generation::{Generation, Mark, Repository};
 use crate::cluster::objects::digest::digest_of;
 use crate::store::backend::Store;
 use crate::store::catalogue::data::{CataloguedData, RepositorySize};
+use crate::store::catalogue::entry::CatalogueEntry;
 use crate::store::error::StoreError;
 
 /// The directory of the file lists in a repository. restic ignores it.
@@ -74,6 +76,10 @@ impl Store {
         Ok(list.split_inclusive('\n').all(|file| now.contains(file)))
     }
 
+    pub fn file_check(&self) -> FileCheck<'_> {
+        FileCheck { store: self, listed: None, complete: 0 }
+    }
+
     /// Returns why some of this data cannot be restored.
     pub async fn data_damage(
         &self,
@@ -83,36 +89,98 @@ impl Store {
         if data.is_empty() {
             return Ok(None);
         }
-        let (generations, mut files) = (self.generations(Some(site_id)).await?, BTreeMap::new());
-        for stored in data {
-            let repository = Repository::new(site_id, &stored.generation);
-            let kind = if stored.volume.is_some() { "PVC" } else { "dump" };
-            let found =
-                |why: String| Ok(Some(format!("{kind} {}: {why}; take a new backup", stored.name)));
-            let directory = repository.directory();
-            if generations
-                .iter()
-                .any(|it| it.repository == repository && it.marks.contains(&Mark::Damaged))
-            {
-                return found(format!("a check has found damage in {directory}"));
-            }
-            if !files.contains_key(&repository) {
-                match self.data_key(&repository).await {
-                    Ok(Some(_)) => {}
-                    Ok(None) => {
-                        return found(format!("its key {} is missing", repository.key_location()));
-                    }
-                    Err(error) if error.is_transient() => return Err(error),
-                    Err(error) => return found(error.to_string()),
+        let damage = match marked_damage(&self.generations(Some(site_id)).await?, data) {
+            None => self.file_check().missing_data(site_id, data).await?,
+            marked => marked,
+        };
+        Ok(damage.map(|why| format!("{why}; take a new backup")))
+    }
+}
+
+fn describe(stored: &CataloguedData, why: &str) -> String {
+    format!("{} {}: {why}", if stored.volume.is_some() { "PVC" } else { "dump" }, stored.name)
+}
+
+/// Returns the damage that a mover has found in the `generations` of a Site, if this data may have it.
+pub fn marked_damage(generations: &[Generation], data: &[CataloguedData]) -> Option<String> {
+    generations.iter().filter(|it| it.marks.contains(&Mark::Damaged)).find_map(|damaged| {
+        let stored = data.iter().find(|it| it.generation == damaged.repository.generation)?;
+        Some(describe(
+            stored,
+            &format!("a check has found damage in {}", damaged.repository.directory()),
+        ))
+    })
+}
+
+/// Looks for the files of several backups. It is fastest if it gets the newest one first.
+pub struct FileCheck<'a> {
+    store: &'a Store,
+    listed: Option<(Repository, Files)>,
+    /// The number of files in the largest state of that repository which is complete. A repository
+    /// never shrinks, so each earlier state is complete too.
+    complete: u64,
+}
+
+impl FileCheck<'_> {
+    /// Returns what the store lacks of a backup.
+    pub async fn missing(
+        &mut self,
+        entry: &CatalogueEntry,
+        with_data: bool,
+    ) -> Result<Option<String>, StoreError> {
+        for archive in [&entry.location].into_iter().chain(&entry.objects_location) {
+            match self.store.objects.head(&Path::from(archive.as_str())).await {
+                Ok(_) => {}
+                Err(object_store::Error::NotFound { .. }) => {
+                    return Ok(Some("its archive is missing".to_owned()));
                 }
-                files.insert(repository.clone(), self.files_of(&repository).await?);
-            }
-            if !self.has_files(&repository, &files[&repository], &stored.repository).await?
-                || !self.has_restic_snapshot(&repository, &stored.content.id).await?
-            {
-                return found(format!("files are missing from {directory}"));
+                Err(error) => return Err(self.store.unreadable(error)),
             }
         }
+        self.missing_data(&entry.site.id, if with_data { &entry.data } else { &[] }).await
+    }
+
+    async fn missing_data(
+        &mut self,
+        site_id: &str,
+        data: &[CataloguedData],
+    ) -> Result<Option<String>, StoreError> {
+        for stored in data {
+            if let Some(why) =
+                self.missing_copy(Repository::new(site_id, &stored.generation), stored).await?
+            {
+                return Ok(Some(describe(stored, &why)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn missing_copy(
+        &mut self,
+        repository: Repository,
+        stored: &CataloguedData,
+    ) -> Result<Option<String>, StoreError> {
+        if self.listed.as_ref().is_none_or(|(listed, _)| *listed != repository) {
+            match self.store.data_key(&repository).await {
+                Ok(Some(_)) => {}
+                Ok(None) => {
+                    return Ok(Some(format!("its key {} is missing", repository.key_location())));
+                }
+                Err(error) if error.is_transient() => return Err(error),
+                Err(error) => return Ok(Some(error.to_string())),
+            }
+            self.listed = Some((repository.clone(), self.store.files_of(&repository).await?));
+            self.complete = 0;
+        }
+
+        let (_, files) = self.listed.as_ref().expect("it was just listed");
+        let is_complete = files.contains_key(&format!("snapshots/{}", stored.content.id))
+            && (stored.repository.files <= self.complete
+                || self.store.has_files(&repository, files, &stored.repository).await?);
+        if !is_complete {
+            return Ok(Some(format!("files are missing from {}", repository.directory())));
+        }
+        self.complete = self.complete.max(stored.repository.files);
         Ok(None)
     }
 }

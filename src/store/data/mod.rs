@@ -6,4 +6,4 @@
 
 pub mod files;
 pub(super) mod generation;
-mod health;
+pub(super) mod health;

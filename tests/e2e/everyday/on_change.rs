@@ -48,11 +48,13 @@ async fn only_changed_sites_are_backed_up_and_a_blind_operator_says_so() {
     admin.kubectl("wait --for=create serviceaccount/default -n quiet-2 --timeout=60s").expect_ok();
     admin.kubectl("create clusterrole of-quiet --verb=get --resource=pods").expect_ok();
     admin.kubectl("label clusterrole of-quiet reprieve.dev/site=quiet").expect_ok();
+    office.user("owner").kubectl(&EVERY_MINUTE.replace("60", "3600")).expect_ok();
     office.run("oncall", "backup --all", 0, &[]);
 
     let mut audit = AuditLog::open_at_end(&office.sandbox.audit_log()).unwrap();
     office.user("owner").kubectl(EVERY_MINUTE).expect_ok();
     admin.kubectl("delete pods --all -n quiet").expect_ok();
+    admin.kubectl("annotate configmap a -n quiet heartbeat=1").expect_ok();
     for site in ["edited", "suspended"] {
         admin
             .kubectl(&format!(r#"patch configmap a -n {site} -p {{"data":{{"new":"value"}}}}"#))

@@ -31,7 +31,7 @@ impl Fixture {
         let live = self.admin.wait_until("site acme", "AwaitingRestore", |live| {
             live["status"]["state"] == "AwaitingRestore"
         });
-        expect_condition(&live, "Ready", &["hook reconnect", "kubectl create -f -"]);
+        expect_condition(&live, "Ready", &["hook reconnect", "kubectl reprieve restore site"]);
         assert_eq!(states(&live["status"]["restoreHooks"]["hooks"]), ["reconnect Failed"]);
         let jobs_before = self.created_jobs("acme").len();
 

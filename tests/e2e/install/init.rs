@@ -75,6 +75,11 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     let mode = fs::metadata(home.join("reprieve-keys/identity.txt")).unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0);
     assert_eq!(values["policy"]["create"], true);
+    let declined = laptop.init(&format!("{STORE} --no-volume-copies"), 0, &["do not copy"]);
+    for (values, copies) in [(&values, true), (&declined, false)] {
+        assert_eq!(values["policy"]["spec"]["copyVolumes"], copies);
+        assert_eq!(values["drill"]["data"], copies);
+    }
 
     // Later runs take the keys of the cluster.
     assert_eq!(laptop.init(STORE, 0, &[]), values);

@@ -348,6 +348,20 @@ pub fn rules() -> Vec<Case> {
         create(
             "Restore",
             ".spec",
+            &["replace applies only"],
+            json!({"/spec/replace": true, "/spec/source": {"sites": {"ids": ["site-1"]}}}),
+            json!({"/spec/replace": true, "/spec/source": {"apps": {"ids": ["app-1"]}}}),
+        ),
+        create(
+            "Restore",
+            ".spec.source",
+            &["source.atTime requires"],
+            json!({"/spec/source": {"store": "All", "atTime": "2026-11-20T06:00:00Z"}}),
+            json!({"/spec/source": {"sites": {"ids": ["site-1"]}, "atTime": "2026-11-20T06:00:00Z"}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
             &["report requires"],
             json!({"/spec/dryRun": true, "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/report": {"type": "Diff"}}),
             json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/report": {"type": "Diff"}}),

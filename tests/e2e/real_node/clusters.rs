@@ -5,10 +5,11 @@ use serde_json::json;
 use super::data::WITH_DATA;
 use super::stage::{Stage, eventually};
 use super::tenant::{Database, Rows, create_files, in_files, mount, scale_files};
-use crate::plugin::printed_commands;
+
 use crate::support::user::steps;
 
-const QUICK_TAKEOVER: [&str; 2] = ["--set-string", "settings.REPRIEVE_STORE_TAKEOVER_SECONDS=30"];
+pub const QUICK_TAKEOVER: [&str; 2] =
+    ["--set-string", "settings.REPRIEVE_STORE_TAKEOVER_SECONDS=30"];
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all snapshots"]
@@ -70,8 +71,8 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
         3,
         &[
             "3 of 4 Sites verified",
-            "cork/files: its disk is lost",
-            &doomed.1,
+            "rolled back cork/files",
+            &doomed.0,
             "dune/files: its volume is unconfirmed",
         ],
     );
@@ -82,10 +83,7 @@ async fn a_rehearsal_gets_clones_and_a_new_cluster_gets_the_retained_volume() {
     bolt.expect_rows(&before_backup[1], &after_backup[1]);
     new.back_up("acme", "acme-2");
 
-    step("the advice for a volume that no longer exists brings its data back");
-    for command in printed_commands(&report).iter().filter(|it| it.contains("site-cork")).take(2) {
-        new.restorer.expect_line(command, 0, &[]);
-    }
+    step("the volume that no longer exists was replaced by its snapshot");
     assert_eq!(in_files(&new, "cork", "cat /files/text"), "cork");
 }
 

@@ -1,6 +1,6 @@
 //! Follows the README and the trial page on a cluster that has no Reprieve yet.
 
-use std::os::unix::fs::symlink;
+use std::fs;
 
 use super::check::expect_no_leftovers;
 use super::isolation::first_process;
@@ -8,13 +8,14 @@ use super::stage::Stage;
 use super::tenant::in_files;
 use crate::plugin::PluginUser;
 use crate::support::doc_commands::{Block, Shell, commands};
-use crate::support::user::REPRIEVE;
+use crate::support::user::{REPRIEVE, expect_condition};
 use crate::tools::run_checked;
 
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 /// The node has the image under this name, and cannot enforce memory limits.
 const NODE_VALUES: &str = "--set image.repository=reprieve,image.tag=sandbox,resources.limits=null";
 
+const SERVED: &str = "read text < /files/text; echo $text $value";
 const ACCEPTANCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acceptance");
 
 /// An administrator's terminal. The plugin runs in the node's network, which has the S3 server.
@@ -76,10 +77,7 @@ fn add_tenant(stage: &Stage, name: &str) -> String {
 fn expect_intact(stage: &Stage, name: &str, password: &str) {
     deploy(stage, name);
     assert_eq!(password.len(), 16);
-    assert_eq!(
-        in_files(stage, name, "read text < /files/text; echo $text $value"),
-        format!("{password} {password}")
-    );
+    assert_eq!(in_files(stage, name, SERVED), format!("{password} {password}"));
 }
 
 /// Runs the acceptance script twice.
@@ -97,25 +95,92 @@ fn expect_accepted(stage: &Stage, flags: &str) -> Shell {
     shell
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
-async fn the_five_commands_of_the_readme_protect_current_and_future_tenants() {
-    let Some(stage) = Stage::bare(None).await else { return };
-    let shell = expect_accepted(&stage, "--store s3://backups/reprieve");
+const TENANTS: [&str; 3] = ["acme", "bolt", "cork"];
+const KEYS: [&str; 2] = ["identity.txt", "signing.pem"];
+
+/// Follows the README, and loses files and a disk. Returns the passwords of the tenants.
+fn first_cluster(stage: &Stage) -> [String; 3] {
+    let work =
+        expect_accepted(stage, "--store s3://backups/reprieve").work_dir().join("acceptance");
+    let read = |name: &str| fs::read_to_string(work.join(name)).unwrap().trim().to_owned();
+    assert!(read("check.txt").ends_with("yes (copy)"), "{}", read("check.txt"));
+    assert_eq!(stage.admin.get("site acme")["spec"]["backup"]["keepSeconds"], 86_400);
+    let passwords = TENANTS.map(|name| read(&format!("{name}.password")));
 
     // From here on, each command also verifies the archives with the user's copy of the keys.
-    for name in ["identity.txt", "signing.pem"] {
-        let copy = shell.work_dir().join("acceptance/reprieve-keys").join(name);
-        symlink(copy, stage.sandbox.storage_dir().unwrap().join("keys").join(name)).unwrap();
+    for name in KEYS {
+        fs::copy(
+            work.join("reprieve-keys").join(name),
+            stage.sandbox.storage_dir().unwrap().join("keys").join(name),
+        )
+        .unwrap();
     }
-
-    let mut list =
-        stage.sandbox.command(stage.sandbox.kubectl(), &stage.sandbox.admin_kubeconfig());
-    let handles =
-        run_checked(list.args(["get", "pv", "-o=jsonpath={.items[*].spec.csi.volumeHandle}"]));
-    expect_no_leftovers(&stage, &handles.split(' ').map(str::to_owned).collect());
     stage.restorer.expect_line("backup --all", 0, &[]);
     stage.restorer.expect_line("doctor", 0, &["are encrypted", "?   DeletionPolicy"]);
+    stage.expect_only_tenant_volumes(&Default::default());
+    expect_no_leftovers(stage, &stage.stored("volumes"));
+
+    stage.lose_disk("bolt");
+    stage.start_backup("bolt", "of-a-lost-disk");
+    stage.admin.wait_until("bkp of-a-lost-disk", "its error", |it| {
+        it["status"]["snapshots"][0]["message"].is_string()
+    });
+    stage.restorer.expect_line("rollback bolt --yes", 0, &[]);
+    expect_condition(&stage.ended_backup("of-a-lost-disk"), "Succeeded", &["False", "stopped"]);
+    expect_intact(stage, "bolt", &passwords[1]);
+    passwords
+}
+
+/// Loses that cluster with all its disks, and follows the recovery guide after these tenants are deployed.
+async fn lose_everything(deployed: &[&str]) {
+    let storage = tempfile::tempdir().unwrap();
+    let Some(old) = Stage::bare(Some(storage.path())).await else { return };
+    let passwords = first_cluster(&old);
+    let disks = old.disks();
+    drop(old);
+    fs::remove_dir_all(disks).unwrap();
+
+    let new = Stage::bare(Some(storage.path())).await.unwrap();
+    let placeholders: Vec<_> = deployed
+        .iter()
+        .map(|name| (add_tenant(&new, name), new.volume_of(name, "files").1))
+        .collect();
+    let shell = terminal(&new, NODE_VALUES);
+    let keys = shell.work_dir().join("reprieve-keys");
+    fs::create_dir(&keys).unwrap();
+    for name in KEYS {
+        fs::copy(storage.path().join("keys").join(name), keys.join(name)).unwrap();
+    }
+
+    let mut guide = block("docs/disaster-recovery.md", "kubectl reprieve init");
+    assert_eq!(guide.text.lines().count(), 3);
+    guide.text = guide.text.replace("my-bucket", "backups");
+    if !deployed.is_empty() {
+        guide.text = guide.text.replace("restore all", "restore all --yes");
+    }
+    shell.run(&[guide]);
+    crate::support::checks::after_command(new.sandbox.dir());
+    new.restorer.expect_line("restore all --yes", 3, &["nothing was changed"]);
+
+    for (name, password) in TENANTS.iter().zip(&passwords) {
+        assert_eq!(in_files(&new, name, SERVED), format!("{password} {password}"));
+        expect_intact(&new, name, password);
+    }
+    for (text, handle) in placeholders {
+        assert_eq!(new.read(&handle, "text"), Some(text + "\n"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all operations"]
+async fn the_readme_protects_files_disks_and_a_cluster_that_is_deployed_again() {
+    lose_everything(&TENANTS[..2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all node-crashes"]
+async fn the_readme_protects_files_disks_and_a_cluster_that_starts_empty() {
+    lose_everything(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
+use super::nodes::ReadyNodes;
 use super::volume::Volume;
 use crate::cluster::client::error::{During, Result};
 use crate::cluster::client::list::Pages;
@@ -69,9 +70,27 @@ struct Listed {
 }
 
 #[derive(Clone, Default)]
-pub struct VolumeIndex(Arc<Mutex<Option<Listed>>>);
+pub struct VolumeIndex {
+    volumes: Arc<Mutex<Option<Listed>>>,
+    nodes: Arc<Mutex<Option<(Instant, ReadyNodes)>>>,
+}
 
 impl VolumeIndex {
+    /// Whether no ready node matches the node affinity of a volume.
+    pub async fn is_unreachable(&self, client: &Client, volume: &Volume) -> Result<bool> {
+        let Some(required) =
+            volume.node_affinity.as_deref().and_then(|it| serde_json::from_str(it).ok())
+        else {
+            return Ok(false);
+        };
+        let mut listed = self.nodes.lock().await;
+        if listed.as_ref().is_none_or(|(at, _)| at.elapsed() >= MAX_AGE) {
+            let nodes = ReadyNodes::list(client).await?;
+            *listed = Some((Instant::now(), nodes));
+        }
+        Ok(listed.as_ref().is_some_and(|(_, nodes)| !nodes.satisfy(&required)))
+    }
+
     /// Returns a recent list. A list that was made for another `user`, such as an earlier Restore, is
     /// not reused, because someone may have created a volume in between.
     pub async fn get(&self, client: &Client, user: &str) -> Result<Arc<Volumes>> {
@@ -89,7 +108,7 @@ impl VolumeIndex {
         user: &str,
         is_fresh: impl Fn(&&Listed) -> bool,
     ) -> Result<Arc<Volumes>> {
-        let mut last = self.0.lock().await;
+        let mut last = self.volumes.lock().await;
         if let Some(listed) = last.as_ref().filter(is_fresh) {
             return Ok(listed.volumes.clone());
         }

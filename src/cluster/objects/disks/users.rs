@@ -62,7 +62,8 @@ impl ClaimUsers {
 pub async fn is_mounted(client: &Client, claim: &str) -> Result<bool> {
     let (kind, (namespace, name)) =
         (Kind { resource: ApiResource::erase::<Pod>(&()), namespaced: true }, split_claim(claim));
-    let has_started = |it: &Value| it["containerID"].is_string();
+    let has_started =
+        |it: &Value| it["containerID"].is_string() || it["state"]["running"].is_object();
     let mounts = |pod: Value| {
         let all = ["initContainerStatuses", "containerStatuses"]
             .into_iter()

@@ -65,6 +65,10 @@ pub struct Volume {
     pub half_filled_by: Option<String>,
     /// Why it has failed its mount test.
     pub unmountable: Option<String>,
+    /// Whether it has passed that test.
+    pub is_tested: bool,
+    /// The NodeSelector that it requires, as JSON.
+    pub node_affinity: Option<Box<str>>,
 }
 
 impl Volume {
@@ -124,6 +128,8 @@ impl Volume {
             is_recreated: metadata["annotations"][names::ANNOTATION_RECREATED_FROM].is_string(),
             half_filled_by: text(&metadata["annotations"][names::ANNOTATION_HALF_FILLED]),
             unmountable: text(&metadata["annotations"][names::ANNOTATION_UNMOUNTABLE]),
+            is_tested: metadata["annotations"][names::ANNOTATION_MOUNTED].is_string(),
+            node_affinity: spec["nodeAffinity"].get("required").map(|it| it.to_string().into()),
             is_temporary: metadata["labels"][names::LABEL_MOVER].is_string(),
         }
     }

@@ -5,6 +5,11 @@ use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;
 use kube::{Api, Client};
 
+use super::users::is_mounted;
+use super::volumes::split_claim;
+use crate::cluster::client::error::Result;
+use crate::cluster::objects::untyped;
+
 const REASONS: [&str; 3] = ["ProvisioningFailed", "FailedAttachVolume", "FailedMount"];
 
 /// The events of one namespace, oldest first.
@@ -26,6 +31,22 @@ pub fn means_lost(warning: &str) -> bool {
     warning.contains("code = NotFound")
 }
 
+/// Returns the driver's error if it says that the disk of a PVC does not exist, and a Pod is still waiting for it.
+pub async fn lost_disk(client: &Client, claim: &str, volume: &str) -> Result<Option<String>> {
+    let namespace = split_claim(claim).0;
+    let warnings = volume_warnings(client, namespace).await;
+    let why = warnings.about_volume(volume).filter(|it| means_lost(it));
+    let Some((why, event)) = why.zip(warnings.newest("", Some(volume))) else { return Ok(None) };
+
+    // An event outlives its Pod, which may have mounted the disk later.
+    let subject = &event.involved_object;
+    let pod =
+        untyped::get(client, "Pod", Some(namespace), subject.name.as_deref().unwrap_or_default())
+            .await?;
+    let is_waiting = pod.is_some_and(|it| it["metadata"]["uid"].as_str() == subject.uid.as_deref());
+    Ok((is_waiting && !is_mounted(client, claim).await?).then_some(why))
+}
+
 impl VolumeWarnings {
     /// Returns the newest warning about attaching or mounting this volume.
     pub fn about_volume(&self, volume: &str) -> Option<String> {
@@ -34,6 +55,11 @@ impl VolumeWarnings {
 
     /// Returns the newest warning about the PVC with this name, or about its volume.
     pub fn about(&self, claim: &str, volume: Option<&str>) -> Option<String> {
+        let message = self.newest(claim, volume)?.message.as_deref()?;
+        Some(message.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(400).collect())
+    }
+
+    fn newest(&self, claim: &str, volume: Option<&str>) -> Option<&Event> {
         let concerns = |event: &&Event| {
             let (object, message) =
                 (&event.involved_object, event.message.as_deref().unwrap_or_default());
@@ -41,7 +67,6 @@ impl VolumeWarnings {
                 && object.name.as_deref() == Some(claim)
                 || volume.is_some_and(|volume| message.contains(&format!("\"{volume}\"")))
         };
-        let message = self.0.iter().rfind(concerns)?.message.as_deref()?;
-        Some(message.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(400).collect())
+        self.0.iter().rfind(concerns)
     }
 }

@@ -33,7 +33,7 @@ pub fn is_always_routine(lifetime: Lifetime) -> bool {
 /// A short summary of an object without its routine fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Content {
-    digest: [u8; 8],
+    pub digest: [u8; 8],
     pub replicas: Option<i64>,
 }
 
@@ -126,6 +126,7 @@ fn routine_fields(object: &Value) -> Vec<Vec<&str>> {
         ("", Some("Service")) if object["spec"]["clusterIP"] != "None" => {
             all.extend([vec!["spec", "clusterIP"], vec!["spec", "clusterIPs"]]);
         }
+        ("", Some("Secret")) if is_issued_pull_secret(object) => all.push(vec!["data"]),
         ("", Some("PersistentVolumeClaim")) => all.push(vec!["spec", "volumeName"]),
         _ => {}
     }
@@ -138,6 +139,13 @@ fn routine_fields(object: &Value) -> Vec<Vec<&str>> {
         }
     }
     all
+}
+
+/// OpenShift keeps a ServiceAccount's current token in such a Secret.
+fn is_issued_pull_secret(secret: &Value) -> bool {
+    let mut annotations = secret["metadata"]["annotations"].as_object().into_iter().flatten();
+    secret["type"] == "kubernetes.io/dockercfg"
+        && annotations.any(|(name, _)| name.contains("service-account"))
 }
 
 fn get<'a>(object: &'a Value, path: &[&str]) -> Option<&'a Value> {

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use kube::Client;
 use serde_json::Value;
 
+use super::collected::FullObject;
+use super::content::SiteContent;
 use super::walk::{Walk, list_key};
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::digest::{RootDigest, ShortDigest, SortedDigest, digest_of};
@@ -25,6 +27,8 @@ pub struct Count {
     pub bytes: i64,
     /// The digest that a backup of these objects would have.
     pub digest: Option<ShortDigest>,
+    /// The digest that ignores routine changes. Only a live count has it.
+    pub content: ShortDigest,
 }
 
 impl Count {
@@ -45,7 +49,7 @@ pub async fn count(
     used: &mut BTreeSet<String>,
 ) -> Result<BTreeMap<String, Count>, CollectError> {
     if sites.len() > FEW {
-        return count_together(client, kinds, sites, used).await;
+        return count_together(client, kinds, sites, freshness, used).await;
     }
     let mut counts = BTreeMap::new();
     for (site, namespaces) in sites {
@@ -69,20 +73,28 @@ async fn count_one(
     let mut walk = Walk::begin(client, kinds, site, namespaces, freshness).await?;
     let mut count = Count::default();
     let mut root = RootDigest::default();
-    while let Some(object) = walk.next().await? {
+    let mut content = SiteContent::default();
+    while let Some(FullObject { object, live, derived }) = walk.next_full().await? {
+        if derived {
+            continue;
+        }
+        if freshness == Freshness::Live {
+            content.add(&object.key, &live.read().unwrap_or_default());
+        }
         count.add(&object.key, &object.form.to_string(), used);
         root.add(&object.key, &object.digest);
     }
-    Ok(Count { digest: ShortDigest::parse(&root.finish()), ..count })
+    Ok(Count { digest: ShortDigest::parse(&root.finish()), content: content.finish(), ..count })
 }
 
 async fn count_together(
     client: &Client,
     kinds: &Kinds,
     sites: &BTreeMap<String, Vec<String>>,
+    freshness: Freshness,
     used: &mut BTreeSet<String>,
 ) -> Result<BTreeMap<String, Count>, CollectError> {
-    let mut counts: HashMap<&str, (Count, SortedDigest)> =
+    let mut counts: HashMap<&str, (Count, SortedDigest, SiteContent)> =
         sites.keys().map(|site| (site.as_str(), Default::default())).collect();
     let owned = sites.iter().flat_map(|(site, all)| all.iter().map(move |n| (n.as_str(), site)));
     let owners: HashMap<&str, &String> = owned.collect();
@@ -105,10 +117,13 @@ async fn count_together(
                 (None, _) if label.is_some() => metadata["labels"][names::LABEL_SITE].as_str(),
                 (None, _) => owner(name),
             };
-            if let Some((count, root)) = site.and_then(|site| counts.get_mut(site))
+            if let Some((count, root, content)) = site.and_then(|site| counts.get_mut(site))
                 && !is_derived(&live)
                 && let Some(key) = ObjectKey::of(&live)
             {
+                if freshness == Freshness::Live {
+                    content.add(&key, &live);
+                }
                 let form = canonical_form(live).to_string();
                 count.add(&key, &form, used);
                 root.add(&key, &digest_of(form.as_bytes()));
@@ -117,8 +132,15 @@ async fn count_together(
         for_each(client, kind, label, Freshness::Live, &mut add).await?;
     }
 
-    let finished = counts.into_iter().map(|(site, (count, root))| {
-        (site.to_owned(), Count { digest: ShortDigest::parse(&root.finish()), ..count })
+    let finished = counts.into_iter().map(|(site, (count, root, content))| {
+        (
+            site.to_owned(),
+            Count {
+                content: content.finish(),
+                digest: ShortDigest::parse(&root.finish()),
+                ..count
+            },
+        )
     });
     Ok(finished.collect())
 }

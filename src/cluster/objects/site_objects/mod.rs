@@ -4,6 +4,7 @@
 mod archived;
 mod changes;
 mod collected;
+mod content;
 mod count;
 mod shared_metadata;
 mod versions;
@@ -17,6 +18,7 @@ use crate::cluster::objects::pages::{CollectError, Freshness};
 
 pub use archived::Archived;
 pub use collected::{Collected, Collection, FullObject};
+pub use content::SiteContent;
 pub use count::{Count, count};
 pub use shared_metadata::SharedMetadata;
 pub use walk::Walk;

@@ -23,9 +23,8 @@ use super::recorder::Recorder;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::{Arrival, Gap, merge};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::Lifetime;
-use crate::cluster::objects::routine::changes::{BUSY_SECONDS, Content, is_always_routine};
-use crate::cluster::objects::transient::is_undoable;
+use crate::cluster::objects::routine::changes::{BUSY_SECONDS, Content};
+use crate::cluster::objects::transient::has_recorded_changes;
 use crate::kinds::Time;
 use crate::store::journal;
 
@@ -72,8 +71,7 @@ impl Recorder {
     }
 
     fn change_record(&self, live: &Value) -> Option<Record> {
-        let key = ObjectKey::of(live)
-            .filter(|key| is_undoable(key, live) && !is_always_routine(Lifetime::of(live)))?;
+        let key = ObjectKey::of(live).filter(|key| has_recorded_changes(key, live))?;
         let site = self.site_of(&key, live)?;
         self.record_for(site.0.as_ref().ok()?, key, journal::CHANGES)
     }

@@ -10,12 +10,13 @@ use super::inputs::Inputs;
 use super::policy::{Policy, Verdict, is_namespace};
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::Command;
-use crate::kinds::{Reason, RestoreFailure, names};
+use crate::kinds::{OnConflict, Reason, RestoreFailure};
 use crate::restore::archive::transform::{self, owner_keys};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::objects::{LiveObject, Written};
 use crate::restore::site::attempt::{Created, Interrupted};
 use crate::restore::site::leftovers::RUNS_AGAIN;
+use crate::restore::site::namespaces::adopted::describe_foreign;
 
 /// The current UIDs of owners, and the objects that the owner pass must complete.
 pub struct Owners {
@@ -78,7 +79,9 @@ impl<'a> Results<'a> {
         let existed = seen
             .into_iter()
             .flatten()
-            .filter(|(key, it)| plan.is_in_running_part(key) && !it.is_ours)
+            .filter(|(key, it)| {
+                (plan.is_in_running_part(key) || plan.is_redeployed(key)) && !it.is_ours
+            })
             .map(|(key, _)| key);
         // The Site already exists.
         done.store(1, Ordering::Relaxed);
@@ -112,7 +115,12 @@ impl<'a> Results<'a> {
     pub fn record(&mut self, key: ObjectKey, written: Written) {
         let Inputs { plan, seen, .. } = self.inputs;
         let app_id = plan.item(&key).and_then(|item| item.id.as_deref());
-        match self.policy.decide(&key, app_id, written) {
+        // Git has the newer manifests, and would write them again.
+        let mut policy = self.policy;
+        if plan.is_redeployed(&key) && seen.is_some_and(|seen| seen.contains_key(&key)) {
+            policy.on_conflict = OnConflict::Skip;
+        }
+        match policy.decide(&key, app_id, written) {
             Verdict::Restored(live) => {
                 // For a running site, the user wants to know which objects were missing.
                 let was_missing = seen.is_some_and(|seen| !seen.contains_key(&key))
@@ -240,17 +248,7 @@ impl<'a> Results<'a> {
     /// Adds to a conflict how the user can resolve it.
     fn explain_conflict(&self, key: &ObjectKey, why: &str) -> String {
         if is_namespace(key) {
-            let name = &key.name;
-            let content = self.inputs.plan.foreign.get(name);
-            let content = content.map_or_else(String::new, |what| format!(" and contains {what}"));
-            format!(
-                "the namespace already exists{content}. It was not changed, because it is not \
-                 known to belong to this site. If all its content belongs to the site, run \
-                 `kubectl annotate namespace {name} {}={}`. If it is not needed, delete it. Then \
-                 create a new Restore",
-                names::ANNOTATION_ADOPT,
-                self.inputs.job.name
-            )
+            describe_foreign(self.inputs.plan, &key.name)
         } else if key.is_pvc() {
             let (id, claims) = (&self.inputs.job.site.id, vec![key.claim_name()]);
             let at = self.inputs.plan.index.time.unwrap_or(self.inputs.context.created);

@@ -1,13 +1,13 @@
 //! Adopts namespaces that were recreated while the site was lost. A namespace qualifies if it opts
-//! in, or if it holds only the site's own objects, as a GitOps tool would create them. Other
-//! namespaces are not changed.
+//! in, or if it holds only the site's own objects, as a GitOps tool would create them. In a new
+//! cluster, an adoption rule can vouch for it too. Other namespaces are not changed.
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 use kube::api::Api;
 use serde_json::{Value, json};
 
-use super::{NamespaceState, NamespaceStates};
+use super::{NamespaceState, NamespaceStates, is_in_service, rules};
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::Freshness;
@@ -33,33 +33,70 @@ pub async fn check_tenant(
     for live in context.namespaces(&site.namespace_names()).await?.into_iter().flatten() {
         let is_unclaimed = !live.labels().contains_key(names::LABEL_SITE)
             && live.metadata.deletion_timestamp.is_none();
-        if !is_unclaimed || opts_in(&live, job) {
-            continue;
-        }
-
-        let name = live.name_any();
-        let key = ObjectKey::new("", "Namespace", None, &name);
-        let (plan, Some(archived)) = context.plan_with(job, Some(&key)).await? else { continue };
-        if let Some(field) = other_identity(site, &archived.object(), &json!(live)) {
-            let why = format!(
-                "the namespace was created again for another tenant, because {field} has changed. \
-                 Nothing was restored. See docs/restore.md#reused-ids"
-            );
-            return Err(Interrupted::Failed(vec![plan.notice(&key, Reason::Conflict, why)]));
+        if is_unclaimed && !opts_in(&live, job) {
+            check_identity(context, job, site, &live).await?;
         }
     }
     Ok(())
 }
 
+async fn check_identity(
+    context: &RestoreContext,
+    job: &Job,
+    site: &Site,
+    live: &Namespace,
+) -> Result<(), Interrupted> {
+    let key = ObjectKey::new("", "Namespace", None, &live.name_any());
+    let (plan, Some(archived)) = context.plan_with(job, Some(&key)).await? else { return Ok(()) };
+    let rules = rules::of_site(context, site).await?;
+    let labels = rules::tenant_labels(&rules);
+    let Some(field) = other_identity(site, &labels, &archived.object(), &json!(live)) else {
+        return Ok(());
+    };
+
+    let why = format!(
+        "the namespace was created again for another tenant, because {field} has changed. \
+         Nothing was restored. See docs/restore.md#reused-ids"
+    );
+    Err(Interrupted::Failed(vec![plan.notice(&key, Reason::Conflict, why)]))
+}
+
 /// Finds a label or an annotation that had the Site's ID or tenant, and has another value now.
-fn other_identity(site: &Site, archived: &Value, live: &Value) -> Option<String> {
+fn other_identity(
+    site: &Site,
+    tenant_labels: &[&str],
+    archived: &Value,
+    live: &Value,
+) -> Option<String> {
     ["labels", "annotations"].into_iter().find_map(|field| {
         let (key, _) = archived["metadata"][field].as_object()?.iter().find(|(key, old)| {
-            let is_identity = **old == site.spec.id || **old == site.spec.tenant.name;
+            let is_identity = **old == site.spec.id
+                || **old == site.spec.tenant.name
+                || tenant_labels.contains(&key.as_str());
             is_identity && live["metadata"][field].get(key).is_some_and(|new| new != *old)
         })?;
         Some(format!("metadata.{field}[{key}]"))
     })
+}
+
+/// Explains a namespace that does not qualify.
+pub fn describe_foreign(plan: &Plan, name: &str) -> String {
+    let content =
+        plan.foreign.get(name).map_or_else(String::new, |what| format!(" and contains {what}"));
+    format!(
+        "the namespace already exists{content}. It was not changed, because it is not known to \
+         belong to this site. If all its content belongs to the site, run `kubectl annotate \
+         namespace {name} {}={}`. If it is not needed, delete it. Then create a new Restore",
+        names::ANNOTATION_ADOPT,
+        plan.name
+    )
+}
+
+/// Whether this is the very namespace of the backup, whose content is newer and must stay.
+fn has_survived(plan: &Plan, live: &Namespace) -> bool {
+    let site: Option<Value> = plan.index.site.as_ref().and_then(|it| it.live.as_ref()?.read());
+    let mut recorded = site.iter().filter_map(|it| it["status"]["namespaces"].as_array()).flatten();
+    recorded.any(|it| it["uid"].as_str() == live.metadata.uid.as_deref())
 }
 
 /// Adopts the namespaces that qualify, by setting the site label that only the operator may set.
@@ -67,6 +104,7 @@ pub async fn adopt(
     context: &RestoreContext,
     writer: &ObjectWriter<'_>,
     job: &Job,
+    site: &Site,
     plan: &mut Plan,
     states: &NamespaceStates,
 ) -> Result<(), Interrupted> {
@@ -77,9 +115,12 @@ pub async fn adopt(
         .collect();
     for live in context.namespaces(&lost).await?.into_iter().flatten() {
         let name = live.name_any();
+        let is_new = !is_in_service(site) && !has_survived(plan, &live);
+        let redeployed = (context.replace && is_new).then(|| name.clone());
         if let Some(owner) = live.labels().get(names::LABEL_SITE) {
             // This restore adopted the namespace before it was interrupted.
             if plan.recorded_namespaces.is_empty() && *owner == job.name {
+                plan.redeployed.extend(redeployed);
                 writer.record_new_namespace(&name);
             }
             continue;
@@ -92,12 +133,30 @@ pub async fn adopt(
         if (context.options.is_undo || context.whole_store && is_replaced) && !opts_in(&live, job) {
             continue;
         }
-        if !opts_in(&live, job)
-            && let Some(what) = find_foreign_object(context, writer.kinds, job, plan, &name).await?
-        {
-            plan.foreign.insert(name, what);
-            continue;
+        // The namespace may have been created while the Site was waiting for its turn.
+        if !opts_in(&live, job) {
+            check_identity(context, job, site, &live).await?;
         }
+        if !opts_in(&live, job)
+            && let Some(what) =
+                find_foreign_object(context, writer.kinds, site, plan, &name).await?
+        {
+            if !is_new || !rules::maps_to(context, site, &name).await? {
+                plan.foreign.insert(name, what);
+                continue;
+            }
+            if !context.replace {
+                let key = ObjectKey::new("", "Namespace", None, &name);
+                let why = "the tenant was deployed before the restore, and was not changed. Replacing its PVCs and \
+                   regenerated Secrets needs spec.replace";
+                return Err(Interrupted::Failed(vec![plan.notice(
+                    &key,
+                    Reason::AwaitingConfirmation,
+                    why.to_owned(),
+                )]));
+            }
+        }
+        plan.redeployed.extend(redeployed);
         let api: Api<Namespace> = Api::all(context.cluster.client.clone());
         let patch = json!({ "metadata": { "labels": { (names::LABEL_SITE): job.name } } });
         patch_if_unchanged(&api, &ObjectVersion::of(&live), patch).await?;
@@ -110,7 +169,7 @@ pub async fn adopt(
 async fn find_foreign_object(
     context: &RestoreContext,
     kinds: &Kinds,
-    job: &Job,
+    site: &Site,
     plan: &Plan,
     namespace: &str,
 ) -> Result<Option<String>, Interrupted> {
@@ -120,7 +179,7 @@ async fn find_foreign_object(
         .map_err(|error| Interrupted::waiting(Reason::DiscoveryFailed, error))?;
     let namespaces = [namespace.to_owned()];
     let (client, fresh) = (&context.cluster.client, Freshness::Live);
-    let mut walk = Walk::begin(client, kinds, &job.name, &namespaces, fresh).await?;
+    let mut walk = Walk::from_site(&client.into(), kinds, json!(site), &namespaces, fresh).await?;
     while let Some(object) = walk.next().await? {
         if !is_expected(&object, plan) {
             return Ok(Some(object.key.to_string()));

@@ -2,6 +2,7 @@
 //! Site. Pure.
 
 pub mod adopted;
+mod rules;
 pub mod terminating;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,11 @@ pub fn recorded(site: &Site) -> Option<&Vec<NamespaceRef>> {
 /// tool recreated has none until a restore annotates it.
 pub fn existed_before(site: &Site) -> bool {
     recorded(site).is_some()
+}
+
+/// Whether the Site has served in this cluster.
+pub fn is_in_service(site: &Site) -> bool {
+    recorded(site).is_some_and(|all| !all.is_empty())
 }
 
 /// Returns the value for `status.restore.before`. For a Site without the restore annotation, this

@@ -72,7 +72,7 @@ impl RestoreContext {
                 _ => format!("the previous value of {}", outdated.cause),
             };
             let advice = format!("still holds {held}; {}", advice(&key, &outdated));
-            if !self.restart || !can_roll(&outdated.live) {
+            if !(self.restart || plan.is_redeployed(&key)) || !can_roll(&outdated.live) {
                 created.notices.push(report(Reason::RestartNeeded, advice));
                 continue;
             }

@@ -67,6 +67,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         whole_store: false,
         revert: false,
         restart: false,
+        replace: false,
         data: Default::default(),
     };
     (context, job("acme"))

@@ -9,7 +9,7 @@ mod failures;
 mod fleet;
 mod namespaces;
 mod notices;
-mod observe;
+pub mod observe;
 mod routine;
 mod site;
 #[cfg(test)]

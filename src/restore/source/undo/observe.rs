@@ -220,18 +220,20 @@ pub async fn apps(ctx: &Context, versions: &[Version]) -> Result<HashMap<String,
     Ok(all)
 }
 
+/// Returns when Helm itself has created the first revision of a release.
+pub async fn reinstalled_at(ctx: &Context, namespace: &str, release: &str) -> Result<Option<Time>> {
+    let first = format!("sh.helm.release.v1.{release}.v1");
+    let live = untyped::get(&ctx.client, "Secret", Some(namespace), &first).await?;
+    Ok(live.filter(|it| !created_by_us(it, "")).and_then(|it| Instance::of(&it).created))
+}
+
 /// Removes the revisions of each Helm release that has been installed again. The new release counts
 /// from 1, so Helm would take an old revision for its latest.
 pub async fn without_reinstalled(ctx: &Context, versions: &mut Vec<Version>) -> Result<()> {
     let release_of = |it: &Version| it.key.namespace.clone().zip(it.release.clone());
     for release in versions.iter().filter_map(release_of).collect::<BTreeSet<_>>() {
         let (namespace, name) = &release;
-        let first = format!("sh.helm.release.v1.{name}.v1");
-        let live = untyped::get(&ctx.client, "Secret", Some(namespace), &first).await?;
-        let Some(live) = live.filter(|live| !created_by_us(live, "")) else { continue };
-
-        let installed: Option<Time> =
-            serde_json::from_value(live["metadata"]["creationTimestamp"].clone()).ok();
+        let installed @ Some(_) = reinstalled_at(ctx, namespace, name).await? else { continue };
         versions.retain(|it| {
             release_of(it).as_ref() != Some(&release) || it.instance.created >= installed
         });

@@ -6,6 +6,8 @@ mod damage;
 mod deletion;
 mod drills;
 mod erasure;
+mod lost_disks;
+mod new_cluster;
 mod no_harm;
 mod repairs;
 mod sources;

@@ -16,6 +16,8 @@ pub enum Action {
     BackUp,
     DeleteWorkload,
     DeleteClaims,
+    /// Removes both disks from the storage system, starts a backup and rolls back.
+    LoseDisks,
     LoseNamespace,
     Purge,
     Restore,
@@ -114,6 +116,7 @@ impl<'a> Sequence<'a> {
             (DeleteClaims, 1, has_claims),
             (LoseNamespace, 1, self.has_namespace),
             (Purge, 1, runs),
+            (LoseDisks, 1, runs),
             (Restore, 2, true),
             (RestoreAt, 2, true),
             (RestoreFromStore, 2, !has_claims),
@@ -176,6 +179,15 @@ impl<'a> Sequence<'a> {
             Action::Freeze => {
                 self.site.freeze();
                 self.lose_claims(true);
+            }
+            Action::LoseDisks => {
+                for path in self.disks.take().expect("the PVCs exist").paths {
+                    std::fs::remove_dir_all(path.parent().expect("a disk")).expect("lose a disk");
+                }
+                self.site.start_backup();
+                let answer = self.site.plugin(&self.line("rollback", point));
+                assert!(answer.is_success, "the rollback failed: {}", answer.text);
+                self.after_rollbacks(&[(answer, self.oracle.allowed(point))]);
             }
             Action::LoseNamespace => {
                 self.site.lose_namespace();

@@ -63,7 +63,7 @@ async fn fixed_sequences_return_the_right_bytes() {
             setup(false, false, false),
             &[Wipe, BackUp, DeleteWorkload, RestoreAt, FollowAdvice, Undo],
         ),
-        (2, setup(false, false, true), &[Write, Purge, RestoreFromStore]),
+        (2, setup(false, false, true), &[Write, Purge, RestoreFromStore, LoseDisks]),
         (
             3,
             setup(true, false, false),

@@ -1,0 +1,164 @@
+//! Disks that vanish, that no node can reach, or that cannot be copied.
+
+use serde_json::json;
+
+use super::{WITH_DATA, store_only};
+use crate::plugin::{PluginUser, printed_commands};
+use crate::real_node::stage::Stage;
+use crate::real_node::tenant::{create_files, create_static_volume, in_files, scale_files};
+use crate::support::user::{condition, expect_condition, steps};
+
+impl Stage {
+    /// Removes the disk of the PVC `files` from the storage system, and returns the name of its volume.
+    pub fn lose_disk(&self, site: &str) -> String {
+        let (name, handle) = self.volume_of(site, "files");
+        std::fs::remove_dir_all(self.disks().join("volumes").join(handle)).expect("lose a disk");
+        name
+    }
+
+    fn wait_for_bin(&self, site: &str) {
+        let volume = format!("pv {}", self.volume_of(site, "files").0);
+        self.admin.wait_until(&volume, "the bin", |it| {
+            it["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn a_lost_disk_gets_the_source_of_a_missing_volume() {
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    for (site, store) in [("copied", true), ("plain", false)] {
+        stage.create_site(site, &json!({"data": {"store": store}}));
+        create_files(&stage, site, "standard", site);
+        stage.back_up(site, site);
+        stage.wait_for_bin(site);
+        scale_files(&stage, site, false);
+        stage.lose_disk(site);
+        stage.admin.kubectl(&format!("delete deployment,pvc files -n {site}")).expect_ok();
+    }
+
+    let report = stage.restorer.expect_line(
+        "restore site copied plain --yes",
+        3,
+        &["1 of 2 sites verified", "plain/files: its disk is lost"],
+    );
+    assert_eq!(in_files(&stage, "copied", "cat /files/text"), "copied");
+    assert_eq!(
+        stage.admin.get("site plain")["status"]["missingVolumes"][0]["claim"],
+        "plain/files",
+        "{report}"
+    );
+
+    let accept = "restore site plain --accept-data-loss";
+    stage.restorer.expect_line(&format!("{accept} --dry-run"), 0, &["empty volume"]);
+    stage.restorer.expect_line(accept, 0, &["Empty"]);
+    assert_eq!(in_files(&stage, "plain", "test ! -e /files/text && echo new > /files/text"), "");
+    stage.restorer.expect_line(accept, 3, &["nothing was changed"]);
+    assert_eq!(in_files(&stage, "plain", "cat /files/text"), "new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn a_recovery_leaves_a_dead_zone_and_keeps_its_disks() {
+    let step = steps();
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    stage.admin.kubectl("label nodes --all zone=a").expect_ok();
+    let term = json!({"matchExpressions": [{"key": "zone", "operator": "In", "values": ["a"]}]});
+    let zonal = json!({"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
+    let sites = ["rolled", "restored"];
+    let volumes = sites.map(|site| {
+        stage.create_site(site, &store_only());
+        create_files(&stage, site, "standard", "copied");
+        let volume = stage.volume_of(site, "files");
+        stage.patch(&format!("pv/{}", volume.0), &zonal.to_string());
+        stage.back_up(site, site);
+        stage.wait_for_bin(site);
+        in_files(&stage, site, "echo newer > /files/text");
+        volume
+    });
+
+    stage.admin.kubectl("label nodes --all zone=b --overwrite").expect_ok();
+    stage.admin.kubectl("delete pods --all -n rolled").expect_ok();
+    stage.admin.kubectl("delete deployment,pvc files -n restored").expect_ok();
+
+    step("a PVC that exists keeps its disk until the user decides");
+    let advice = stage.restorer.expect_line(
+        "restore site rolled --accept-data-loss --yes",
+        3,
+        &["nothing was changed"],
+    );
+    stage.restorer.expect_line(&printed_commands(&advice)[0], 0, &[]);
+    stage.restorer.expect_line("restore site restored --dry-run", 0, &["no ready node"]);
+    let report = stage.restorer.expect_line("restore site restored --yes", 0, &["no ready node"]);
+    for (site, (name, handle)) in sites.into_iter().zip(&volumes) {
+        assert_eq!(in_files(&stage, site, "cat /files/text"), "copied");
+        assert_eq!(stage.read(handle, "text").as_deref(), Some("newer\n"));
+        let kept = stage.admin.get(&format!("pv {name}"));
+        assert!(kept["metadata"]["annotations"]["reprieve.dev/keep-disk"].is_string(), "{kept}");
+    }
+
+    step("the zone returns");
+    stage.admin.kubectl("label nodes --all zone=a --overwrite").expect_ok();
+    stage.restorer.expect_line(&printed_commands(&report)[0], 0, &[]);
+    assert_eq!(in_files(&stage, "restored", "cat /files/text"), "newer");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn the_default_policy_reports_a_volume_that_it_cannot_copy() {
+    let movers =
+        "--set=data.enabled=true,imagePullSecrets[0].name=registry,data.mover.podLabels.team=ops";
+    let Some(stage) = Stage::start(None, &[movers]).await else { return };
+    let secret = "create secret docker-registry registry -n reprieve-system --docker-server=registry.example \
+                  --docker-username=a --docker-password=b";
+    stage.admin.kubectl(secret).expect_ok();
+    stage.patch("dpol/default", r#"{"spec":{"copyVolumes":true}}"#);
+    create_static_volume(&stage, "local", "disk");
+    for (site, class) in [("local", ""), ("cloud", "standard")] {
+        stage.create_site(site, &json!({"data": null, "backup": {"schedule": "0 0 29 2 *"}}));
+        create_files(&stage, site, class, site);
+    }
+
+    stage.start_backup("cloud", "cloud");
+    stage.admin.wait_until("pods -n reprieve-data -l team=ops", "a mover", |it| {
+        it["items"][0].is_object()
+    });
+    expect_condition(&stage.ended_backup("cloud"), "DataStored", &["True"]);
+    let [original, copy] =
+        ["system", "data"].map(|it| stage.admin.get(&format!("secret registry -n reprieve-{it}")));
+    assert_eq!(original["data"], copy["data"]);
+
+    // A pause of the workload must not make the next backup look like a loss.
+    for (name, runs) in [("paused", false), ("running", true)] {
+        scale_files(&stage, "local", runs);
+        let backup = stage.back_up("local", name);
+        expect_condition(&backup, "DataStored", &["False", "local/files", "withoutSnapshot"]);
+        assert!(!condition(&backup, "LossDetected").starts_with("True"), "{backup}");
+    }
+    assert!(!stage.bucket().join("data/site-local").exists());
+    stage.restorer.expect_line("backup ls local", 0, &["Monthly"]);
+    stage.restorer.expect_line("drill", 0, &["restored no files of 2 PVCs"]);
+
+    let metrics = stage.metrics();
+    assert!(metrics.contains("reprieve_unsaved_claims 1\n"), "{metrics}");
+    assert!(metrics.contains(r#"saved_files_timestamp_seconds{name="cloud"}"#), "{metrics}");
+    let table = PluginUser(stage.sandbox.admin_kubeconfig()).expect_line(
+        "check",
+        0,
+        &["no usable snapshots", "Nobody receives"],
+    );
+    eprintln!("{table}{}", stage.admin.kubectl("get sites -o wide").expect_ok());
+    let ends_with = |class, answer| {
+        table.lines().any(|it| it.starts_with(class) && it.trim_end().ends_with(answer))
+    };
+    assert!(ends_with("-", "objects only") && ends_with("standard", "yes (copy)"), "{table}");
+
+    stage.patch_site("local", &json!({"data": {"withoutSnapshot": "Live"}}));
+    expect_condition(&stage.back_up("local", "live"), "DataStored", &["True"]);
+
+    // Copies that have worked do not stop unnoticed.
+    stage.admin.kubectl("delete volumesnapshotclass --all").expect_ok();
+    stage.start_backup("cloud", "no-class");
+    expect_condition(&stage.ended_backup("no-class"), "Verified", &["False", "cloud/files"]);
+}
