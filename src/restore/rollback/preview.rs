@@ -9,9 +9,24 @@ use crate::restore::site::context::{RestoreContext, RollbackPreview};
 use crate::restore::source;
 use crate::restore::volume::facts::Options;
 
-pub async fn preview(context: &RestoreContext, rollback: Restore) -> Result<RollbackPreview> {
+pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<RollbackPreview> {
     let context = &RestoreContext { options: Options::of(&rollback), ..context.clone() };
-    let facts = observe(context, source::Facts::of(rollback), vec![]).await?;
+    // Only a time needs a backup. As a dry run, the choice is not recorded in the store.
+    rollback.spec.dry_run = true;
+    let choice = match rollback.spec.source.sites.iter().any(|it| it.at_time.is_some()) {
+        true => {
+            Box::pin(source::catalogue::load_choice(
+                &context.cluster,
+                &context.store,
+                &rollback,
+                None,
+            ))
+            .await
+        }
+        false => None,
+    };
+    let facts =
+        observe(context, source::Facts { choice, ..source::Facts::of(rollback) }, vec![]).await?;
     let status = decide(&facts, context.cluster.now()).status;
     let describe = |wanted: &RollbackClaim| {
         let plan = status.rollback.as_ref()?;

@@ -12,8 +12,10 @@ use crate::support::user::{REPRIEVE, expect_condition};
 use crate::tools::run_checked;
 
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
-/// The node has the image under this name, and cannot enforce memory limits.
-const NODE_VALUES: &str = "--set image.repository=reprieve,image.tag=sandbox,resources.limits=null";
+/// The node has the image under this name.
+const IMAGE: &str = "--set image.repository=reprieve,image.tag=sandbox";
+/// The node cannot enforce memory limits.
+const NO_LIMITS: &str = "--set resources.limits=null,data.gateway.resources.limits=null,data.mover.resources.limits=null";
 
 const SERVED: &str = "read text < /files/text; echo $text $value";
 const ACCEPTANCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acceptance");
@@ -85,7 +87,7 @@ fn expect_accepted(stage: &Stage, flags: &str) -> Shell {
     let shell = terminal(stage, "");
     let script = format!(
         "{ACCEPTANCE}/run.sh --kubeconfig {} --image reprieve:sandbox --tenant-image postgres:sandbox \
-         --set resources.limits=null {flags}",
+         {NO_LIMITS} {flags}",
         stage.sandbox.admin_kubeconfig().display()
     );
     let run = |text: String| shell.run(&[Block { text, ..block("README.md", "") }]);
@@ -145,7 +147,7 @@ async fn lose_everything(deployed: &[&str]) {
         .iter()
         .map(|name| (add_tenant(&new, name), new.volume_of(name, "files").1))
         .collect();
-    let shell = terminal(&new, NODE_VALUES);
+    let shell = terminal(&new, &format!("{IMAGE} {NO_LIMITS}"));
     let keys = shell.work_dir().join("reprieve-keys");
     fs::create_dir(&keys).unwrap();
     for name in KEYS {
@@ -195,7 +197,7 @@ async fn the_acceptance_script_needs_no_bucket() {
 async fn a_trial_needs_no_image() {
     let Some(stage) = Stage::bare(None).await else { return };
     let steps = ["mkdir", "kubectl create namespace"].map(|start| block("docs/trial.md", start));
-    terminal(&stage, NODE_VALUES).run(&steps);
+    terminal(&stage, &format!("{IMAGE} {NO_LIMITS}")).run(&steps);
     assert_eq!(stage.admin.get("secret payment -n shop")["data"]["key"], "b25seS1jb3B5");
 }
 
@@ -203,7 +205,7 @@ async fn a_trial_needs_no_image() {
 #[ignore = "cargo test-all snapshots"]
 async fn a_trial_on_a_pvc_restores_a_namespace_and_moves_to_a_bucket() {
     let Some(stage) = Stage::bare(None).await else { return };
-    let shell = terminal(&stage, NODE_VALUES);
+    let shell = terminal(&stage, &format!("{IMAGE} {NO_LIMITS}"));
     let steps = ["kubectl reprieve init", "kubectl create namespace"];
     shell.run(&steps.map(|start| block("docs/trial.md", start)));
     let run = |text: &str| shell.run(&[Block { text: text.to_owned(), ..block("README.md", "") }]);

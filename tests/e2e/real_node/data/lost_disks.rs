@@ -39,7 +39,7 @@ async fn a_lost_disk_gets_the_source_of_a_missing_volume() {
     }
 
     let report = stage.restorer.expect_line(
-        "restore site copied plain --yes",
+        "restore site site-copied site-plain --yes",
         3,
         &["1 of 2 sites verified", "plain/files: its disk is lost"],
     );
@@ -50,7 +50,7 @@ async fn a_lost_disk_gets_the_source_of_a_missing_volume() {
         "{report}"
     );
 
-    let accept = "restore site plain --accept-data-loss";
+    let accept = "restore site site-plain --accept-data-loss";
     stage.restorer.expect_line(&format!("{accept} --dry-run"), 0, &["empty volume"]);
     stage.restorer.expect_line(accept, 0, &["Empty"]);
     assert_eq!(in_files(&stage, "plain", "test ! -e /files/text && echo new > /files/text"), "");
@@ -84,13 +84,14 @@ async fn a_recovery_leaves_a_dead_zone_and_keeps_its_disks() {
 
     step("a PVC that exists keeps its disk until the user decides");
     let advice = stage.restorer.expect_line(
-        "restore site rolled --accept-data-loss --yes",
+        "restore site site-rolled --accept-data-loss --yes",
         3,
         &["nothing was changed"],
     );
     stage.restorer.expect_line(&printed_commands(&advice)[0], 0, &[]);
-    stage.restorer.expect_line("restore site restored --dry-run", 0, &["no ready node"]);
-    let report = stage.restorer.expect_line("restore site restored --yes", 0, &["no ready node"]);
+    stage.restorer.expect_line("restore site site-restored --dry-run", 0, &["no ready node"]);
+    let report =
+        stage.restorer.expect_line("restore site site-restored --yes", 0, &["no ready node"]);
     for (site, (name, handle)) in sites.into_iter().zip(&volumes) {
         assert_eq!(in_files(&stage, site, "cat /files/text"), "copied");
         assert_eq!(stage.read(handle, "text").as_deref(), Some("newer\n"));
