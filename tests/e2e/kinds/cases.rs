@@ -61,9 +61,10 @@ pub fn base(kind: &str) -> Value {
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"], "changes": true, "excludeKinds": ["Secret"]},
             "protectCrds": true,
+            "copyVolumes": true,
             "backupOnChange": {"intervalSeconds": 3600},
             "keepBackups": {"days": 7, "weeks": 4, "months": 12},
-            "adoption": [{"selector": "none-has-this", "siteLabel": "tenant", "idFrom": "id", "tenantFrom": "name", "schedule": "@hourly", "includeSystem": true}],
+            "adoption": [{"selector": "none-has-this", "siteLabel": "tenant", "idFrom": "id", "tenantFrom": "name", "schedule": "@hourly", "keepSeconds": 86400, "includeSystem": true}],
             "breaker": {"mode": "Alert", "sites": 5, "windowSeconds": 600, "exemptUsers": ["robot"]},
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},
@@ -156,11 +157,13 @@ pub fn full(kind: &str) -> Value {
             "sites": {"ids": ["site-1"], "atTime": time},
             "apps": {"ids": ["app-1"], "atTime": time},
             "store": "All",
+            "atTime": time,
             "recycleBin": {"sinceTime": time, "untilTime": time, "repairs": true, "changes": true, "listBursts": true, "ids": ["site-1"]},
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);
         object["spec"]["restart"] = json!(true);
+        object["spec"]["replace"] = json!(true);
         (object["spec"]["revert"], object["spec"]["dryRun"]) = (json!(true), json!(true));
         object["spec"]["report"] =
             json!({"type": "Diff", "fromBackup": "a", "toBackup": "b", "toTime": time});

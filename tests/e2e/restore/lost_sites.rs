@@ -437,5 +437,5 @@ async fn deleted_source_stops_the_restore(stage: &mut TestCluster) {
     let live = stage.admin.wait_until("site acme", "reason RestoreStopped", |live| {
         condition(live, "Ready").starts_with("False RestoreStopped")
     });
-    expect_condition(&live, "Ready", &["DeletionRequest leaving", "kubectl create -f -"]);
+    expect_condition(&live, "Ready", &["DeletionRequest leaving", "kubectl reprieve restore site"]);
 }
