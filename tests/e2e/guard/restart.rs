@@ -37,7 +37,10 @@ pub async fn delete_across_a_restart(c: &mut Cluster) {
             let (stop, sites, namespaces) = (stop.clone(), sites.clone(), namespaces.clone());
             tokio::spawn(async move {
                 let mut responses = Responses::default();
-                while !stop.load(Ordering::Relaxed) {
+                // A busy machine needs longer for enough requests.
+                while responses.unexpected.is_empty()
+                    && (!stop.load(Ordering::Relaxed) || responses.denied <= 25)
+                {
                     let params = DeleteParams::background();
                     let (name, response) = if i % 2 == 0 {
                         (policy::DELETE_ENTITIES, sites.delete("always", &params).await.map(drop))

@@ -511,9 +511,9 @@ async fn stops_when_cancelled_or_deleted(fixture: &mut Fixture) {
     // The command in the Site's condition completes the restore.
     let site = stopped.first().expect("an incomplete Site").clone();
     let message = condition(&fixture.admin.get(&format!("site {site}")), "Ready");
-    let object = message.split_once("echo '").and_then(|(_, rest)| rest.split_once("' | kubectl"));
-    let (object, _) = object.unwrap_or_else(|| panic!("expected a command; seen: {message}"));
-    fixture.admin.with_input("create -f -", object).expect_ok();
+    let command = crate::plugin::printed_commands(&message).pop();
+    let command = command.unwrap_or_else(|| panic!("expected a command; seen: {message}"));
+    crate::plugin::PluginUser(fixture.sandbox.admin_kubeconfig()).expect_line(&command, 0, &[]);
     fixture.admin.wait_until(&format!("site {site}"), "state Active", |live| {
         live["status"]["state"] == "Active"
     });
