@@ -38,7 +38,8 @@ async fn undo_swaps_taken_pvcs_and_names_what_it_cannot_undo() {
     office.script("acme");
     run("--yes --no-wait --name=pruned", 0, &[]);
     office.admin.wait_until("sts db -n acme", "its return", |it| it.is_object());
-    office.script("acme");
+    // The undo ends as soon as the StatefulSet is gone, and cannot report a later deletion.
+    office.kubectl("delete pvc,secret,sts --all -n acme");
     let ended = office
         .admin
         .wait_until("restore pruned", "its end", |it| it["status"]["completionTime"].is_string());
