@@ -1411,6 +1411,109 @@ spec:
                                 minimum: 10.0
                                 type: integer
                             type: object
+                          statefulKinds:
+                            description: |-
+                              Describes kinds that run stateful software, at most 32: how to pause them, where their state
+                              is, and whether their volumes are replicas. The first matching entry applies. Any change
+                              weakens the policy.
+                            items:
+                              description: >-
+                                A kind whose objects run Pods on PVCs, directly or through the workloads that
+                                they own.
+                              properties:
+                                group:
+                                  description: "The API group of a custom resource, or `apps`. Example: `db.example.com`."
+                                  maxLength: 253
+                                  pattern: ^(apps|[a-z0-9-]+(\.[a-z0-9-]+)+)$
+                                  type: string
+                                kind:
+                                  description: "The kind. Example: `StatefulSet`."
+                                  maxLength: 63
+                                  pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                  type: string
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  description: "Limits the entry to the objects that have these labels. Example: `{\"app\": \"db\"}`."
+                                  type: object
+                                pause:
+                                  description: >-
+                                    Makes the operator ignore the object. Reprieve sets it while the object's PVCs
+                                    are fenced.
+                                  nullable: true
+                                  properties:
+                                    annotation:
+                                      description: "The annotation that is set to `value`. Example: `db.example.com/paused`."
+                                      maxLength: 317
+                                      nullable: true
+                                      pattern: ^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$
+                                      type: string
+                                    field:
+                                      description: "The field that is set to `value`. Example: `spec.paused`."
+                                      maxLength: 253
+                                      nullable: true
+                                      pattern: ^spec(\.[A-Za-z0-9_-]+)+$
+                                      type: string
+                                    value:
+                                      description: "The value. In a field, `true` and `false` are written as booleans. Example: `\"true\"`."
+                                      maxLength: 253
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - value
+                                  type: object
+                                replicated:
+                                  description: |-
+                                    If true, the PVCs whose names differ only in their last number have the same data. Deleting
+                                    one is then no loss while another one serves. Never set it for shards. Defaults to false.
+                                  type: boolean
+                                stateFields:
+                                  description: "The object's own fields that describe that data, at most 16. Example: `[\"status.clusterId\"]`."
+                                  items:
+                                    maxLength: 253
+                                    pattern: ^(spec|status)(\.[A-Za-z0-9_-]+)+$
+                                    type: string
+                                  maxItems: 16
+                                  type: array
+                                stateObjects:
+                                  description: |-
+                                    The objects that describe the data on the volumes, at most 16. They go back only together
+                                    with the volumes.
+                                  items:
+                                    description: >-
+                                      An object in the same namespace, whose annotations, data, spec and status are
+                                      state.
+                                    properties:
+                                      group:
+                                        description: "The API group of a custom resource. Omit it for the core group. Example: `db.example.com`."
+                                        maxLength: 253
+                                        nullable: true
+                                        pattern: ^[a-z0-9-]+(\.[a-z0-9-]+)+$
+                                        type: string
+                                      kind:
+                                        description: "The kind. Example: `ConfigMap`."
+                                        maxLength: 63
+                                        pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                        type: string
+                                      name:
+                                        description: |-
+                                          The name, in which `$(NAME)` stands for the name of the described object. Example:
+                                          `$(NAME)-members`.
+                                        maxLength: 253
+                                        pattern: ^([a-z0-9.-]|\$\(NAME\))+$
+                                        type: string
+                                    required:
+                                    - kind
+                                    - name
+                                    type: object
+                                  maxItems: 16
+                                  type: array
+                              required:
+                              - group
+                              - kind
+                              type: object
+                            maxItems: 32
+                            type: array
                           waves:
                             default:
                               first: 1

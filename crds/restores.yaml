@@ -1207,6 +1207,15 @@ spec:
                   location:
                     description: The path of its archive, relative to the backup store.
                     type: string
+                  pods:
+                    additionalProperties:
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                    description: >-
+                      For each of those that is a custom resource without a built-in rule, the number
+                      of its Pods on the PVCs.
+                    type: object
                   primaries:
                     description: >-
                       The replicated databases whose status gets the primary that fits their new
@@ -1242,6 +1251,11 @@ spec:
                     description: Why the rollback is being reverted, or was reverted.
                     nullable: true
                     type: string
+                  services:
+                    description: "The Services that must have a ready endpoint afterwards. Example: `Service/acme/db`."
+                    items:
+                      type: string
+                    type: array
                   site:
                     description: The name of the Site.
                     type: string
@@ -1262,6 +1276,57 @@ spec:
                     description: When the stage began.
                     format: date-time
                     type: string
+                  state:
+                    description: >-
+                      What stateful software has recorded about the volumes. It goes back together
+                      with them.
+                    nullable: true
+                    properties:
+                      backup:
+                        description: The Backup that saves them after the Pods have stopped.
+                        nullable: true
+                        type: string
+                      location:
+                        description: The path of that Backup's archive, once it is verified.
+                        nullable: true
+                        type: string
+                      objects:
+                        description: The objects that have it.
+                        items:
+                          description: An object with recorded state in the plan of a rollback.
+                          properties:
+                            fields:
+                              description: The paths of the fields that go back because they are declared as state.
+                              items:
+                                type: string
+                              type: array
+                            location:
+                              description: The path of the archive that has the values, if they come from a backup.
+                              nullable: true
+                              type: string
+                            object:
+                              description: "The object. Example: `ConfigMap/acme/db-leader`."
+                              type: string
+                            time:
+                              description: The time of the values, if they come from the journal.
+                              format: date-time
+                              nullable: true
+                              type: string
+                            writers:
+                              description: The field managers of the software. Their annotations and data go back.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - object
+                          type: object
+                        type: array
+                      overwritten:
+                        description: Whether the rollback has begun to overwrite the objects.
+                        type: boolean
+                    required:
+                    - objects
+                    type: object
                   stopped:
                     description: The workloads that the rollback has stopped so far.
                     items:

@@ -24,6 +24,7 @@ use crate::cluster::{
     Context, During, Error, ObjectVersion, Result, chain, create_if_absent, delete_if_unchanged,
     patch_if_unchanged, set_finalizer,
 };
+use crate::hold::fence;
 use crate::hold::write::apply_edit;
 use crate::kinds::{
     App, Backup, BackupPurpose, BackupSpec, Deletion, DeletionRequest, Site, SiteRef, Time, names,
@@ -84,6 +85,17 @@ pub async fn act(ctx: &Context, store: &Store, facts: &Facts, effects: &[Effect]
                 mark_entity(ctx, entity, Some(deletion)).await?;
             }
             Effect::Edit(edit) => collect_refusal(apply_edit(ctx, edit).await, &mut done.refused)?,
+            Effect::Fence(order) => match Box::pin(fence::raise(ctx, order)).await {
+                // Stopping the Pods is best effort, and must not hold up the request.
+                Err(error) if !error.is_conflict() => done.refused.push(chain(&error)),
+                _ => {}
+            },
+            Effect::LiftFence(namespace) => {
+                match Box::pin(fence::lift(ctx, namespace, &facts.request_uid())).await {
+                    Err(error) if !error.is_conflict() => done.refused.push(chain(&error)),
+                    _ => {}
+                }
+            }
             Effect::Release(entity) => {
                 collect_refusal(release(ctx, facts, entity).await, &mut done.refused)?
             }

@@ -17,7 +17,10 @@ fn every_policy_fails_closed_without_exemptions() {
         }
         let constraints = &spec["matchConstraints"];
         assert!(constraints.get("excludeResourceRules").is_none());
-        assert_eq!(constraints["namespaceSelector"] == json!({}), policy.name != policy::FREEZE);
+        assert_eq!(
+            constraints["namespaceSelector"] == json!({}),
+            ![policy::FREEZE, policy::FENCE].contains(&policy.name.as_str())
+        );
         assert_eq!(constraints["objectSelector"], json!({}));
         if policy.kind == GuardKind::ValidatingAdmissionPolicy {
             let action = if [policy::KEEP_DISK_ADVICE, policy::ADVICE].contains(&&*policy.name) {

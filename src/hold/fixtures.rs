@@ -9,6 +9,7 @@ use crate::cluster::objects::hold_record::apply_patch;
 pub fn workload(kind: &str, namespace: &str, name: &str, spec: Value) -> HeldObject {
     let uid = format!("wu-{namespace}-{name}");
     HeldObject {
+        mounts: vec![],
         kind: match kind {
             "Deployment" => HeldKind::Deployment,
             "StatefulSet" => HeldKind::StatefulSet,

@@ -48,6 +48,15 @@ impl Marked<'_> {
         Some((self.edit(reverted.fields, None), event))
     }
 
+    /// Returns the edit that reverts one mark. The holders stay as long as there are others.
+    pub(crate) fn unset(self, path: &[String]) -> Option<Edit> {
+        let mut record = OriginalState::of(self.live)?;
+        let mark = record.marks.extract_if(.., |mark| mark.path == path).next()?;
+        let reverted =
+            OriginalState { marks: vec![mark], ..OriginalState::default() }.revert(self.live);
+        Some(self.edit(reverted.fields, Some(&record).filter(|it| !it.marks.is_empty())))
+    }
+
     fn edit(self, fields: Value, record: Option<&OriginalState>) -> Edit {
         Edit::new(self.collection.to_owned(), &version_of(&self.live["metadata"]), fields, record)
     }

@@ -3,6 +3,7 @@
 //! The original values are recorded on each object, with its holders. Only [`gate`] gives a volume up.
 #![allow(missing_docs, reason = "internal module")]
 
+pub mod fence;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub mod gate;

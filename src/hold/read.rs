@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::workload::{HeldKind, HeldObject};
 use crate::cluster::ObjectVersion;
+use crate::cluster::objects::disks::users::mounted_by;
 use crate::cluster::objects::disks::volumes::claim_templates;
 use crate::cluster::objects::managers;
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
@@ -50,8 +51,7 @@ fn workload(kind: HeldKind, kind_name: &str, live: &Value) -> Option<HeldObject>
             }
             HeldKind::Copy
         }
-        // Its controller would revert any change, so it keeps running and the plan lists it. The
-        // volumes of its PVCs are still retained.
+        // Its controller would revert any change.
         (_, Some(_)) => HeldKind::KeepsRunning,
         (kind, None) => kind,
     };
@@ -92,7 +92,7 @@ pub fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObje
         own["labels"] = json!({ (names::LABEL_KEPT): label });
     }
     let pods = |field: &str| live["status"][field].as_i64().unwrap_or_default();
-    let rolls = matches!(kind, HeldKind::Deployment | HeldKind::StatefulSet);
+    let rolls = kind == HeldKind::Deployment || kind_name == "StatefulSet";
     let volumes = live["spec"]["template"]["spec"]["volumes"].as_array();
     let is_scratch = |v: &Value| !v["emptyDir"].is_null() || !v["ephemeral"].is_null();
     HeldObject {
@@ -103,6 +103,7 @@ pub fn parse_workload(kind: HeldKind, kind_name: &str, live: &Value) -> HeldObje
         synced_by: syncing_manager(metadata),
         last_manager: last_writer(metadata),
         claim_templates: claim_templates(live),
+        mounts: mounted_by(live).map(str::to_owned).collect(),
         between_revisions: rolls && pods("updatedReplicas") < pods("replicas"),
         scratch: volumes.into_iter().flatten().any(is_scratch),
         owners: owner_uids(live),

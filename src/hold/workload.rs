@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 pub use crate::cluster::objects::disks::snapshots::ClaimSnapshot;
 use crate::cluster::objects::disks::volume::policy_before_bin;
+use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
 use crate::cluster::objects::hold_record::{OriginalState, RETAIN};
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::{EventRecord, ObjectVersion};
@@ -28,7 +29,7 @@ pub enum HeldKind {
     SnapshotContent,
     /// A ReplicaSet that has a copy of its Deployment's hold record.
     Copy,
-    /// A workload that keeps running: a DaemonSet, or one that another controller manages.
+    /// A workload that only a fence can stop: a DaemonSet, or one that another controller manages.
     KeepsRunning,
 }
 
@@ -72,6 +73,8 @@ pub struct HeldObject {
     /// The GitOps tool that manages the field which stops the workload, and would thus start it again.
     pub synced_by: Option<String>,
     pub claim_templates: Vec<String>,
+    /// The names of the PVCs in its Pod template.
+    pub mounts: Vec<String>,
     /// Whether the Pods have `emptyDir` or ephemeral volumes, which are lost on scale-down.
     pub scratch: bool,
     /// Whether some Pods run an older revision, because a rollout is in progress, stuck, paused or
@@ -238,6 +241,21 @@ impl HeldObject {
             }
     }
 
+    /// Whether its Pods mount the PVC `namespace/name`.
+    pub(crate) fn uses(&self, claim: &str) -> bool {
+        let (namespace, name) = split_claim(claim);
+        let is_from_template =
+            |template: &String| is_created_by(name, template, &self.precondition.name);
+        self.namespace.as_deref() == Some(namespace)
+            && (self.mounts.iter().any(|it| it == name)
+                || self.claim_templates.iter().any(is_from_template))
+    }
+
+    /// Whether a holder has stopped it, although it may have been started again.
+    pub(crate) fn was_stopped(&self) -> bool {
+        self.original_state().is_some_and(|it| it.replicas.is_some() || it.suspend.is_some())
+    }
+
     pub(crate) fn snapshot_uid(&self) -> Option<&str> {
         self.value["spec"]["volumeSnapshotRef"]["uid"].as_str()
     }
@@ -372,9 +390,8 @@ impl HeldObject {
             return None;
         }
         let mut record = self.record(holder);
-        let stopped_before = record.replicas.is_some() || record.suspend.is_some();
         let mut event = None;
-        if stopped_before {
+        if self.was_stopped() {
             let manager = self.last_manager.as_deref().unwrap_or("an unknown client");
             let workload = self.describe();
             record.again += 1;
@@ -384,7 +401,7 @@ impl HeldObject {
             if record.again > MAX_REAPPLIES {
                 let text = format!(
                     "{manager} reactivated {workload} again; giving up after {MAX_REAPPLIES} \
-                     attempts, so it keeps running during the hold"
+                     attempts, so it keeps running unless its PVCs are fenced"
                 );
                 let event = EventRecord::warning(Reason::QuarantineContested, text);
                 return Some((self.edit(json!({}), Some(&record)), Some(event)));

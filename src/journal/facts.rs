@@ -113,6 +113,16 @@ impl Instance {
 }
 
 impl Version {
+    /// Returns the version of one name that was current at this time, or else the last one that
+    /// was deleted before it.
+    pub fn at<'a>(all: impl Iterator<Item = &'a Self>, time: Time) -> Option<&'a Self> {
+        let (current, ended): (Vec<_>, Vec<_>) =
+            all.filter(|it| it.instance.created < Some(time)).partition(|it| it.seen >= time);
+        let deleted =
+            ended.into_iter().rfind(|it| !matches!(it.origin, Origin::Change | Origin::Repair));
+        current.into_iter().min_by_key(|it| it.revision).or(deleted)
+    }
+
     /// Whether this StatefulSet had the PVC, which it would replace with an empty one.
     pub fn had_claim(&self, claim: &Self) -> bool {
         claim.key.is_pvc()

@@ -59,6 +59,7 @@ pub use deletion::request::{
     Approval, Cancellation, DeletionRequest, DeletionRequestSpec, DeletionRequestStatus, Erased,
     Override, Progress, Rejection, RequestState, RetentionWindow, Target, Wave,
 };
+pub use deletion::stateful::StatefulKind;
 pub use history::{Period, SiteHistory};
 pub use hook::{
     AfterRestoreHook, Hook, HookMetadata, HookState, HookStatus, HookTemplate, Hooks, OnHookError,
@@ -77,7 +78,7 @@ pub use restore::claims::{ClaimResult, ClaimSource, VolumeRestore};
 pub(crate) use restore::command::Command;
 pub use restore::data::{
     DataSource, RestoreData, Rollback, RollbackClaim, RollbackPrimary, RollbackStage,
-    RollbackStatus, RollbackVolume,
+    RollbackState, RollbackStateObject, RollbackStatus, RollbackVolume,
 };
 pub use restore::drill::{
     DrillOutcome, DrillRun, DrillSample, DrillStage, DrillState, DrillStrategy, DrillTrigger,

@@ -246,3 +246,10 @@ pub const ANNOTATION_ADOPTED_BY: &str = "reprieve.dev/adopted-by-policy";
 pub const ANNOTATION_FIRST_BACKUP: &str = "reprieve.dev/first-backup";
 /// Label on a Backup that the operator has created because the Site had changed. Its value is `true`.
 pub const LABEL_ON_CHANGE: &str = "reprieve.dev/on-change";
+
+/// Label of a namespace that has a fence. The admission policy applies while its value is `true`.
+pub const LABEL_FENCED: &str = "reprieve.dev/fenced";
+/// Prefix of the annotation that records a fence on a namespace. The UID of its operation follows.
+pub const FENCE_PREFIX: &str = "fence.reprieve.dev/";
+/// Annotation that an object has for a moment after a fence, so that its controller tries again.
+pub const ANNOTATION_WOKEN: &str = "reprieve.dev/woken";

@@ -252,7 +252,12 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
         .primaries
         .iter()
         .map(|it| format!("{}: {} becomes the primary\n", it.database, it.instance));
-    let notes: String = plan.volumes.iter().filter_map(note).chain(primaries).collect();
+    let state = plan
+        .state_objects()
+        .into_iter()
+        .map(|it| format!("{it}: its recorded state is saved, and goes back with the volumes\n"));
+    let notes: String =
+        plan.volumes.iter().filter_map(note).chain(primaries).chain(state).collect();
     let stopped =
         if plan.workloads.is_empty() { "none".to_owned() } else { plan.workloads.join(", ") };
     let undo = match plan.volumes.iter().any(|it| it.kept_volume.is_some()) {

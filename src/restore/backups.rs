@@ -9,8 +9,19 @@ use crate::store::{Store, StoreError};
 pub const SAFETY_SECONDS: i64 = 30 * 86_400;
 
 /// The name derives from `uid`, so a restarted operator finds the Backup again.
+pub fn name(site: &Site, when: &str, uid: &str) -> String {
+    format!("{}-{when}-{}", site.name_any(), uid.get(..8).unwrap_or(uid))
+}
+
+/// A Backup of no volumes runs no hook, snapshot or copy, which the damage could break.
+pub fn of_objects(site: &Site, when: &str, uid: &str, now: Time) -> Backup {
+    let mut backup = new(site, when, uid, now.plus_seconds(SAFETY_SECONDS), true);
+    backup.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), String::new());
+    backup
+}
+
 pub fn new(site: &Site, when: &str, uid: &str, keep_until: Time, is_safety: bool) -> Backup {
-    let name = format!("{}-{when}-{}", site.name_any(), uid.get(..8).unwrap_or(uid));
+    let name = name(site, when, uid);
     let site_ref =
         SiteRef { name: site.name_any(), uid: site.uid(), id: Some(site.spec.id.clone()) };
     let spec =

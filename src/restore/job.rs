@@ -41,6 +41,9 @@ pub struct Overwrite {
     /// The PVCs whose earlier data its state describes. It goes back only together with them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<ObjectKey>,
+    /// Whether nothing but that state differs, so that a swap of the PVCs can write all of it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_only_state: bool,
 }
 
 /// An older backup of the same ID. The Site may have had a different UID at that time.

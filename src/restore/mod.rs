@@ -26,6 +26,7 @@ mod policies;
 mod registry;
 mod rollback;
 mod scheduler;
+pub mod serving;
 pub(crate) mod site;
 pub(crate) mod source;
 mod verdict;

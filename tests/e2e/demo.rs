@@ -107,7 +107,7 @@ fn running_with(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 fn demo_with_data_recovers_every_row_from_the_store() {
     if crate::tools::prerequisites::real_node(&reprieve::sandbox::RealNode::default()).is_none() {
         return;

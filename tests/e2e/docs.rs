@@ -94,6 +94,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/bucket-emptied.md", "", "needs the AWS CLI"),
     ("docs/check.md", "", "needs volumes; see tests/e2e/real_node/check.rs"),
     ("docs/trial.md", "", "tests/e2e/real_node/first_pages.rs runs it"),
+    ("docs/break-glass.md", "kubectl get namespaces ", BY_ROLE),
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
     ("docs/undo.md", "", BY_ROLE),

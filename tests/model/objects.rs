@@ -48,6 +48,7 @@ pub fn site(index: usize, age: u8) -> SiteFacts {
     let mut namespace = json!({ "metadata": meta("namespace") });
     namespace["metadata"]["labels"] = json!({ (names::LABEL_SITE): name });
     let held = |kind: &str, held_kind, namespace: Option<&str>, spec: Value| HeldObject {
+        mounts: vec![],
         kind: held_kind,
         namespace: namespace.map(str::to_owned),
         precondition: object_version(kind, name, age),

@@ -203,7 +203,9 @@ impl Model {
                     | Effect::Reserve { .. }
                     | Effect::Unmanage(..)
                     | Effect::OrderErasure(..)
-                    | Effect::WakeErasure,
+                    | Effect::WakeErasure
+                    | Effect::Fence(_)
+                    | Effect::LiftFence(_),
                 )
                 | Write::RecordPurge
                 | Write::Status => return WriteResult::Refused,

@@ -116,8 +116,9 @@ pub fn node_packages(dir: &str) -> Result<PathBuf, String> {
 }
 
 /// Returns the root directory of an image, which `tools/<dir>/unpack.sh` fills unless it is cached.
-pub fn image_root(dir: &str) -> Result<PathBuf, String> {
-    cached(dir, &["unpack.sh", "requirements.txt"], "", "root", |module, partial| {
+/// `pins` are the other files that the script reads.
+pub fn image_root(dir: &str, pins: &[&str]) -> Result<PathBuf, String> {
+    cached(dir, &[&["unpack.sh"], pins].concat(), "", "root", |module, partial| {
         let _ = fs::remove_dir_all(partial);
         let mut unpack = Command::new("bash");
         unpack.arg(module.join("unpack.sh")).arg(partial);

@@ -8,7 +8,7 @@ set -euo pipefail
 
 # docs/internals/testing.md describes each part.
 PARTS=(
-    standard tools operations workflows integrations deletion restore crashes faults model snapshots data
+    standard tools operations node workflows integrations deletion restore crashes faults model snapshots data
     volumes controllers node-crashes upgrades packaging kubernetes-1.33 kubernetes-1.35
 )
 

@@ -145,6 +145,7 @@ impl Cluster {
         facts.backup.status = Some(BackupStatus { snapshots: taken, ..BackupStatus::default() });
         let pod = ObjectVersion::of(&facts.backup);
         let user = ClaimUser {
+            recreated_by: None,
             pod,
             is_scheduled: true,
             finished: !self.runs,

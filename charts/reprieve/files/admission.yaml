@@ -487,6 +487,17 @@ spec:
     messageExpression: "'namespace ' + object.metadata.name + ' cannot be released, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
     reason: Forbidden
   - expression: >-
+      variables.isOperator || [variables.annotationsBefore,
+      variables.annotations].all(side, side.all(key, !key.startsWith('fence.reprieve.dev/') ||
+      variables.annotationsBefore[?key] == variables.annotations[?key])) &&
+      (variables.labelsBefore[?'reprieve.dev/fenced'] == variables.labels[?'reprieve.dev/fenced'] ||
+      'reprieve.dev/fenced' in variables.labelsBefore &&
+      variables.labels[?'reprieve.dev/fenced'].orValue('') == 'false' &&
+      authorizer.group('reprieve.dev').resource('deletionpolicies') .check('weaken').allowed())
+    message: only the operator can set or lift a fence
+    messageExpression: "'a fence in namespace ' + object.metadata.name + ' can be set or lifted only by the operator. To lift one, cancel its operation: kubectl get restores,deletionrequests. If the operator is down, see docs/break-glass.md'"
+    reason: Forbidden
+  - expression: >-
       request.?subResource.orValue('') != 'finalize' || !('reprieve.dev/site' in
       variables.labelsBefore || 'reprieve.dev/site' in variables.labels) ||
       (variables.mayFinalize && has(oldObject.metadata.deletionTimestamp))
@@ -1912,6 +1923,69 @@ metadata:
   name: reprieve-freeze
 spec:
   policyName: reprieve-freeze
+  validationActions:
+  - Deny
+  - Audit
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-fence
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector:
+      matchLabels:
+        reprieve.dev/fenced: "true"
+    objectSelector: {}
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - "*"
+      operations:
+      - CREATE
+      resources:
+      - pods
+      - persistentvolumeclaims
+      scope: "*"
+  validations:
+  - expression: variables.isOperator && !variables.isPod || size(variables.fences) == 0
+    message: a Restore or a DeletionRequest has fenced the PVC
+    messageExpression: "'PVC ' + variables.claims.filter(it, it in variables.fences[0])[0] + ' is fenced by ' + variables.fences[0][0] + ', and cannot be created or mounted until that ends. For its progress: kubectl describe ' + variables.fences[0][0].replace('/', '.reprieve.dev/').lowerAscii()"
+    reason: Forbidden
+  variables:
+  - expression: request.userInfo.username == 'system:serviceaccount:reprieve-system:reprieve'
+    name: isOperator
+  - expression: request.resource.resource == 'pods'
+    name: isPod
+  - expression: "variables.isPod ? dyn(object.spec).?volumes.orValue([]).filter(it, has(it.persistentVolumeClaim)) .map(it, string(it.persistentVolumeClaim.claimName)) : [string(object.metadata.name)]"
+    name: claims
+  - expression: namespaceObject.metadata.?annotations.orValue({})
+    name: annotations
+  - expression: >-
+      variables.annotations.filter(key, key.startsWith('fence.reprieve.dev/'))
+      .map(key, variables.annotations[key].split(' ')) .filter(words,
+      variables.claims.exists(it, it in words))
+    name: fences
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  labels:
+    app.kubernetes.io/part-of: reprieve
+  name: reprieve-fence
+spec:
+  policyName: reprieve-fence
   validationActions:
   - Deny
   - Audit

@@ -3269,6 +3269,109 @@ spec:
                                 minimum: 10.0
                                 type: integer
                             type: object
+                          statefulKinds:
+                            description: |-
+                              Describes kinds that run stateful software, at most 32: how to pause them, where their state
+                              is, and whether their volumes are replicas. The first matching entry applies. Any change
+                              weakens the policy.
+                            items:
+                              description: >-
+                                A kind whose objects run Pods on PVCs, directly or through the workloads that
+                                they own.
+                              properties:
+                                group:
+                                  description: "The API group of a custom resource, or `apps`. Example: `db.example.com`."
+                                  maxLength: 253
+                                  pattern: ^(apps|[a-z0-9-]+(\.[a-z0-9-]+)+)$
+                                  type: string
+                                kind:
+                                  description: "The kind. Example: `StatefulSet`."
+                                  maxLength: 63
+                                  pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                  type: string
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  description: "Limits the entry to the objects that have these labels. Example: `{\"app\": \"db\"}`."
+                                  type: object
+                                pause:
+                                  description: >-
+                                    Makes the operator ignore the object. Reprieve sets it while the object's PVCs
+                                    are fenced.
+                                  nullable: true
+                                  properties:
+                                    annotation:
+                                      description: "The annotation that is set to `value`. Example: `db.example.com/paused`."
+                                      maxLength: 317
+                                      nullable: true
+                                      pattern: ^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$
+                                      type: string
+                                    field:
+                                      description: "The field that is set to `value`. Example: `spec.paused`."
+                                      maxLength: 253
+                                      nullable: true
+                                      pattern: ^spec(\.[A-Za-z0-9_-]+)+$
+                                      type: string
+                                    value:
+                                      description: "The value. In a field, `true` and `false` are written as booleans. Example: `\"true\"`."
+                                      maxLength: 253
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - value
+                                  type: object
+                                replicated:
+                                  description: |-
+                                    If true, the PVCs whose names differ only in their last number have the same data. Deleting
+                                    one is then no loss while another one serves. Never set it for shards. Defaults to false.
+                                  type: boolean
+                                stateFields:
+                                  description: "The object's own fields that describe that data, at most 16. Example: `[\"status.clusterId\"]`."
+                                  items:
+                                    maxLength: 253
+                                    pattern: ^(spec|status)(\.[A-Za-z0-9_-]+)+$
+                                    type: string
+                                  maxItems: 16
+                                  type: array
+                                stateObjects:
+                                  description: |-
+                                    The objects that describe the data on the volumes, at most 16. They go back only together
+                                    with the volumes.
+                                  items:
+                                    description: >-
+                                      An object in the same namespace, whose annotations, data, spec and status are
+                                      state.
+                                    properties:
+                                      group:
+                                        description: "The API group of a custom resource. Omit it for the core group. Example: `db.example.com`."
+                                        maxLength: 253
+                                        nullable: true
+                                        pattern: ^[a-z0-9-]+(\.[a-z0-9-]+)+$
+                                        type: string
+                                      kind:
+                                        description: "The kind. Example: `ConfigMap`."
+                                        maxLength: 63
+                                        pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                        type: string
+                                      name:
+                                        description: |-
+                                          The name, in which `$(NAME)` stands for the name of the described object. Example:
+                                          `$(NAME)-members`.
+                                        maxLength: 253
+                                        pattern: ^([a-z0-9.-]|\$\(NAME\))+$
+                                        type: string
+                                    required:
+                                    - kind
+                                    - name
+                                    type: object
+                                  maxItems: 16
+                                  type: array
+                              required:
+                              - group
+                              - kind
+                              type: object
+                            maxItems: 32
+                            type: array
                           waves:
                             default:
                               first: 1
@@ -4186,6 +4289,120 @@ spec:
                     nullable: true
                     type: integer
                 type: object
+              statefulKinds:
+                description: |-
+                  Describes kinds that run stateful software, at most 32: how to pause them, where their state
+                  is, and whether their volumes are replicas. The first matching entry applies. Any change
+                  weakens the policy.
+                items:
+                  description: >-
+                    A kind whose objects run Pods on PVCs, directly or through the workloads that
+                    they own.
+                  properties:
+                    group:
+                      description: "The API group of a custom resource, or `apps`. Example: `db.example.com`."
+                      maxLength: 253
+                      pattern: ^(apps|[a-z0-9-]+(\.[a-z0-9-]+)+)$
+                      type: string
+                    kind:
+                      description: "The kind. Example: `StatefulSet`."
+                      maxLength: 63
+                      pattern: ^[A-Za-z][A-Za-z0-9]*$
+                      type: string
+                    matchLabels:
+                      additionalProperties:
+                        type: string
+                      description: "Limits the entry to the objects that have these labels. Example: `{\"app\": \"db\"}`."
+                      nullable: true
+                      type: object
+                    pause:
+                      description: >-
+                        Makes the operator ignore the object. Reprieve sets it while the object's PVCs
+                        are fenced.
+                      nullable: true
+                      properties:
+                        annotation:
+                          description: "The annotation that is set to `value`. Example: `db.example.com/paused`."
+                          maxLength: 317
+                          nullable: true
+                          pattern: ^([a-z0-9.-]+/)?[A-Za-z0-9][A-Za-z0-9._-]*$
+                          type: string
+                        field:
+                          description: "The field that is set to `value`. Example: `spec.paused`."
+                          maxLength: 253
+                          nullable: true
+                          pattern: ^spec(\.[A-Za-z0-9_-]+)+$
+                          type: string
+                        value:
+                          description: "The value. In a field, `true` and `false` are written as booleans. Example: `\"true\"`."
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - value
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set either annotation or field
+                        rule: has(self.annotation) != has(self.field)
+                    replicated:
+                      description: |-
+                        If true, the PVCs whose names differ only in their last number have the same data. Deleting
+                        one is then no loss while another one serves. Never set it for shards. Defaults to false.
+                      nullable: true
+                      type: boolean
+                    stateFields:
+                      description: "The object's own fields that describe that data, at most 16. Example: `[\"status.clusterId\"]`."
+                      items:
+                        maxLength: 253
+                        pattern: ^(spec|status)(\.[A-Za-z0-9_-]+)+$
+                        type: string
+                      maxItems: 16
+                      nullable: true
+                      type: array
+                    stateObjects:
+                      description: |-
+                        The objects that describe the data on the volumes, at most 16. They go back only together
+                        with the volumes.
+                      items:
+                        description: >-
+                          An object in the same namespace, whose annotations, data, spec and status are
+                          state.
+                        properties:
+                          group:
+                            description: "The API group of a custom resource. Omit it for the core group. Example: `db.example.com`."
+                            maxLength: 253
+                            nullable: true
+                            pattern: ^[a-z0-9-]+(\.[a-z0-9-]+)+$
+                            type: string
+                          kind:
+                            description: "The kind. Example: `ConfigMap`."
+                            maxLength: 63
+                            pattern: ^[A-Za-z][A-Za-z0-9]*$
+                            type: string
+                          name:
+                            description: |-
+                              The name, in which `$(NAME)` stands for the name of the described object. Example:
+                              `$(NAME)-members`.
+                            maxLength: 253
+                            pattern: ^([a-z0-9.-]|\$\(NAME\))+$
+                            type: string
+                        required:
+                        - kind
+                        - name
+                        type: object
+                      maxItems: 16
+                      nullable: true
+                      type: array
+                  required:
+                  - group
+                  - kind
+                  type: object
+                  x-kubernetes-validations:
+                  - message: only a custom resource can have pause
+                    rule: "!has(self.pause) || self.group != 'apps'"
+                maxItems: 32
+                nullable: true
+                type: array
               waves:
                 description: How the entities of a request are split into waves for the purge.
                 nullable: true
@@ -6101,6 +6318,15 @@ spec:
                   location:
                     description: The path of its archive, relative to the backup store.
                     type: string
+                  pods:
+                    additionalProperties:
+                      format: uint32
+                      minimum: 0.0
+                      type: integer
+                    description: >-
+                      For each of those that is a custom resource without a built-in rule, the number
+                      of its Pods on the PVCs.
+                    type: object
                   primaries:
                     description: >-
                       The replicated databases whose status gets the primary that fits their new
@@ -6136,6 +6362,11 @@ spec:
                     description: Why the rollback is being reverted, or was reverted.
                     nullable: true
                     type: string
+                  services:
+                    description: "The Services that must have a ready endpoint afterwards. Example: `Service/acme/db`."
+                    items:
+                      type: string
+                    type: array
                   site:
                     description: The name of the Site.
                     type: string
@@ -6156,6 +6387,57 @@ spec:
                     description: When the stage began.
                     format: date-time
                     type: string
+                  state:
+                    description: >-
+                      What stateful software has recorded about the volumes. It goes back together
+                      with them.
+                    nullable: true
+                    properties:
+                      backup:
+                        description: The Backup that saves them after the Pods have stopped.
+                        nullable: true
+                        type: string
+                      location:
+                        description: The path of that Backup's archive, once it is verified.
+                        nullable: true
+                        type: string
+                      objects:
+                        description: The objects that have it.
+                        items:
+                          description: An object with recorded state in the plan of a rollback.
+                          properties:
+                            fields:
+                              description: The paths of the fields that go back because they are declared as state.
+                              items:
+                                type: string
+                              type: array
+                            location:
+                              description: The path of the archive that has the values, if they come from a backup.
+                              nullable: true
+                              type: string
+                            object:
+                              description: "The object. Example: `ConfigMap/acme/db-leader`."
+                              type: string
+                            time:
+                              description: The time of the values, if they come from the journal.
+                              format: date-time
+                              nullable: true
+                              type: string
+                            writers:
+                              description: The field managers of the software. Their annotations and data go back.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - object
+                          type: object
+                        type: array
+                      overwritten:
+                        description: Whether the rollback has begun to overwrite the objects.
+                        type: boolean
+                    required:
+                    - objects
+                    type: object
                   stopped:
                     description: The workloads that the rollback has stopped so far.
                     items:

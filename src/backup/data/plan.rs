@@ -180,6 +180,7 @@ mod tests {
         let name = "acme/data".to_owned();
         let pod = crate::cluster::ObjectVersion::of(&facts.backup);
         let user = ClaimUser {
+            recreated_by: None,
             pod,
             is_scheduled: true,
             finished: it["inUse"] == false,

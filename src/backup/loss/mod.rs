@@ -16,11 +16,13 @@ use super::claim::Claim;
 use super::decision::Job;
 use crate::cluster::Context;
 use crate::cluster::objects::disks::sets::Mounts;
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::objects::third_party::Member;
 use crate::cluster::objects::transient::is_transient;
+use crate::hold::operated::{Described, declarations, list_described};
 use crate::journal::archives::Archives;
 use crate::journal::facts::Entries;
 use crate::journal::read::{Journal, Query};
@@ -125,6 +127,9 @@ pub async fn compare(
     if !departed.is_empty() {
         let deleted = readable(deleted_claims(ctx, store, job, &last).await)?.unwrap_or_default();
         departures = Departures::of(&departed, &deleted, &tally.survivors(&before, &summary));
+        let described = Box::pin(described(ctx, job, &departed)).await;
+        let log = |error: &_| tracing::warn!(%error, "cannot read which PVCs are replicas");
+        departures.add_replicas(&described.inspect_err(log).unwrap_or_default(), &before, &summary);
     }
     for claim in &departures.routine {
         expected.data.retain(|copy| copy.name != *claim);
@@ -179,14 +184,30 @@ pub async fn compare(
     Ok((summary, first))
 }
 
+fn policy_of(job: &Job) -> &str {
+    job.site_object["spec"]["policyRef"]["name"].as_str().unwrap_or(names::DEFAULT_POLICY)
+}
+
+async fn described(
+    ctx: &Context,
+    job: &Job,
+    departed: &[(&String, &String)],
+) -> crate::cluster::Result<Vec<Described>> {
+    let entries = declarations(ctx, policy_of(job)).await?;
+    if !entries.iter().any(|it| it.replicated) {
+        return Ok(vec![]);
+    }
+    let namespaces = departed.iter().map(|(claim, _)| split_claim(claim).0.to_owned()).collect();
+    list_described(ctx, &entries, &namespaces).await
+}
+
 async fn deleted_claims(
     ctx: &Context,
     store: &Store,
     job: &Job,
     last: &CatalogueEntry,
 ) -> Result<Entries, StoreError> {
-    let policy = job.site_object["spec"]["policyRef"]["name"].as_str();
-    let policy = policy.unwrap_or(names::DEFAULT_POLICY);
+    let policy = policy_of(job);
     let (journal, _) = Journal::open_settled(ctx, store, &last.site, policy).await?.split_by_uid();
 
     let query = Query { last_files: Some((MAX_FILES, ctx.now())), ..Query::deletions(last.time) };

@@ -6,6 +6,7 @@ use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Lifetime, Routine, classify};
 use crate::cluster::objects::third_party::Member;
+use crate::hold::operated::Described;
 use crate::journal::facts::Entries;
 use crate::store::Summary;
 
@@ -28,6 +29,19 @@ pub fn departed<'a>(before: &'a Summary, now: &Summary) -> Vec<(&'a String, &'a 
 }
 
 impl Departures {
+    /// Adds the declared replicas of which another one has kept its volume, and serves.
+    pub fn add_replicas(&mut self, described: &[Described], before: &Summary, now: &Summary) {
+        let has_survived = |peer: String| {
+            before.volumes.get(&peer).is_some_and(|old| now.volumes.get(&peer) == Some(old))
+        };
+        for (claim, _) in departed(before, now) {
+            let mut peers = described.iter().flat_map(|it| it.serving_peers(claim));
+            if peers.any(has_survived) && !self.routine.contains(claim) {
+                self.routine.push(claim.clone());
+            }
+        }
+    }
+
     /// `survivors` are the instances of replicated databases that have the same volume as in the
     /// earlier backup.
     pub fn of(departed: &[(&String, &String)], journal: &Entries, survivors: &[&Member]) -> Self {

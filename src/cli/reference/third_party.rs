@@ -8,16 +8,18 @@ Reprieve backs up and restores custom resources of any kind. It has further rule
 
 | Column | Meaning |
 |---|---|
-| Stop | Makes the controller stop the Pods. The hold of a deletion sets it, and so does a rollback or an undo that replaces a PVC of the object. |
-| Pause | Makes the controller ignore the object. A restore or an undo sets it until the object has its status and its dependents. |
+| Stop | Makes the controller stop the Pods. The hold of a deletion sets it. If the row counts ready Pods, so does a rollback or an undo that replaces a PVC of the object. Any other Pod on a PVC is stopped by a [fence](../databases.md#the-fence). |
+| Pause | Makes the controller ignore the object. A restore or an undo sets it until the object has its status and its dependents. A fence sets it too, unless the row counts ready Pods. |
+| State | Names the fields that describe the data on the volumes, and [go back only with them](../databases.md#state-moves-with-its-volumes). |
 | Keep | Makes the controller keep data that it would delete with the object. The hold of a deletion sets it. |
 | Ready or finished | Says how many ready Pods the object needs, or how an object that runs once reports its end. A finished object does not run again. |
 | Real controller | Names the version against which Reprieve's tests run the row. **The tests do not run the controllers of the other rows**, so try a recovery before you rely on one. |
 
-The first matching row applies. A row without any rule exempts its kinds from the rows below it.
+The first matching row applies. A row without any rule leaves its kinds to the general rules. You can
+[describe further kinds](../databases.md#describe-your-operator) in a DeletionPolicy.
 
-| API groups | Kinds | Stop | Pause | Keep | Ready or finished | Real controller |
-|---|---|---|---|---|---|---|
+| API groups | Kinds | Stop | Pause | State | Keep | Ready or finished | Real controller |
+|---|---|---|---|---|---|---|---|
 ";
 
 /// Returns the page's name and text.
@@ -31,7 +33,8 @@ fn line(row: &Row) -> String {
         quoted(row.groups, ", "),
         if row.kinds.is_empty() { "All".to_owned() } else { row.kinds.join(", ") },
         row.stop.map(|stop| stop.to_string()).unwrap_or_default(),
-        row.pause.map(|pause| pause.to_string()).unwrap_or_default(),
+        row.pauses().map(|pause| pause.to_string()).collect::<Vec<_>>().join(", and "),
+        quoted(row.state, ", "),
         row.keep.iter().map(keep).collect::<Vec<_>>().join(", and "),
         row.pods.map(pods).or(row.end.map(end)).unwrap_or_default(),
         row.tested_with.unwrap_or("Not run").to_owned(),

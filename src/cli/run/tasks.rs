@@ -15,8 +15,8 @@ use crate::fleet::inventory::{self, Inventories};
 use crate::notify::{self, PageSettings};
 use crate::store::Store;
 use crate::{
-    adoption, backup, breaker, check, deletion, drill, journal, legal_hold, recycle_bin, restore,
-    site,
+    adoption, backup, breaker, check, deletion, drill, hold, journal, legal_hold, recycle_bin,
+    restore, site,
 };
 
 /// How long the controllers wait for the first ownership check. A cancel must work without the store.
@@ -92,6 +92,8 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         backup::housekeeping::run(ctx(), store(), down()).boxed(),
         // Recovery.
         restore::run(ctx(), store(), movers.clone(), down()).boxed(),
+        restore::serving::history::run(ctx(), down()).boxed(),
+        hold::fence::orphans::run(ctx(), down()).boxed(),
         drill::run(ctx(), store(), down()).boxed(),
         data::cleanup::run(movers, down()).boxed(),
         notify::run(ctx(), store(), settings.pages, down()).boxed(),

@@ -27,7 +27,8 @@ const CLUSTER_METADATA: [&str; 8] = [
 ];
 
 /// Annotations that the operator or a Kubernetes controller regenerates.
-const DERIVED_ANNOTATIONS: [&str; 15] = [
+const DERIVED_ANNOTATIONS: [&str; 16] = [
+    names::ANNOTATION_WOKEN,
     names::ANNOTATION_LIFT_HOLD,
     names::ANNOTATION_RESTORED_FROM,
     names::ANNOTATION_LEGAL_HOLD,
@@ -147,6 +148,12 @@ fn remove_cluster_assigned(object: &mut Value) {
             }
             remove_at(object, &["metadata", "labels"], "kubernetes.io/metadata.name");
             if let Some(metadata) = object["metadata"].as_object_mut() {
+                // A fence belongs to a running operation.
+                remove_entries(metadata, "labels", &[names::LABEL_FENCED]);
+                if let Some(all) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
+                    all.retain(|key, _| !key.starts_with(names::FENCE_PREFIX));
+                }
+                remove_if_empty(metadata, "annotations");
                 remove_if_empty(metadata, "labels");
             }
         }

@@ -36,8 +36,11 @@ pub fn mechanisms(group: &str, kind: &str, entries: &[ExternalKind]) -> Vec<Mech
         if !in_group || entry.kind.as_deref().is_some_and(|named| named != kind) {
             continue;
         }
-        let mechanism =
-            if can_be_marked(group) { from_policy_entry(entry) } else { Mechanism::Unknown };
+        let mechanism = if can_be_marked(group) {
+            Mechanism::declared(&entry.annotation, &entry.field, entry.value.as_ref())
+        } else {
+            Mechanism::Unknown
+        };
         if !all.contains(&mechanism) {
             all.push(mechanism);
         }
@@ -52,16 +55,6 @@ fn from_table(keep: &Keep) -> Mechanism {
             Mechanism::ManagementPolicies { default_deletes }
         }
         Keep::Impossible => Mechanism::Unknown,
-    }
-}
-
-fn from_policy_entry(entry: &ExternalKind) -> Mechanism {
-    match (&entry.annotation, &entry.field, &entry.value) {
-        (Some(key), None, Some(value)) => annotation(key, &[value.as_str()]),
-        (None, Some(path), Some(value)) => {
-            field(path, value.parse::<bool>().map_or_else(|_| json!(value), Value::Bool))
-        }
-        _ => Mechanism::Unknown,
     }
 }
 
@@ -81,6 +74,17 @@ fn field(path: &str, value: Value) -> Mechanism {
 }
 
 impl Mechanism {
+    /// Reads a setting of a DeletionPolicy, which has the key of an annotation or the path of a field.
+    pub fn declared(key: &Option<String>, path: &Option<String>, value: Option<&String>) -> Self {
+        match (key, path, value) {
+            (Some(key), None, Some(value)) => annotation(key, &[value.as_str()]),
+            (None, Some(path), Some(value)) => {
+                field(path, value.parse::<bool>().map_or_else(|_| json!(value), Value::Bool))
+            }
+            _ => Self::Unknown,
+        }
+    }
+
     /// The path of the annotation or field that this mechanism changes.
     pub fn path(&self) -> Option<Vec<String>> {
         match self {

@@ -80,7 +80,7 @@ impl Mark {
             value => !value.is_object(),
         };
         can_be_marked(group_of(object))
-            && matches!(path[..], ["metadata", "annotations", _] | ["spec", _, ..])
+            && matches!(path[..], ["metadata", "annotations" | "labels", _] | ["spec", _, ..])
             && is_plain(&self.was)
             && is_plain(&self.set)
             && !self.set.is_null()

@@ -12,6 +12,7 @@ pub mod digest;
 pub mod discovery;
 pub mod disks;
 pub mod ended_backup;
+pub mod endpoints;
 pub mod exclusions;
 pub mod external;
 pub mod gaps;

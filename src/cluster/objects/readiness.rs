@@ -37,10 +37,7 @@ fn check(object: &Value) -> Check {
     if !object["metadata"]["deletionTimestamp"].is_null() {
         return Err("is being deleted".to_owned());
     }
-    // The status is stale if it describes an older generation.
-    let observed = object["status"]["observedGeneration"].as_i64();
-    let generation = object["metadata"]["generation"].as_i64();
-    if observed.zip(generation).is_some_and(|(observed, generation)| observed < generation) {
+    if is_outdated(object) {
         return Err("its controller has not observed the latest generation yet".to_owned());
     }
     match (group_of(object), object["kind"].as_str().unwrap_or_default()) {
@@ -54,6 +51,17 @@ fn check(object: &Value) -> Check {
         ("apiextensions.k8s.io", "CustomResourceDefinition") => definition(object),
         _ => generic(object),
     }
+}
+
+/// Whether the status describes an older generation. Some controllers say so only in their conditions.
+pub(crate) fn is_outdated(object: &Value) -> bool {
+    let status = &object["status"];
+    let conditions = status["conditions"].as_array().into_iter().flatten();
+    let of_conditions = conditions.filter_map(|it| it["observedGeneration"].as_i64()).max();
+    let observed = status["observedGeneration"].as_i64().or(of_conditions);
+    observed
+        .zip(object["metadata"]["generation"].as_i64())
+        .is_some_and(|(observed, current)| observed < current)
 }
 
 /// Returns when the status of an object last changed.

@@ -13,10 +13,13 @@ use super::failures::Failures;
 use super::journal::JournalProgress;
 use crate::cluster::client::clock::api_server_time;
 use crate::cluster::client::error::{During, Error, Result};
+use crate::cluster::client::request;
 use crate::cluster::objects::bindings::Bindings;
 use crate::cluster::objects::breaker::{Accident, Trip};
 use crate::cluster::objects::digest::digest_of;
-use crate::cluster::objects::discovery::{Kinds, discover};
+use crate::cluster::objects::discovery::{Kind, Kinds, discover, object_path};
+use crate::cluster::objects::endpoints::EndpointHistory;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::Lists;
 use crate::cluster::runtime::backup_index::BackupIndex;
 use crate::cluster::runtime::event_record::EventRecord;
@@ -33,6 +36,8 @@ pub const DEFAULT_CONCURRENCY: u16 = 16;
 /// How long to cache a discovery result in which an API was unavailable.
 const REDISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How old the list of kinds may be when a single object is read.
+const KIND_MAX_AGE: Duration = Duration::from_secs(5);
 /// How long callers share one reading of the API server's clock.
 const API_TIME_MAX_AGE: Duration = Duration::from_secs(1);
 
@@ -53,6 +58,9 @@ pub struct Context {
     pub guard_mode: Mode,
     /// Wakes the housekeeping when the backups of a purged Site are to be erased.
     pub erase_ordered: Arc<Notify>,
+    /// Wakes the loop that lifts the fences of ended operations.
+    pub fence_written: Arc<Notify>,
+    pub endpoints: Arc<parking_lot::Mutex<EndpointHistory>>,
     /// When the store was last found emptied, until that is resolved.
     pub store_emptied: watch::Sender<Option<Time>>,
     pub backups: Arc<parking_lot::Mutex<BackupIndex>>,
@@ -95,6 +103,8 @@ impl Context {
             guard: Arc::default(),
             guard_mode: Mode::default(),
             erase_ordered: Arc::default(),
+            fence_written: Arc::default(),
+            endpoints: Arc::default(),
             backups: Arc::default(),
             history: Arc::default(),
             store_emptied: watch::Sender::default(),
@@ -178,6 +188,20 @@ impl Context {
         let kinds = Arc::new(discover(&self.client).await.map_err(discovery_error)?);
         *cached = Some(Discovered(started, kinds.clone()));
         Ok(kinds)
+    }
+
+    /// Returns the kind of an object, if the cluster serves it.
+    pub async fn kind_of(&self, key: &ObjectKey) -> Result<Option<Kind>> {
+        let kinds = self.available_kinds(KIND_MAX_AGE).await?;
+        Ok(kinds.find_in_any_version(&format!("{}/", key.group), &key.kind).cloned())
+    }
+
+    /// Reads an object of any kind.
+    pub async fn read_object(&self, key: &ObjectKey) -> Result<Option<(Kind, serde_json::Value)>> {
+        let Some(kind) = self.kind_of(key).await? else { return Ok(None) };
+        let path = object_path(&kind.path(key.namespace.as_deref()), &key.name);
+        let live = request::get(&self.bulk, &path).await.during(format!("read {key}"))?;
+        Ok(live.map(|live| (kind, live)))
     }
 
     /// Emits an event for an object. A failure is only logged.

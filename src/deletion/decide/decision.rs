@@ -14,6 +14,7 @@ use crate::deletion::gates::input::{GateInput, Verdict, window_end};
 use crate::deletion::gates::token::{EraseToken, PurgeToken, ReleaseToken};
 use crate::deletion::gates::{GATES, gates_of};
 use crate::deletion::plan::digest::digest;
+use crate::hold::fence::Order;
 use crate::hold::workload::Edit;
 use crate::kinds::format::quoted;
 use crate::kinds::{
@@ -59,6 +60,9 @@ pub enum Effect {
     Hold(Entity, Deletion),
     /// Change or revert a held object. A refused edit does not block the others.
     Edit(Edit),
+    Fence(Order),
+    /// Lift this request's fence in a namespace.
+    LiftFence(String),
     /// Remove this request's markers from an entity, including a Site's namespaces and Apps.
     Release(Entity),
     /// Write the rolling limit's ledger with a new entry.

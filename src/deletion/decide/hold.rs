@@ -65,7 +65,8 @@ pub(super) fn hold(input: &GateInput<'_>, mut status: DeletionRequestStatus) -> 
         false => format!("{names}: {message}"),
     });
     // While edits are pending, their workloads have had no time to stop.
-    if status.retention.is_some() && !effects.iter().any(|effect| matches!(effect, Effect::Edit(_)))
+    if status.retention.is_some()
+        && !effects.iter().any(|effect| matches!(effect, Effect::Edit(_) | Effect::Fence(_)))
     {
         report_running(input, &mut status);
     }

@@ -7,6 +7,7 @@ pub mod decision;
 #[cfg(test)]
 mod draft_tests;
 mod erase;
+mod fences;
 mod hold;
 mod protection;
 mod purge;

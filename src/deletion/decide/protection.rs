@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::ResourceExt;
 
 use super::decision::Effect;
+use super::fences;
 use super::quarantine::stops_workloads;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::holder::Holder;
@@ -25,6 +26,8 @@ const KEEP_MARGIN_SECONDS: i64 = 86_400;
 
 /// The maximum number of held objects that one reconcile changes.
 const MAX_EDITS: usize = 500;
+/// A fence takes several requests.
+const MAX_FENCES: usize = 20;
 
 /// Retains the volumes and external data of pending entities, and stops their workloads once all
 /// are backed up. Reverted changes are reapplied a few times, with an event for a reactivated
@@ -40,6 +43,7 @@ pub(super) fn retain_and_quarantine(
     });
     let uid = input.facts.request_uid();
     let stops = stops_workloads(input);
+    let mut orders = vec![];
     let mut edits: BTreeMap<String, Edit> = BTreeMap::new();
     for (_, live) in pending_entities(input) {
         // Wait for the marker, because the entity's controllers would otherwise revert the edits.
@@ -47,7 +51,13 @@ pub(super) fn retain_and_quarantine(
         let site = live.site().site.name_any();
         for held in live.held() {
             let keep = held.keep(&Holder::request(&uid), &site).map(|edit| (edit, None));
-            let stop = || held.stop(&Holder::request(&uid)).filter(|_| backed_up && stops);
+            let stop = || {
+                held.stop(&Holder::request(&uid)).filter(|_| {
+                    backed_up
+                        && stops
+                        && !(held.was_stopped() && fences::is_fenced(live, held, &uid))
+                })
+            };
             if let Some((edit, event)) = keep.or_else(stop) {
                 edits.entry(held.precondition.uid.clone()).or_insert(edit);
                 events.extend(event);
@@ -63,8 +73,12 @@ pub(super) fn retain_and_quarantine(
         for edit in pausable.filter_map(|object| object.pause(&uid)) {
             edits.entry(edit.precondition.uid.clone()).or_insert(edit);
         }
+        if backed_up && stops && is_retained {
+            orders.extend(fences::raise(input, live));
+        }
     }
-    edits.into_values().take(MAX_EDITS).map(Effect::Edit).collect()
+    orders.truncate(MAX_FENCES);
+    edits.into_values().take(MAX_EDITS).map(Effect::Edit).chain(orders).collect()
 }
 
 pub(super) fn backups(input: &GateInput<'_>) -> Vec<Effect> {

@@ -7,7 +7,7 @@ use super::decision::{
     Decision, Effect, REQUEUE_BUSY, end, hold_mark, progress, set_progress_conditions, target,
 };
 use super::purge::{resume, set_phase};
-use super::quarantine;
+use super::{fences, quarantine};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::holder::Holder;
 use crate::deletion::facts::entity::LiveEntity;
@@ -107,10 +107,16 @@ pub(super) fn release(
         // Kubernetes may still be deleting the objects of a partly deleted Site, so its data stays retained.
         let is_whole = entity.purged_time.is_none();
         let disks = live.disks_to_release(purged(entity)).filter(|_| is_whole);
-        let mut edits =
-            restore_original(live.workloads().chain(disks).chain(live.copies()), &uid, &mut events);
+        let mut edits = fences::lift(live, &uid);
+        let has_fence = !edits.is_empty();
+        edits.extend(restore_original(
+            live.workloads().chain(disks).chain(live.copies()),
+            &uid,
+            &mut events,
+        ));
         let mut external = live.external_to_release(purged(entity));
-        external.retain(|it| is_whole || it.mechanisms.is_empty());
+        // A fence keeps its pause in the same record, which must outlast it.
+        external.retain(|it| !has_fence && (is_whole || it.mechanisms.is_empty()));
         edits.extend(unmark_external(&external, &uid, &mut events));
         let unread = live
             .site()

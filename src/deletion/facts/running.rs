@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use super::entity::LiveEntity;
 use super::pods::PodGroup;
+use crate::cluster::objects::disks::users::ClaimUser;
 use crate::hold::workload::{HeldKind, HeldObject};
 
 impl<'a> LiveEntity<'a> {
-    fn pods(self) -> Option<impl Iterator<Item = &'a PodGroup>> {
+    pub(crate) fn pods(self) -> Option<impl Iterator<Item = &'a PodGroup>> {
         let own = self.own_uids();
         let is_own = move |group: &&PodGroup| {
             own.as_ref().is_none_or(|own| own.iter().any(|uid| group.is_of(uid)))
@@ -16,10 +17,42 @@ impl<'a> LiveEntity<'a> {
     }
 
     /// Returns the workload of these Pods, if the hold can scale it down.
-    fn scalable_owner(self, group: &PodGroup) -> Option<&'a HeldObject> {
+    pub(crate) fn scalable_owner(self, group: &PodGroup) -> Option<&'a HeldObject> {
         // Suspending a CronJob does not stop its running Jobs.
         let mut scalable = self.workloads().filter(|it| it.kind != HeldKind::CronJob);
         scalable.find(|workload| group.is_of(&workload.precondition.uid))
+    }
+
+    /// Returns the PVCs whose fence would stop these Pods, and no Pod of another App.
+    pub(crate) fn fenceable(self, group: &'a PodGroup) -> Vec<&'a (String, ClaimUser)> {
+        // New Pods would complete a rollout that the tenant has left unfinished.
+        let workloads = || self.site().held.iter();
+        if workloads().any(|it| {
+            group.is_of(&it.precondition.uid) && it.between_revisions && !it.was_stopped()
+        }) {
+            return vec![];
+        }
+
+        let own: Vec<_> = self.pods().into_iter().flatten().collect();
+        let uids = self.own_uids();
+        let is_foreign = |workload: &&HeldObject| {
+            let mut chain = workload.owners.iter().chain([&workload.precondition.uid]);
+            uids.iter().any(|uids| {
+                !chain.any(|uid| uids.contains(uid.as_str()) || own.iter().any(|it| it.is_of(uid)))
+            })
+        };
+        let is_shared = |claim: &String| {
+            let mut groups = self.site().pods.iter().flatten();
+            workloads().filter(is_foreign).any(|it| it.uses(claim))
+                || groups.any(|other| {
+                    other.users.iter().any(|(used, _)| used == claim) && !own.contains(&other)
+                })
+        };
+        group
+            .users
+            .iter()
+            .filter(|(claim, user)| user.recreated_by.is_some() && !is_shared(claim))
+            .collect()
     }
 
     /// Predicts what keeps running during the hold.
@@ -30,11 +63,14 @@ impl<'a> LiveEntity<'a> {
         let pods = || self.pods().into_iter().flatten();
         let unstopped = pods().filter(|group| {
             !is_paused(&group.owners)
+                && self.fenceable(group).is_empty()
                 && self.scalable_owner(group).is_none_or(|it| it.between_revisions)
         });
         // A workload without Pods can get some during the hold.
         let idle = self.still_running().filter(|workload| {
+            let has_claims = !workload.mounts.is_empty() || !workload.claim_templates.is_empty();
             !is_paused(&workload.owners)
+                && (workload.between_revisions || !has_claims)
                 && !pods().any(|group| group.is_of(&workload.precondition.uid))
         });
         let names =

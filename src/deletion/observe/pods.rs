@@ -12,6 +12,7 @@ use super::workloads::{CONCURRENCY, KINDS_MAX_AGE, Sites, owners};
 use crate::cluster::Context;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
+use crate::cluster::objects::disks::users::{ClaimUser, uses};
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::deletion::facts::SiteFacts;
@@ -25,25 +26,27 @@ const MAX_AGE: Duration = Duration::from_secs(300);
 
 type Controllers = Cache<Option<OwnerReference>>;
 
-/// Adds its running Pods to each Site. They are only reported, so a failed read blocks nothing.
+/// Adds its running Pods to each Site. Stopping them is best effort, so a failed read blocks nothing.
 pub(super) async fn read(ctx: &Context, cache: &Controllers, sites: &mut Sites) {
     let sites_by_namespace = owners(sites);
     let namespaces = sites_by_namespace.keys().cloned().collect();
     let kind = api_kind("v1", "Pod", "pods", true);
-    let pods = match in_namespaces(&ctx.client, &kind, &namespaces, first_owner).await {
+    let parse = |pod: Value| Some((first_owner(&pod)?, uses(&pod)));
+    let pods = match in_namespaces(&ctx.client, &kind, &namespaces, parse).await {
         Ok(pods) => pods,
         Err(error) => return tracing::warn!(%error, "cannot list the Pods that a hold affects"),
     };
-    let distinct: BTreeMap<_, _> = pods
-        .into_iter()
-        .flatten()
-        .map(|(namespace, owner)| ((namespace, owner.uid.clone()), owner))
-        .collect();
+    let mut distinct = BTreeMap::new();
+    for ((namespace, owner), users) in pods.into_iter().flatten() {
+        distinct.entry((namespace, owner.uid.clone())).or_insert((owner, vec![])).1.extend(users);
+    }
     let mut reads = vec![];
-    for ((namespace, _), owner) in &distinct {
+    for ((namespace, _), (owner, users)) in &distinct {
         for name in sites_by_namespace.get(namespace).into_iter().flatten() {
             let site = &sites[name];
-            reads.push(async move { (name, group(ctx, cache, site, namespace, owner).await) });
+            reads.push(async move {
+                (name, group(ctx, cache, site, namespace, owner, users.clone()).await)
+            });
         }
     }
     let groups: Vec<_> = stream::iter(reads).buffered(CONCURRENCY).collect().await;
@@ -54,7 +57,7 @@ pub(super) async fn read(ctx: &Context, cache: &Controllers, sites: &mut Sites) 
 }
 
 /// Returns the namespace and the controller of a running Pod, or the Pod itself if it has no controller.
-fn first_owner(pod: Value) -> Option<(String, OwnerReference)> {
+fn first_owner(pod: &Value) -> Option<(String, OwnerReference)> {
     let metadata = &pod["metadata"];
     let has_ended = matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
     let is_hook = !metadata["labels"][names::LABEL_HOOK].is_null();
@@ -62,7 +65,7 @@ fn first_owner(pod: Value) -> Option<(String, OwnerReference)> {
         return None;
     }
     let itself = json!({ "apiVersion": "v1", "kind": "Pod", "name": metadata["name"], "uid": metadata["uid"] });
-    let owner = controller(&pod).or_else(|| serde_json::from_value(itself).ok())?;
+    let owner = controller(pod).or_else(|| serde_json::from_value(itself).ok())?;
     Some((metadata["namespace"].as_str()?.to_owned(), owner))
 }
 
@@ -77,6 +80,7 @@ async fn group(
     site: &SiteFacts,
     namespace: &str,
     first: &OwnerReference,
+    users: Vec<(String, ClaimUser)>,
 ) -> PodGroup {
     // Most Pods belong to a workload that was already read.
     let direct = (first.kind.clone(), first.name.clone());
@@ -84,6 +88,7 @@ async fn group(
         return PodGroup {
             top_owner: workload.path(),
             owners: vec![workload.precondition.uid.clone()],
+            users,
         };
     }
     let (mut top, mut owners) = (first.clone(), vec![first.uid.clone()]);
@@ -93,7 +98,7 @@ async fn group(
         owners.push(next.uid.clone());
         top = next;
     }
-    PodGroup { top_owner: format!("{}/{namespace}/{}", top.kind, top.name), owners }
+    PodGroup { top_owner: format!("{}/{namespace}/{}", top.kind, top.name), owners, users }
 }
 
 /// Returns the controller of an owner. `None` if it has none or cannot be read.

@@ -14,6 +14,7 @@ use crate::kinds::Time;
 fn pod(replica_set: &str, deleted: Option<Time>) -> ClaimUser {
     let controller = Some(("ReplicaSet".to_owned(), replica_set.to_owned()));
     ClaimUser {
+        recreated_by: None,
         pod: version_of(&Value::Null),
         is_scheduled: true,
         finished: false,

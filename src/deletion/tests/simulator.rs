@@ -280,7 +280,11 @@ impl Simulator {
                 live.site.status.get_or_insert_default().deletion = Some(deletion.clone());
                 self.touch(|f| Some(&mut f.sites.get_mut(&site.name)?.site.metadata));
             }
-            Effect::Unmanage(..) | Effect::OrderErasure(..) | Effect::WakeErasure => {
+            Effect::Unmanage(..)
+            | Effect::OrderErasure(..)
+            | Effect::WakeErasure
+            | Effect::Fence(_)
+            | Effect::LiftFence(_) => {
                 panic!("{effect:?} is not part of a deletion")
             }
             Effect::Edit(edit) => self.edit(edit)?,

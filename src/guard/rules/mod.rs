@@ -11,6 +11,7 @@ mod defaults;
 mod definition;
 mod drills;
 mod entities;
+mod fence;
 mod freeze;
 mod legal_hold;
 mod literal;
@@ -61,6 +62,7 @@ pub fn policies() -> Vec<GuardPolicy> {
         accounts::operator_limits(),
         accounts::app_accounts(),
         freeze::freeze(),
+        fence::fence(),
     ]
 }
 

@@ -222,6 +222,25 @@ pub(super) fn marks() -> GuardPolicy {
                      legal hold. To list the holds: kubectl reprieve legal-hold'",
             },
             Check {
+                what: "Setting, changing or removing the label `reprieve.dev/fenced` or an annotation \
+                       `fence.reprieve.dev/*` on a namespace",
+                who: "the operator; users with `weaken` on DeletionPolicies can \
+                      [lift a fence](break-glass.md#lift-a-fence)",
+                allow: "variables.isOperator
+                    || [variables.annotationsBefore, variables.annotations].all(side, side.all(key,
+                        !key.startsWith('$FENCE_PREFIX')
+                        || variables.annotationsBefore[?key] == variables.annotations[?key]))
+                    && (variables.labelsBefore[?'$LABEL_FENCED'] == variables.labels[?'$LABEL_FENCED']
+                        || '$LABEL_FENCED' in variables.labelsBefore
+                        && variables.labels[?'$LABEL_FENCED'].orValue('') == 'false'
+                        && authorizer.group('$GROUP').resource('deletionpolicies')
+                            .check('$VERB_WEAKEN').allowed())",
+                message: "only the operator can set or lift a fence",
+                explain: "'a fence in namespace ' + object.metadata.name + ' can be set or lifted \
+                    only by the operator. To lift one, cancel its operation: kubectl get \
+                    restores,deletionrequests. If the operator is down, see docs/break-glass.md'",
+            },
+            Check {
                 what: "`/finalize` of a site namespace",
                 who: "the namespace controller and the operator, while the namespace is terminating",
                 allow: "request.?subResource.orValue('') != 'finalize'

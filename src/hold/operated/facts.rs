@@ -13,6 +13,9 @@ use crate::hold::marks::Marked;
 use crate::hold::read::{owner_uids, version_of};
 use crate::hold::workload::EditWithEvent;
 
+/// How long an operator may take to stop its Pods, before Reprieve deletes them behind a fence.
+pub const SHUTDOWN_SECONDS: i64 = 300;
+
 #[derive(Clone, Debug)]
 pub struct Operated {
     pub key: ObjectKey,
@@ -38,6 +41,10 @@ pub struct Dependent {
 }
 
 impl Dependent {
+    pub fn is_ready_server(&self) -> bool {
+        self.is_server && self.waiting_for.is_none()
+    }
+
     pub fn of(kind: &'static str, live: &Value) -> Self {
         Self {
             kind,

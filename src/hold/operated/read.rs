@@ -3,15 +3,19 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use kube::Api;
 use serde_json::Value;
 
+use super::described::Described;
 use super::facts::{Dependent, Operated};
+use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::third_party::rules_for;
 use crate::cluster::objects::untyped::api_kind;
-use crate::cluster::{Context, Error, Result};
+use crate::cluster::{Context, During, Error, Result};
 use crate::hold::read::owner_uids;
+use crate::kinds::{DeletionPolicy, StatefulKind};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
 /// The longest chain of owners to follow. The limit also breaks cycles.
@@ -28,10 +32,45 @@ const DEPENDENTS: [(&str, &str, &str); 6] = [
 /// Lists those in these namespaces that are not being deleted. One that another one owns counts as
 /// a part of its owner, which would revert any change to it.
 pub async fn list_operated(ctx: &Context, namespaces: &BTreeSet<String>) -> Result<Vec<Operated>> {
+    let all = list(ctx, namespaces, |group, kind| rules_for(group, kind).pods.is_some()).await?;
+    let is_part = |it: &Operated| {
+        owner_uids(&it.live).iter().any(|uid| all.iter().any(|owner| owner.uid() == uid))
+    };
+    Ok(all.iter().filter(|it| !is_part(it)).cloned().collect())
+}
+
+/// Returns the `statefulKinds` of a DeletionPolicy.
+pub async fn declarations(ctx: &Context, policy: &str) -> Result<Vec<StatefulKind>> {
+    let live = Api::<DeletionPolicy>::all(ctx.client.clone()).get_opt(policy).await;
+    let live = live.during(format!("read DeletionPolicy {policy}"))?;
+    Ok(live.map(|it| it.spec.stateful_kinds).unwrap_or_default())
+}
+
+/// Lists the objects that these entries describe, or that have a pause or state in the table.
+pub async fn list_described(
+    ctx: &Context,
+    entries: &[StatefulKind],
+    namespaces: &BTreeSet<String>,
+) -> Result<Vec<Described>> {
+    let is_described = |group: &str, kind: &str| {
+        let row = rules_for(group, kind);
+        entries.iter().any(|it| it.group == group && it.kind == kind)
+            || can_be_marked(group) && row.pause.is_some() && row.pods.is_none()
+            || !row.state.is_empty()
+    };
+    let all = list(ctx, namespaces, is_described).await?;
+    Ok(all.into_iter().map(|object| Described::new(object, entries)).collect())
+}
+
+async fn list(
+    ctx: &Context,
+    namespaces: &BTreeSet<String>,
+    is_wanted: impl Fn(&str, &str) -> bool,
+) -> Result<Vec<Operated>> {
     let failed = |error| Error::other("list the resources of other operators", error);
     let mut all = vec![];
     for kind in ctx.available_kinds(KINDS_MAX_AGE).await?.namespaced_data() {
-        if rules_for(&kind.resource.group, &kind.resource.kind).pods.is_none() {
+        if !is_wanted(&kind.resource.group, &kind.resource.kind) {
             continue;
         }
         let parse = |live: Value| {
@@ -63,12 +102,12 @@ fn with_dependents(mut all: Vec<Operated>, dependents: Vec<Dependent>) -> Vec<Op
     let owners: HashMap<String, Vec<String>> = own.chain(others).collect();
     let owner_of = |uid: &str| owners.get(uid)?.iter().find(|owner| owners.contains_key(*owner));
 
-    all.retain(|it| owner_of(it.uid()).is_none());
     for dependent in dependents {
-        let chain = std::iter::successors(owner_of(&dependent.version.uid), |uid| owner_of(uid));
-        let root = chain.take(MAX_DEPTH).last().map(String::as_str);
-        if let Some(owner) = all.iter_mut().find(|it| Some(it.uid()) == root) {
-            owner.dependents.push(dependent);
+        // A declared StatefulSet is its own dependent, because it has the templates of the PVCs.
+        let chain = std::iter::successors(Some(&dependent.version.uid), |uid| owner_of(uid));
+        let chain: Vec<&str> = chain.take(MAX_DEPTH).map(String::as_str).collect();
+        for owner in all.iter_mut().filter(|it| chain.contains(&it.uid())) {
+            owner.dependents.push(dependent.clone());
         }
     }
     all

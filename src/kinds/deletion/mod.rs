@@ -7,3 +7,4 @@ pub mod breaker;
 pub mod plan;
 pub mod policy;
 pub mod request;
+pub mod stateful;

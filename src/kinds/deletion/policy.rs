@@ -112,6 +112,16 @@ pub struct DeletionPolicySpec {
     )]
     #[schemars(length(max = 100))]
     pub external_kinds: Vec<ExternalKind>,
+    /// Describes kinds that run stateful software, at most 32: how to pause them, where their state
+    /// is, and whether their volumes are replicas. The first matching entry applies. Any change
+    /// weakens the policy.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    #[schemars(length(max = 32))]
+    pub stateful_kinds: Vec<super::stateful::StatefulKind>,
     /// Keeps the volumes of deleted PVCs. If unset, the recycle bin is off. Example: `{"keepSeconds": 604800}`.
     #[serde(
         default,
@@ -520,6 +530,7 @@ impl DeletionPolicySpec {
             waves: Waves::default(),
             alerts: None,
             external_kinds: vec![],
+            stateful_kinds: vec![],
             recycle_bin: None,
             protect_crds: false,
             copy_volumes: false,

@@ -124,6 +124,12 @@ pub struct RollbackStatus {
     /// The workloads that are stopped and started again. Example: `StatefulSet/acme/db`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<String>,
+    /// For each of those that is a custom resource without a built-in rule, the number of its Pods on the PVCs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pods: BTreeMap<String, u32>,
+    /// The Services that must have a ready endpoint afterwards. Example: `Service/acme/db`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<String>,
     /// The workloads that the rollback has stopped so far.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
@@ -133,9 +139,58 @@ pub struct RollbackStatus {
     /// The replicated databases whose status gets the primary that fits their new volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub primaries: Vec<RollbackPrimary>,
+    /// What stateful software has recorded about the volumes. It goes back together with them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<RollbackState>,
     /// Why the rollback is being reverted, or was reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert_cause: Option<String>,
+}
+
+/// The recorded state in the plan of a rollback.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RollbackState {
+    /// The objects that have it.
+    pub objects: Vec<RollbackStateObject>,
+    /// The Backup that saves them after the Pods have stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// The path of that Backup's archive, once it is verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// Whether the rollback has begun to overwrite the objects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overwritten: bool,
+}
+
+/// An object with recorded state in the plan of a rollback.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RollbackStateObject {
+    /// The object. Example: `ConfigMap/acme/db-leader`.
+    pub object: String,
+    /// The field managers of the software. Their annotations and data go back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writers: Vec<String>,
+    /// The paths of the fields that go back because they are declared as state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+    /// The path of the archive that has the values, if they come from a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// The time of the values, if they come from the journal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Time>,
+}
+
+impl RollbackStatus {
+    /// Returns the objects whose recorded state goes back.
+    pub fn state_objects(&self) -> Vec<String> {
+        self.state.iter().flat_map(|it| &it.objects).map(|it| it.object.clone()).collect()
+    }
 }
 
 /// The primary of a replicated database in the plan of a rollback.

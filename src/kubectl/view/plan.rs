@@ -67,8 +67,8 @@ pub fn plan(request: &DeletionRequest, reader: &Reader, wide: bool) -> String {
         }
         if !plan.synced_workloads.is_empty() {
             text += &format!(
-                "! A sync will start these workloads again during the hold, so their tenant may not \
-                 notice it. Suspend the sync first: {}\n",
+                "! A sync will start these workloads again during the hold, and those without a PVC keep \
+                 running. Suspend the sync first: {}\n",
                 listed(&plan.synced_workloads, MAX_LISTED)
             );
         }

@@ -7,6 +7,8 @@
 //! | Pod templates | Tested against admission with a dry run (`drill_pods.rs`) |
 //! | Job, CronJob | Suspended. Finished Jobs are skipped |
 //! | Service | Type ClusterIP, without its addresses and node ports |
+//! | ExternalName Service | Leads to the scratch namespace if it names a Service of the site. Otherwise it leads nowhere |
+//! | Endpoints, EndpointSlice | Skipped, because their addresses lead to production |
 //! | RoleBinding | Subjects in the site's namespaces move to the scratch namespaces |
 //! | `afterRestore` hooks | Run only if they set `safeInDrills` |
 //! | With data: PVC | Kept if the backup has a copy or a snapshot. The restore fills a new volume for it |
@@ -64,11 +66,10 @@ fn rule(key: &ObjectKey) -> Rule {
         (
             "",
             "ConfigMap" | "Secret" | "ServiceAccount" | "ResourceQuota" | "LimitRange"
-            | "Endpoints" | "PodTemplate",
+            | "PodTemplate",
         )
         | ("apps", "ControllerRevision")
         | ("autoscaling", "HorizontalPodAutoscaler")
-        | ("discovery.k8s.io", "EndpointSlice")
         | ("networking.k8s.io", "NetworkPolicy")
         | ("policy", "PodDisruptionBudget")
         | ("rbac.authorization.k8s.io", "Role") => Keep,
@@ -78,6 +79,9 @@ fn rule(key: &ObjectKey) -> Rule {
         }
         ("batch", "Job" | "CronJob") => Suspend,
         ("", "Service") => Service,
+        ("", "Endpoints") | ("discovery.k8s.io", "EndpointSlice") => {
+            LeaveOut("skipped, because its addresses lead to production")
+        }
         ("", "Pod") => LeaveOut("skipped, because it would run"),
         ("apps", "DaemonSet") => LeaveOut("skipped, because it would run on every node"),
         ("", "PersistentVolumeClaim") => LeaveOut(
@@ -353,10 +357,25 @@ impl DrillTransform {
         }
     }
 
+    fn external_name(&mut self, key: &ObjectKey, name: &str) -> String {
+        if let Some((host, domain)) = name.split_once(".svc")
+            && let Some((service, namespace)) = host.rsplit_once('.')
+            && self.belongs_to_site(namespace, key.namespace.as_deref())
+        {
+            return format!("{service}.{}.svc{domain}", self.scratch(namespace));
+        }
+        self.count(key, "created with another externalName, because its own leads to production");
+        "drill.invalid".to_owned()
+    }
+
     fn service(&mut self, key: &ObjectKey, object: &mut Value) {
-        // An ExternalName Service has no address to remove.
         let Some(spec) = object["spec"].as_object_mut() else { return };
         if spec.get("type").is_some_and(|type_| type_ == "ExternalName") {
+            let name = self.external_name(
+                key,
+                spec.get("externalName").and_then(Value::as_str).unwrap_or_default(),
+            );
+            spec.insert("externalName".to_owned(), json!(name));
             return;
         }
         let outside = spec.get("type").is_some_and(|t| t == "LoadBalancer" || t == "NodePort")

@@ -96,14 +96,28 @@ fn stops_workloads_and_removes_external_access() {
     let plain = json!({"type": "ClusterIP", "selector": {"app": "web"}, "ports": [{"port": 80}]});
     assert_eq!(service["spec"], plain);
     assert_eq!(all.not_proved().len(), 1);
-    for spec in [
-        json!({"type": "ClusterIP", "clusterIP": "None", "clusterIPs": ["None"]}),
-        json!({"type": "ExternalName", "externalName": "db.example"}),
-    ] {
-        let same = rewrite(&mut all, &object("v1", "Service", spec.clone())).unwrap();
-        assert_eq!(same["spec"], spec);
-    }
+    let headless = json!({"type": "ClusterIP", "clusterIP": "None", "clusterIPs": ["None"]});
+    let same = rewrite(&mut all, &object("v1", "Service", headless.clone())).unwrap();
+    assert_eq!(same["spec"], headless);
     assert_eq!(all.not_proved().len(), 1);
+}
+
+#[test]
+fn a_copy_has_no_address_of_production() {
+    let mut drill = drill();
+    let own = format!("db.{}.svc.cluster.local", drill.scratch("acme"));
+    for (name, expected) in [
+        ("db.acme.svc.cluster.local", own.as_str()),
+        ("db.bolt.svc", "drill.invalid"),
+        ("db.example", "drill.invalid"),
+    ] {
+        let alias = object("v1", "Service", json!({"type": "ExternalName", "externalName": name}));
+        assert_eq!(rewrite(&mut drill, &alias).unwrap()["spec"]["externalName"], expected);
+    }
+
+    for (version, kind) in [("v1", "Endpoints"), ("discovery.k8s.io/v1", "EndpointSlice")] {
+        assert_eq!(rewrite(&mut drill, &object(version, kind, json!({}))), None);
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ use super::drill_pods::DrillPod;
 use super::item::{Item, digest_without_addresses};
 use super::notices::{notices_for, why_left_out};
 use super::revisions::Revisions;
+use super::services::Services;
 use super::serving::{Serving, ServingPods};
 use super::transform::owner_keys;
 use crate::cluster::objects::apply_order::{REVISIONS, rank};
@@ -21,7 +22,7 @@ use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
-use crate::cluster::objects::third_party::rules_of;
+use crate::cluster::objects::third_party::{deployers_of, rules_of};
 use crate::cluster::objects::transient::follows_pods;
 use crate::kinds::{Inventory, NotProved, Reason, RestoreFailure, StatusRule, Time, names};
 use crate::restore::job::{DrillHooks, Earlier, failure};
@@ -55,6 +56,10 @@ pub struct Index {
     pub claims: HashMap<ObjectKey, ClaimUse>,
     /// The custom resources whose operator runs Pods for them.
     pub serving: BTreeMap<ObjectKey, Serving>,
+    /// The Services that had a ready endpoint.
+    pub served: BTreeSet<ObjectKey>,
+    /// The objects of GitOps tools that have deployed the items.
+    pub deployers: BTreeSet<ObjectKey>,
     /// The access that restoring each of these objects grants.
     pub grants: BTreeMap<ObjectKey, String>,
     /// The replicated databases.
@@ -169,6 +174,7 @@ pub struct IndexBuilder {
     revisions: Revisions,
     claim_users: ClaimUsers,
     serving: ServingPods,
+    services: Services,
     /// Services without a selector. Their endpoints are user data, because no controller derives
     /// them.
     without_selector: HashSet<ObjectKey>,
@@ -188,6 +194,8 @@ impl IndexBuilder {
             snapshots: HashMap::new(),
             claims: HashMap::new(),
             serving: BTreeMap::new(),
+            served: BTreeSet::new(),
+            deployers: BTreeSet::new(),
             databases: BTreeMap::new(),
             grants: BTreeMap::new(),
             ordered: true,
@@ -208,6 +216,7 @@ impl IndexBuilder {
             revisions: Revisions::default(),
             claim_users: ClaimUsers::default(),
             serving: ServingPods::default(),
+            services: Services::default(),
             without_selector: HashSet::new(),
             ended: HashSet::new(),
             last_rank: 0,
@@ -218,13 +227,18 @@ impl IndexBuilder {
     pub fn add(&mut self, entry: &RawEntry) {
         self.claim_users.record(entry, true);
         self.serving.record(entry, true);
-        self.add_object(entry);
+        match self.serving.was_fenced(entry) {
+            // It must become ready, like a workload that the hold had scaled down.
+            true => self.add_object(&RawEntry { state: ObjectState::Ready, ..entry.clone() }),
+            false => self.add_object(entry),
+        }
     }
 
     fn add_object(&mut self, entry: &RawEntry) {
         let (key, position) = (&entry.key, rank(&entry.key));
         self.index.ordered &= position >= self.last_rank;
         self.last_rank = position;
+        self.services.record(entry);
         // Older archives do not mark these bindings as derived.
         let binding = key.kind == TARGET_GROUP_BINDING && is_derived(&entry.object());
         if entry.derived || binding {
@@ -240,6 +254,7 @@ impl IndexBuilder {
             self.add_notice(entry, reason, why);
         }
         databases::record(&mut self.index.databases, entry);
+        self.index.deployers.extend(deployers_of(entry.object.get()));
         self.index.grants.extend(super::grants::of_entry(entry).map(|it| (key.clone(), it)));
         let mut item = Item::of(entry, &self.site, &self.rules);
         item.api_version = self.api_version(entry.api_version());
@@ -411,6 +426,7 @@ impl IndexBuilder {
         self.index.serving =
             self.serving.finish(|key| index.items.contains_key(key), owner_of, has_data);
         self.index.claims = claims;
+        self.index.served = self.services.served();
         self.index.site.is_some().then_some(self.index)
     }
 }

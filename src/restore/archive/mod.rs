@@ -14,6 +14,7 @@ mod notices;
 pub mod plan;
 mod revisions;
 pub mod rules;
+mod services;
 mod serving;
 pub mod storage_classes;
 pub mod transform;

@@ -7,6 +7,9 @@ use crate::cluster::objects::hold_record::{OriginalState, can_be_marked};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::objects::third_party::rules_of;
+use crate::hold::fence::Fence;
+use crate::hold::read::parse_workload;
+use crate::hold::workload::HeldKind;
 use crate::store::RawEntry;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,6 +26,8 @@ pub struct ServingPods {
     /// Each ready Pod that runs for ever, with its owner, and whether the newest backup has it.
     pods: HashMap<ObjectKey, (Option<ObjectKey>, bool)>,
     paused: HashSet<ObjectKey>,
+    /// The fenced PVCs, as `namespace/name`.
+    fenced: Vec<String>,
 }
 
 impl ServingPods {
@@ -33,6 +38,17 @@ impl ServingPods {
             if pod["spec"]["restartPolicy"].as_str().is_none_or(|it| it == "Always") {
                 self.pods.insert(key.clone(), (owner_of(key, &pod), is_current));
             }
+        } else if key.is("", "Namespace")
+            && let Some(live) =
+                entry.live.as_ref().and_then(|live| serde_json::from_str(live.get()).ok())
+        {
+            for fence in Fence::all_in(&live) {
+                self.fenced
+                    .extend(fence.claims.iter().map(|claim| format!("{}/{claim}", key.name)));
+                self.paused.extend(
+                    fence.affected.refused.into_iter().filter(|it| can_be_marked(&it.group)),
+                );
+            }
         } else if let Some(path) = rules_of(key).stop.map(|stop| stop.path())
             && let Some(record) =
                 entry.live.as_ref().and_then(|live| OriginalState::of(&live.read()?))
@@ -40,6 +56,15 @@ impl ServingPods {
         {
             self.paused.insert(key.clone());
         }
+    }
+
+    /// Whether a workload had no Pods because of a fence. Its namespace must have been recorded.
+    pub fn was_fenced(&self, entry: &RawEntry) -> bool {
+        if self.fenced.is_empty() || entry.key.group != "apps" || entry.derived {
+            return false;
+        }
+        let workload = parse_workload(HeldKind::KeepsRunning, &entry.key.kind, &entry.object());
+        self.fenced.iter().any(|claim| workload.uses(claim))
     }
 
     /// Without the backup from before its hold, a paused resource that `has_data` needs one Pod.

@@ -35,13 +35,14 @@ pub fn use_initial_revision(body: &mut Value, item: &Item, template: &Value, res
 /// Pauses the controller of a custom resource until the status is restored, if the kind supports
 /// that.
 pub fn pause_controller(key: &ObjectKey, body: &mut Value, restore: &str) {
-    let Some(pause) = rules_of(key).pause else { return };
     // An object that was already paused stays paused.
-    if pause.is_set_on(body) && !rules::is_job(key) {
+    if rules_of(key).pauses().any(|pause| pause.is_set_on(body)) && !rules::is_job(key) {
         return;
     }
-    *pause.path().iter().fold(&mut *body, |field, step| &mut field[step]) = pause.value();
-    mark(body, restore);
+    for pause in rules_of(key).pauses() {
+        *pause.path().iter().fold(&mut *body, |field, step| &mut field[step]) = pause.value();
+        mark(body, restore);
+    }
 }
 
 /// Removes the limits of a ResourceQuota that could refuse objects of the backup. A quota can be lower than
@@ -112,7 +113,7 @@ fn second_phase_patch(desired: &DesiredObject<'_>, live: &Value, body: &Value) -
     if desired.key().is("", "ResourceQuota") {
         patch["spec"]["hard"] = body["spec"]["hard"].clone();
     }
-    if let Some(path) = rules_of(desired.key()).pause.map(|pause| pause.path()) {
+    for path in rules_of(desired.key()).pauses().map(|pause| pause.path()) {
         let paused = path.iter().fold(body, |field, step| &field[step]);
         let field = path.iter().fold(&mut patch, |field, step| &mut field[step]);
         *field = paused.clone();

@@ -5,6 +5,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts};
+use super::state;
 use crate::cluster::EventRecord;
 use crate::cluster::client::impersonate::delete_as_site;
 use crate::cluster::client::request;
@@ -13,6 +14,7 @@ use crate::cluster::{
     During, Error, ObjectVersion, Result, create_if_absent, patch_if_unchanged, patch_site_status,
     set_finalizer,
 };
+use crate::hold::fence;
 use crate::hold::write::apply_edit;
 use crate::kinds::Reason;
 use crate::kinds::{Backup, Restore, Site, SnapshotState, names};
@@ -160,6 +162,15 @@ pub async fn perform(context: &RestoreContext, facts: &Facts, effect: &Effect) -
             }
             Ok(())
         }
+        (Effect::Fence(order), _) => Box::pin(fence::raise(ctx, order)).await,
+        (Effect::LiftFence(namespace), _) => {
+            Box::pin(fence::lift(ctx, namespace, &context.uid)).await
+        }
+        (Effect::SaveState, Some(site)) => state::save(context, site).await,
+        (Effect::WriteState, Some(site)) if let Some(plan) = facts.plan() => {
+            Box::pin(state::write(context, site, plan)).await
+        }
+        (Effect::SaveState | Effect::WriteState, _) => Ok(()),
         (Effect::StopBackups, _) => stop_backups(context, facts).await,
         (Effect::Edit(edit), _) => apply_edit(ctx, edit).await,
         (Effect::CheckDeletion { namespace, claim }, _) => {

@@ -12,6 +12,7 @@ use super::outcome::{left_alone, notices, outcome};
 use super::plan::{check_site, check_volume, plan};
 use super::replace::{self, Step};
 use super::rivals::{Turn, turn};
+use super::state::decide as state;
 use super::{stop, stranded};
 use crate::cluster::EventRecord;
 use crate::cluster::objects::canonical::SNAPSHOT_SOURCE_FINALIZER;
@@ -38,6 +39,8 @@ const GIVE_UP_SECONDS: i64 = 60;
 pub const STAGE_TIMEOUT_SECONDS: i64 = 3600;
 /// A cancelled rollback still waits this long for its volumes to be bound. Kubernetes' binder runs every 15 seconds.
 const BIND_SECONDS: i64 = 30;
+/// How long a rollback waits if all workloads are ready, and a Service has no endpoint.
+const SERVICE_SECONDS: i64 = 600;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A confirmation triggers a reconcile. This interval only keeps the plan current.
 const PLAN_INTERVAL: Duration = Duration::from_secs(30);
@@ -130,8 +133,12 @@ impl Decider<'_> {
             && self.facts.plan().is_some_and(|it| self.now.seconds_since(it.stage_time) >= seconds)
     }
 
-    /// Leaves `Reverting`, unless something could then start a workload on a half-filled volume.
+    /// Leaves `Reverting`, unless something could then start a workload on a half-filled volume,
+    /// or with the state of other volumes.
     fn give_up(&self, plan: &RollbackStatus, why: &str) -> Option<Decision> {
+        if plan.state.iter().any(|it| it.overwritten) {
+            return None;
+        }
         let revert_cause = plan.revert_cause.as_ref().map(|cause| format!("{cause}; then {why}"));
         plan.volumes.iter().all(|it| self.facts.half_filled(it).is_none()).then(|| {
             self.enter(
@@ -313,7 +320,7 @@ impl Decider<'_> {
         if let Some((reason, why)) = self.awaited() {
             return self.running(Some(plan.clone()), reason, &why);
         }
-        let plan = &self.with_provided(plan);
+        let plan = &RollbackStatus { services: facts.services.clone(), ..self.with_provided(plan) };
         if let Some(why) = self.obstacle() {
             let effects = Vec::from_iter(self.stop_backups());
             return Decision {
@@ -342,8 +349,11 @@ impl Decider<'_> {
         let reverts = plan.stage == RollbackStage::Reverting;
         let site_problem = || check_site(facts, &plan.site, &plan.site_id).err();
         if !reverts
-            && let Some(why) =
-                self.stop_cause().or_else(site_problem).or_else(|| self.lost_source(plan))
+            && let Some(why) = self
+                .stop_cause()
+                .or_else(site_problem)
+                .or_else(|| self.lost_source(plan))
+                .or_else(|| state::unsaved(facts))
         {
             let message = format!("reverting the rollback: {why}");
             let plan = RollbackStatus { revert_cause: Some(why), ..plan.clone() };
@@ -382,17 +392,21 @@ impl Decider<'_> {
         };
         let mut steps: Vec<Step> = plan.volumes.iter().map(step).collect();
         replace::order_databases(facts, plan, &mut steps);
-        if steps.iter().all(|step| *step == Step::Done) {
+        let are_claims_done = steps.iter().all(|step| *step == Step::Done);
+        let of_state = state::step(facts, plan, are_claims_done);
+        let is_state_ready = of_state == Step::Done;
+        if are_claims_done && is_state_ready {
+            let state = plan.state.iter().filter(|it| it.overwritten).map(|_| Effect::WriteState);
             let kept: Vec<String> =
                 plan.volumes.iter().filter_map(|it| it.kept_volume.clone()).collect();
             let effects = (!reverts).then_some(Effect::RecordReplaced(kept));
             let message = "every PVC has its volume; starting the workloads";
             return Decision {
-                effects: effects.into_iter().collect(),
+                effects: state.chain(effects).collect(),
                 ..self.enter(plan, RollbackStage::Starting, message)
             };
         }
-        let waiting = steps.iter().find_map(|step| match step {
+        let waiting = steps.iter().chain([&of_state]).find_map(|step| match step {
             Step::Wait(why) => Some(why.clone()),
             _ => None,
         });
@@ -405,13 +419,15 @@ impl Decider<'_> {
                     || facts.users.is_unused(&it.claim)
                     || !facts.claims.contains_key(&it.claim)
             });
-        let writes = plan.volumes.iter().zip(steps).flat_map(|(planned, step)| {
-            let may_delete =
-                is_quiet || !is_filling && stop::is_contested(facts, plan, &planned.claim);
-            let writes = if let Step::Write(writes) = step { writes } else { vec![] };
-            writes
-                .into_iter()
-                .filter(move |it| may_delete || !matches!(it, Effect::DeleteClaim { .. }))
+        let writes = steps.into_iter().chain([of_state]).flat_map(|step| match step {
+            Step::Write(writes) => writes,
+            _ => vec![],
+        });
+        // A Pod that waits for its PVC must be gone before that is created, unless no state is written.
+        let writes = writes.filter(|effect| match effect {
+            Effect::DeleteClaim { .. } => is_quiet && is_state_ready,
+            Effect::CreateClaim(_) => is_state_ready,
+            _ => true,
         });
         // Volumes are retained first, because a terminating PVC is gone as soon as its Pods stop.
         let (retained, others): (Vec<_>, Vec<_>) =
@@ -454,9 +470,8 @@ impl Decider<'_> {
         let startable =
             facts.workloads.iter().filter(|it| !stranded.iter().any(|of| it.uses(&of.claim)));
         let workloads = startable.filter_map(|it| {
-            it.held.restart(&holder).or_else(|| {
-                it.held.restart(&self.ended_holder(plan, &it.held.path(), &it.held.value)?)
-            })
+            it.restart(&holder)
+                .or_else(|| it.restart(&self.ended_holder(plan, &it.path(), &it.value)?))
         });
         let held_back: Vec<_> =
             stranded.iter().filter_map(|it| facts.database_of(&it.claim)).collect();
@@ -485,6 +500,7 @@ impl Decider<'_> {
             || self.now.seconds_since(plan.stage_time) < BIND_SECONDS;
         let edits = workloads.chain(databases).map(|(edit, _)| edit).chain(volumes);
         let mut effects: Vec<Effect> = edits.map(Effect::Edit).collect();
+        stop::lift_fences(facts, &mut effects);
         if effects.is_empty() && is_unbound && may_wait {
             return self.running(
                 Some(plan.clone()),
@@ -542,7 +558,11 @@ impl Decider<'_> {
             }
         };
         let warning = facts.warnings.first().map(|it| format!("; {it}")).unwrap_or_default();
-        match (verdict(&outcome(facts, plan)), stop_cause) {
+        // A workload may take long to recover its data, but a Service follows its Pods soon.
+        let awaits_service = facts.problems.first().is_some_and(|it| it.key.is("", "Service"));
+        let gives_up = stop_cause.is_some()
+            || awaits_service && self.is_stuck_on(&facts.problems[0].to_string(), SERVICE_SECONDS);
+        match (verdict(&outcome(facts, plan)), gives_up) {
             (Verdict::Failed(problems), _) => {
                 let why =
                     problems.first().map_or("one of the workloads was deleted", |it| &it.message);
@@ -558,10 +578,10 @@ impl Decider<'_> {
                     format!("rolled back {}{lost}{undo}", listed(&claims, MAX_NAMED)),
                 )
             }
-            (Verdict::Waiting(why), None) => {
+            (Verdict::Waiting(why), false) => {
                 self.running(Some(plan.clone()), Reason::WaitingForReady, &(why + &warning))
             }
-            (Verdict::Waiting(why), Some(_)) => {
+            (Verdict::Waiting(why), true) => {
                 let rival = self.rival(plan).map(|why| format!("; now {why}")).unwrap_or_default();
                 self.end(
                     Reason::WaitingForReady,
@@ -594,6 +614,12 @@ impl Decider<'_> {
         let all = plan.volumes.iter().filter_map(|it| it.kept_volume.clone());
         let (kept, lost): (Vec<_>, Vec<_>) = all.partition(|name| self.is_kept(name));
         let mut text = String::new();
+        if let Some(backup) = plan.state.as_ref().and_then(|it| it.backup.as_ref()) {
+            let objects = listed(&plan.state_objects(), MAX_NAMED);
+            text += &format!(
+                "; the state in {objects} went back too, and Backup {backup} has its previous version"
+            );
+        }
         if !lost.is_empty() {
             text += &format!(
                 "; the previous volume {} was deleted or is no longer retained",

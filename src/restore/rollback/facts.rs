@@ -2,23 +2,26 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 use serde_json::Value;
 
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volume::Volume;
-use crate::cluster::objects::disks::volumes::{is_created_by, split_claim};
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::holder::Holder;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::{Controller, rules_of};
+use crate::hold::fence::{Fence, Order};
 use crate::hold::gate::VolumeToken;
 use crate::hold::operated::Operated;
 use crate::hold::workload::{Edit, HeldObject};
 use crate::journal::facts::Entries;
 use crate::kinds::RestoreFailure;
-use crate::kinds::{Reason, RollbackVolume};
+use crate::kinds::{Backup, Reason, RollbackStateObject, RollbackVolume};
 use crate::kinds::{Restore, RollbackStatus, Site};
+use crate::restore::serving::Problem;
 use crate::restore::source::selection::SourceError;
 use crate::restore::volume::{self, claim::Provided};
 use crate::snapshots::objects::Owner;
@@ -43,7 +46,7 @@ pub struct Facts {
     /// What is known about the data of each PVC. Read only for planning.
     pub data: BTreeMap<String, volume::facts::Facts>,
     /// The workloads in the namespaces of the PVCs.
-    pub workloads: Vec<Workload>,
+    pub workloads: Vec<HeldObject>,
     /// The custom resources of known operators in those namespaces.
     pub operated: Vec<Operated>,
     /// The replicated databases in the backup and in the journal. Read only for planning.
@@ -57,6 +60,24 @@ pub struct Facts {
     pub obstacles: BTreeMap<String, String>,
     /// The namespaces of the PVCs that are missing or terminating.
     pub lost_namespaces: Vec<String>,
+    /// The other namespaces of the PVCs. Read only after the confirmation.
+    pub namespaces: Vec<Namespace>,
+    /// Read only for planning.
+    pub state: FoundState,
+    /// The Backup of the recorded state, while the rollback waits for it.
+    pub state_backup: Option<Backup>,
+    /// Why the tenant does not serve. Read only while the workloads start.
+    pub problems: Vec<Problem>,
+    /// The Services that must serve afterwards. Read only while the rollback is preparing.
+    pub services: Vec<String>,
+}
+
+/// What stateful software has recorded about the volumes.
+#[derive(Clone, Debug, Default)]
+pub struct FoundState {
+    pub objects: Vec<RollbackStateObject>,
+    /// The objects that cannot go back, each with the cause.
+    pub left: Vec<(ObjectKey, String)>,
 }
 
 /// The Site of a rollback, and its backup.
@@ -99,27 +120,13 @@ pub fn original(planned: &RollbackVolume) -> Value {
     serde_json::from_str(&planned.manifest).unwrap_or_default()
 }
 
-#[derive(Clone, Debug)]
-pub struct Workload {
-    pub held: HeldObject,
-    /// The names of the PVCs in its Pod template.
-    pub claims: Vec<String>,
-    /// Why it is not ready.
-    pub waiting_for: Option<String>,
-}
-
-impl Workload {
-    pub fn uses(&self, claim: &str) -> bool {
-        let ((namespace, name), held) = (split_claim(claim), &self.held);
-        let is_from_template =
-            |template: &String| is_created_by(name, template, &held.precondition.name);
-        held.namespace.as_deref() == Some(namespace)
-            && (self.claims.iter().any(|it| it == name)
-                || held.claim_templates.iter().any(is_from_template))
-    }
-}
-
 impl Facts {
+    pub fn is_fenced(&self, claim: &str) -> bool {
+        let (namespace, name) = split_claim(claim);
+        let live = self.namespaces.iter().find(|it| it.name_any() == namespace);
+        live.is_some_and(|it| Fence::claims_in(it, &self.owner().uid).contains(name))
+    }
+
     pub fn plan(&self) -> Option<&RollbackStatus> {
         self.restore.status.as_ref()?.rollback.as_ref()
     }
@@ -189,6 +196,13 @@ pub enum Effect {
     MarkSite,
     UnmarkSite,
     Edit(Edit),
+    Fence(Order),
+    /// Lift the rollback's fence in a namespace.
+    LiftFence(String),
+    /// Back up the objects that have recorded state.
+    SaveState,
+    /// Give them the state that fits the volumes.
+    WriteState,
     /// End the Site's Backups that are waiting for a snapshot of one of the PVCs.
     StopBackups,
     /// Keep the current volumes that no node can reach from expiring, even if their zone returns.

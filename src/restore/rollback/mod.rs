@@ -1,7 +1,8 @@
 //! Rolls the volumes of an existing Site back to a backup.
 //!
 //! The PVC of a volume cannot be changed, so a rollback deletes the PVC and creates it again. It does
-//! so only while the volume is retained and no Pod uses it. The plan and the stage are in the Restore's
+//! so only while the volume is retained, no Pod uses it, and a fence keeps new Pods away.
+//! The plan and the stage are in the Restore's
 //! status before anything is changed, so a restarted operator continues or reverts.
 
 mod act;
@@ -15,6 +16,7 @@ mod plan;
 mod preview;
 mod replace;
 mod rivals;
+mod state;
 mod stop;
 mod stranded;
 #[cfg(test)]

@@ -3,26 +3,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::facts::Source;
-use super::facts::{Facts, Staged, Workload, awaits_fill_in_place, original, starts_empty};
+use super::facts::{Facts, Staged, awaits_fill_in_place, original, starts_empty};
 use super::plan::{manifest_for, requested, with_mapped_class};
-use crate::cluster::objects::disks::users::{ClaimUsers, mounted_by};
+use super::{outcome, state};
+use crate::cluster::objects::disks::users::ClaimUsers;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::disks::warnings::volume_warnings;
-use crate::cluster::objects::readiness::readiness;
 use crate::cluster::objects::third_party::rules_of;
 use crate::cluster::objects::untyped;
 use crate::cluster::owned_namespaces;
 use crate::cluster::{During, Error, Result};
 use crate::hold::operated::list_operated;
 use crate::hold::read::list_workloads;
-use crate::hold::workload::HeldObject;
+use crate::restore::serving;
+
 use crate::journal::archives::Archives;
 use crate::journal::facts::Entries;
 use crate::journal::read::{Journal, Query};
@@ -40,6 +41,9 @@ use crate::store::Safety;
 
 /// How long before the release of its volumes a database may have been deleted.
 const SHUTDOWN_SECONDS: i64 = 6 * 3600;
+
+/// The status records no more Services than this. The others are checked unless the operator restarts.
+const MAX_SERVICES: usize = 200;
 
 /// A PVC, and the volumes that it may get.
 type Wanted = (String, [Option<String>; 2]);
@@ -82,7 +86,7 @@ pub async fn observe(
     let client = &context.cluster.client;
     let namespaces: BTreeSet<String> =
         wanted.iter().map(|(claim, _)| split_claim(claim).0.to_owned()).collect();
-    let workloads = list_workloads(client, &namespaces, workload).await;
+    let workloads = list_workloads(client, &namespaces, |held, _| held).await;
     let mut facts = Facts {
         restore: from.restore,
         rollbacks,
@@ -107,13 +111,21 @@ pub async fn observe(
         warnings: vec![],
         obstacles: BTreeMap::new(),
         lost_namespaces: vec![],
+        namespaces: vec![],
+        state: Default::default(),
+        state_backup: None,
+        problems: vec![],
+        services: vec![],
     };
     for name in namespaces.iter().filter(|_| started.is_some()) {
-        let live = untyped::get(client, "Namespace", None, name).await?;
-        facts.lost_namespaces.extend(
-            live.is_none_or(|it| it["metadata"]["deletionTimestamp"].is_string())
-                .then(|| name.clone()),
-        );
+        let live = Api::<Namespace>::all(client.clone())
+            .get_opt(name)
+            .await
+            .during(format!("read namespace {name}"))?;
+        match live.filter(|it| it.metadata.deletion_timestamp.is_none()) {
+            Some(live) => facts.namespaces.push(live),
+            None => facts.lost_namespaces.push(name.clone()),
+        }
     }
     if let Some(site) = facts.site.as_ref().filter(|_| started.is_none()) {
         facts.owned = owned_namespaces(client, site).await?;
@@ -157,6 +169,29 @@ pub async fn observe(
         facts.history = read_history(context, &facts, source).await;
     }
     facts.obstacles = obstacles(context, &facts).await?;
+
+    if let Some(Ok(source)) = &facts.source
+        && let Ok((planned, _)) = super::plan::plan(&facts, source, context.cluster.now())
+    {
+        match Box::pin(state::find(context, &facts, &planned)).await {
+            Ok(found) => facts.state = found,
+            Err(error) => {
+                facts.source =
+                    Some(Err(SourceError::Waiting(Reason::Progressing, error.to_string())))
+            }
+        }
+    }
+    facts.state_backup = state::read_backup(&context.cluster, &facts).await?;
+    // A restarted operator would not know which of them have served.
+    if let Some(plan) = started.as_ref().filter(|it| it.stage == RollbackStage::Preparing) {
+        let services =
+            serving::services(&context.cluster, &outcome::expected(&facts, plan)).await?;
+        facts.services = services.iter().take(MAX_SERVICES).map(|it| it.key.to_string()).collect();
+    }
+    // An undo checks the tenant when its other objects are back too.
+    if let Some(plan) = started.as_ref().filter(|_| is_starting && !facts.is_part_of_undo()) {
+        facts.problems = serving::check(&context.cluster, &outcome::expected(&facts, plan)).await?;
+    }
     Ok(facts)
 }
 
@@ -219,11 +254,6 @@ async fn obstacles(context: &RestoreContext, facts: &Facts) -> Result<BTreeMap<S
         }
     }
     Ok(all)
-}
-
-fn workload(held: HeldObject, live: &Value) -> Workload {
-    let claims = mounted_by(live).map(str::to_owned).collect();
-    Workload { held, claims, waiting_for: readiness(live).waiting_for().map(str::to_owned) }
 }
 
 fn wanted(operation: Operation, claim: &str, volume: Option<String>) -> volume::Wanted {
@@ -321,11 +351,7 @@ async fn stage(
     open.sort_by_key(|it| &it.claim);
     for planned in open {
         let claim = &planned.claim;
-        let is_stopped = facts.users.is_unused(claim)
-            && facts
-                .workloads
-                .iter()
-                .all(|it| !it.uses(claim) || it.held.stop(&facts.holder()).is_none());
+        let is_stopped = facts.users.is_unused(claim) && facts.is_fenced(claim);
         let found = match (plan.stage, awaits_fill_in_place(planned)) {
             (RollbackStage::Preparing, false) => provide(planned, false).await,
             (RollbackStage::Replacing, true) if is_stopped => provide(planned, true).await,

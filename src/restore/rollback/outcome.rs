@@ -7,8 +7,11 @@ use super::facts::Source;
 use super::plan::Refusals;
 use super::units;
 use crate::cluster::objects::disks::data::ClaimData;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{Command, Reason, RestoreFailure, RollbackStatus};
 use crate::restore::job::failure;
+use crate::restore::serving::Expected;
 use crate::restore::verdict::{Asked, Claim, Outcome, Verdict, verdict};
 
 const MAX_NOTICES: usize = 50;
@@ -22,7 +25,7 @@ fn names_claims(facts: &Facts) -> bool {
 }
 
 /// Whether a PVC outside the plan has data that the Site's backups should save.
-fn has_data(facts: &Facts, claim: &str, live: &Value) -> bool {
+pub fn has_data(facts: &Facts, claim: &str, live: &Value) -> bool {
     ClaimData::of(live).is_some()
         && facts.site.iter().all(|it| !it.spec.is_scratch(claim) && !it.spec.excludes(claim))
 }
@@ -30,7 +33,7 @@ fn has_data(facts: &Facts, claim: &str, live: &Value) -> bool {
 /// Returns the PVCs outside the plan that its workloads use. Those with data are `asked` for this.
 fn others(facts: &Facts, plan: &RollbackStatus, asked: Asked) -> Vec<Claim> {
     let is_used = |claim| {
-        facts.workloads.iter().any(|it| plan.workloads.contains(&it.held.path()) && it.uses(claim))
+        facts.workloads.iter().any(|it| plan.workloads.contains(&it.path()) && it.uses(claim))
             || facts
                 .operated
                 .iter()
@@ -45,13 +48,20 @@ fn others(facts: &Facts, plan: &RollbackStatus, asked: Asked) -> Vec<Claim> {
     .collect()
 }
 
-/// Returns a notice for each refused PVC, and for each database whose replicas must be rebuilt.
+/// Returns a notice for each refused PVC, for state that stays, and for each database whose replicas must be rebuilt.
 pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<RestoreFailure> {
     let refused = refusals
         .into_iter()
         .map(|(claim, why)| failure(&plan.site, claim_label(&claim), Reason::RollbackRefused, why));
     let advice = units::of(facts, &plan.volumes).into_iter().filter_map(|unit| unit.advice());
+    let state = facts.state.left.iter().take(MAX_NOTICES).map(|(key, cause)| {
+        let why = format!(
+            "the state in {key} does not go back, and may not fit the volumes, because {cause}"
+        );
+        failure(&plan.site, None, Reason::ChangesNotUndone, why)
+    });
     refused
+        .chain(state)
         .chain(advice.map(|why| failure(&plan.site, None, Reason::ReplicasMayDiverge, why)))
         .collect()
 }
@@ -120,6 +130,23 @@ pub fn left_alone(
         .collect())
 }
 
+/// A rollback of all PVCs also answers for the Services that have failed since its backup.
+pub fn expected(facts: &Facts, plan: &RollbackStatus) -> Expected {
+    let started = facts.restore.status.as_ref().and_then(|it| it.start_time);
+    let of_data = plan
+        .volumes
+        .iter()
+        .filter(|_| !names_claims(facts))
+        .filter_map(|it| it.data.as_ref()?.time);
+    let mut expected = Expected {
+        namespaces: facts.site.iter().flat_map(|site| site.namespace_names()).collect(),
+        served_since: of_data.chain(started).min(),
+        ..Expected::default()
+    };
+    expected.add_rollback(plan);
+    expected
+}
+
 /// Describes a rollback that has started its workloads again.
 pub fn outcome(facts: &Facts, plan: &RollbackStatus) -> Outcome {
     let planned = plan.volumes.iter().map(|it| {
@@ -130,21 +157,21 @@ pub fn outcome(facts: &Facts, plan: &RollbackStatus) -> Outcome {
             && !facts.users.is_unused(&it.claim);
         claim
     });
-    let workloads = facts
+    let existing = facts
         .workloads
         .iter()
-        .map(|it| (it.held.path(), it.held.describe(), it.waiting_for.clone()));
-    let databases =
-        facts.operated.iter().map(|it| (it.key.to_string(), it.key.to_string(), it.waiting_for()));
-    let started: Vec<_> =
-        workloads.chain(databases).filter(|(path, ..)| plan.workloads.contains(path)).collect();
-    let not_ready = started
-        .iter()
-        .find_map(|(_, name, why)| Some(format!("{name} is not ready: {}", why.as_ref()?)));
+        .map(|it| it.path())
+        .chain(facts.operated.iter().map(|it| it.key.to_string()));
+    let existing: Vec<_> = existing.collect();
+    let is_listed = |path: &&String| {
+        path.parse()
+            .is_ok_and(|key: ObjectKey| key.group.is_empty() || rules_of(&key).pods.is_some())
+    };
+
     Outcome {
         claims: planned.chain(others(facts, plan, Asked::Data)).collect(),
-        not_ready: not_ready.filter(|_| !facts.is_part_of_undo()),
-        lacks_objects: started.len() < plan.workloads.len(),
+        not_ready: facts.problems.first().map(ToString::to_string),
+        lacks_objects: plan.workloads.iter().filter(is_listed).any(|path| !existing.contains(path)),
         accepts_loss: facts.restore.spec.accept_data_loss,
     }
 }

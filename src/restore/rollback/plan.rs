@@ -12,14 +12,16 @@ use crate::cluster::objects::canonical::{canonical_form, field_owners};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
+use crate::cluster::objects::disks::users::ClaimUser;
 use crate::cluster::objects::disks::volumes::split_claim;
-use crate::cluster::objects::hold_record::RETAIN;
+use crate::cluster::objects::hold_record::{RETAIN, can_be_marked};
+use crate::cluster::objects::third_party::rules_of;
 use crate::hold::workload::HeldKind;
 use crate::kinds::Command;
 use crate::kinds::RESTORE_STOPPED;
 use crate::kinds::{
-    DataSource, Restore, RollbackClaim, RollbackStage, RollbackStatus, RollbackVolume, Site, Time,
-    names,
+    DataSource, Restore, RollbackClaim, RollbackStage, RollbackState, RollbackStatus,
+    RollbackVolume, Site, Time, names,
 };
 use crate::restore::archive::storage_classes;
 use crate::restore::volume::decide::predict;
@@ -140,8 +142,12 @@ pub fn plan(
         return Err(Vec::from_iter(distinct.into_iter().take(MAX_REFUSALS)).join(". "));
     }
 
-    let workloads: BTreeSet<_> =
-        volumes.iter().flat_map(|it| workloads_of(facts, &it.claim)).collect();
+    let pods = pods_of_unknown_operators(facts, &volumes);
+    let workloads: BTreeSet<_> = volumes
+        .iter()
+        .flat_map(|it| workloads_of(facts, &it.claim))
+        .chain(pods.keys().cloned())
+        .collect();
     let primaries: Vec<_> =
         units::of(facts, &volumes).iter().filter_map(|unit| unit.primary().ok()?).collect();
     let changes: Vec<_> = volumes
@@ -155,21 +161,27 @@ pub fn plan(
             )
         })
         .collect();
-    let statement =
-        json!([facts.restore.uid(), site.uid(), location, changes, workloads, primaries]);
+    let objects = facts.state.objects.clone();
+    let mut statement =
+        json!([facts.restore.uid(), site.uid(), location, changes, workloads, primaries])
+            .to_string();
+    statement.extend(objects.iter().map(|it| it.object.as_str()));
     let planned = RollbackStatus {
         stage: RollbackStage::Planned,
         stage_time: facts.plan().map_or(now, |plan| plan.stage_time),
-        digest: digest_of(statement.to_string().as_bytes()),
+        digest: digest_of(statement.as_bytes()),
         site: site.name_any(),
         site_id: site.spec.id.clone(),
         backup,
         location,
         volumes,
         workloads: workloads.into_iter().collect(),
+        pods,
+        services: vec![],
         stopped: vec![],
         reversed_by: BTreeMap::new(),
         primaries,
+        state: (!objects.is_empty()).then(|| RollbackState { objects, ..RollbackState::default() }),
         revert_cause: None,
     };
     Ok((planned, refusals))
@@ -318,47 +330,47 @@ pub fn with_mapped_class(restore: &Restore, mut manifest: Value) -> Value {
 
 /// Returns the workloads that stop for a PVC.
 fn workloads_of(facts: &Facts, claim: &str) -> Vec<String> {
-    let using =
-        facts.workloads.iter().filter(|it| it.uses(claim) && it.held.kind != HeldKind::Copy);
+    let using = facts.workloads.iter().filter(|it| it.uses(claim) && it.kind != HeldKind::Copy);
     // An operator may delete its own workloads when it stops them.
-    let using = using
-        .filter(|it| !facts.operated.iter().any(|owner| owner.owns(&it.held.precondition.uid)));
-    using
-        .map(|it| it.held.path())
-        .chain(facts.operated_of(claim).map(|it| it.key.to_string()))
-        .collect()
+    let using =
+        using.filter(|it| !facts.operated.iter().any(|owner| owner.owns(&it.precondition.uid)));
+    using.map(|it| it.path()).chain(facts.operated_of(claim).map(|it| it.key.to_string())).collect()
+}
+
+/// Counts the Pods on these PVCs for each custom resource that controls Pods itself, and has no row that counts them.
+fn pods_of_unknown_operators(facts: &Facts, volumes: &[RollbackVolume]) -> BTreeMap<String, u32> {
+    let is_unknown = |user: &&ClaimUser| {
+        user.deleted.is_none() && !facts.operated.iter().any(|it| it.owns(&user.pod.uid))
+    };
+    let users = volumes.iter().flat_map(|it| facts.users.active(&it.claim)).filter(is_unknown);
+    let controllers: BTreeMap<_, _> =
+        users.filter_map(|it| Some((&it.pod.uid, it.recreated_by.as_ref()?))).collect();
+
+    let mut counts = BTreeMap::new();
+    for key in
+        controllers.values().filter(|it| can_be_marked(&it.group) && rules_of(it).pods.is_none())
+    {
+        *counts.entry(key.to_string()).or_default() += 1;
+    }
+    counts
 }
 
 /// Returns why one of the Pods of a PVC cannot be stopped.
 fn check_stoppable(facts: &Facts, claim: &str) -> Result<(), String> {
     let operated = facts.operated_of(claim);
     let is_operated = |uid: &str| operated.is_some_and(|it| it.owns(uid));
-    let mut all = facts.workloads.iter().map(|workload| &workload.held);
-    if let Some(held) =
-        all.find(|it| is_operated(&it.precondition.uid) && it.is_running() && !it.keeps_claims())
-    {
-        return Err(format!(
-            "{} can delete its PVCs when its operator stops it; set its \
-             persistentVolumeClaimRetentionPolicy to Retain",
-            held.describe()
-        ));
-    }
+
     // No Pod runs on a PVC that does not exist.
     if !facts.claims.contains_key(claim) {
         return Ok(());
     }
 
-    let using =
-        facts.workloads.iter().filter(|it| it.uses(claim) && it.held.kind != HeldKind::Copy);
-    let using: Vec<_> = using.map(|workload| &workload.held).collect();
+    let using = facts.workloads.iter().filter(|it| it.uses(claim) && it.kind != HeldKind::Copy);
+    let using: Vec<_> = using.collect();
     for held in using.iter().filter(|held| !is_operated(&held.precondition.uid)) {
-        let (name, is_stopped) = (held.describe(), held.value["spec"]["replicas"] == 0);
-        if held.kind == HeldKind::KeepsRunning && !is_stopped {
-            return Err(format!(
-                "{name} uses it, and the operator cannot stop a DaemonSet or a workload that another controller manages; stop it first"
-            ));
-        }
-        if held.between_revisions && !is_stopped {
+        // The user could not scale an operator's workload down, and damaged data can stall its rollout.
+        if held.between_revisions && held.is_running() && held.kind.is_workload() {
+            let name = held.describe();
             return Err(format!(
                 "{name} uses it and is in a rollout, which stopping would complete; finish or undo the rollout, or scale it to 0"
             ));
@@ -369,11 +381,11 @@ fn check_stoppable(facts: &Facts, claim: &str) -> Result<(), String> {
     match facts
         .users
         .active(claim)
-        .filter(|it| !is_operated(&it.pod.uid))
+        .filter(|it| !is_operated(&it.pod.uid) && it.recreated_by.is_none())
         .find(|it| it.deleted.is_none() && !it.controller.as_ref().is_some_and(is_covered))
     {
         Some(user) => Err(format!(
-            "Pod {} uses it and belongs to no workload that can be scaled down; stop it first",
+            "Pod {} uses it, and runs a task or has no controller that would recreate it; stop it first",
             user.pod.name
         )),
         None => Ok(()),

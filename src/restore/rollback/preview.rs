@@ -4,7 +4,7 @@ use super::decide::decide;
 use super::observe::observe;
 use super::outcome::claim_label;
 use crate::cluster::Result;
-use crate::kinds::{ConditionType, Conditions, Restore, RollbackClaim};
+use crate::kinds::{ConditionType, Conditions, Reason, Restore, RollbackClaim};
 use crate::restore::site::context::{RestoreContext, RollbackPreview};
 use crate::restore::source;
 use crate::restore::volume::facts::Options;
@@ -33,11 +33,16 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
         let planned = plan.volumes.iter().find(|it| it.claim == wanted.claim)?;
         let kept = planned.kept_volume.iter().map(|it| format!("its current volume {it} is kept"));
         let stopped = plan.workloads.iter().map(|it| format!("{it} is restarted"));
+        let state =
+            plan.state_objects().into_iter().map(|it| format!("the state in {it} goes back too"));
+        let left =
+            status.notices.iter().filter(|it| it.reason == Reason::ChangesNotUndone.as_str());
+        let state = state.chain(left.map(|it| it.message.clone()));
         let gets = match &planned.volume {
             Some(volume) => format!("gets its volume {volume} back"),
             None => planned.data.as_ref()?.message.clone(),
         };
-        Some(Vec::from_iter([gets].into_iter().chain(kept).chain(stopped)).join("; "))
+        Some(Vec::from_iter([gets].into_iter().chain(kept).chain(stopped).chain(state)).join("; "))
     };
     let refusal = status
         .conditions
@@ -49,5 +54,9 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
         own.map_or(&refusal, |notice| &notice.message).clone()
     };
     let claims = facts.restore.spec.rollback.iter().flat_map(|it| &it.claims);
-    Ok(claims.map(|it| (it.claim.clone(), describe(it).ok_or(refusal_of(&it.claim)))).collect())
+    let claims = claims.map(|it| (it.claim.clone(), describe(it).ok_or(refusal_of(&it.claim))));
+    let state = status.rollback.iter().flat_map(|plan| plan.state_objects());
+    Ok(claims
+        .chain(state.map(|it| (it, Ok("its state goes back with its volumes".to_owned()))))
+        .collect())
 }

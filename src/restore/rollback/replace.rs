@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use super::facts::{Effect, Facts, original, starts_empty};
 use super::plan::with_mapped_class;
-use super::stop::{Handover, handover, is_contested};
+use super::stop::{Handover, handover};
 use super::units;
 use crate::cluster::objects::disks::claim_record::former_claim;
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
-use crate::cluster::objects::disks::users::ClaimUser;
+
 use crate::cluster::objects::disks::volumes::{replaced_volumes, split_claim};
 use crate::cluster::objects::hold_record::merge;
 use crate::cluster::objects::third_party::Member;
@@ -215,22 +215,9 @@ pub fn step(facts: &Facts, plan: &RollbackStatus, claim: &str, goal: &Value) -> 
     if let Some(edit) = facts.volume_of(live).and_then(keep) {
         return write(Effect::Edit(edit));
     }
-    // Kubernetes schedules no Pod on a PVC that is being deleted, and keeps the PVC until its running
-    // Pods have stopped. Deleting it early thus keeps a workload stopped, whoever scales it up.
+    // Kubernetes schedules no Pod on a PVC that is being deleted.
     let is_deleting = !live["metadata"]["deletionTimestamp"].is_null();
-    let is_contested = is_contested(facts, plan, claim);
-    let is_in_the_way =
-        |user: &&ClaimUser| if is_deleting { user.is_scheduled } else { !is_contested };
-    let is_restarted = |user: &ClaimUser| {
-        let is_its =
-            |controller| facts.workloads.iter().any(|it| it.held.runs(&namespace, controller));
-        is_contested && user.deleted.is_none() && user.controller.iter().any(is_its)
-    };
-    let running: Vec<_> = facts.users.active(claim).filter(is_in_the_way).collect();
-    if let Some(user) = running.iter().find(|user| is_restarted(user)) {
-        return write(Effect::DeletePod { namespace, pod: user.pod.clone() });
-    }
-    if let Some(user) = running.first() {
+    if let Some(user) = facts.users.active(claim).find(|user| user.is_scheduled || !is_deleting) {
         return Step::Wait(format!("waiting for Pod {namespace}/{} to stop", user.pod.name));
     }
     let finished =

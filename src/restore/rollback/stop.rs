@@ -1,42 +1,62 @@
-//! Stops the workloads of a rollback, and notices who starts them again. Pure.
+//! Stops the Pods of a rollback. Their owners are asked once, and a fence does the rest. Pure.
 
-use super::facts::{Effect, Facts, Workload, original};
+use kube::ResourceExt;
+
+use super::facts::{Effect, Facts, original};
 use super::units::{self, Unit};
+use crate::cluster::objects::disks::users::ClaimUser;
+use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::readiness::readiness;
 use crate::cluster::objects::third_party::{Setting, primary_status, rules_of};
-use crate::hold::operated::{Dependent, Operated};
+use crate::hold::fence::{Fence, Operation, Order};
+use crate::hold::operated::{Dependent, Operated, SHUTDOWN_SECONDS};
 use crate::hold::read::{last_writer, version_of};
-use crate::kinds::{RollbackStage, RollbackStatus, Time};
+use crate::hold::workload::HeldObject;
+use crate::kinds::{RollbackStage, RollbackStatus, Time, names};
 
-/// How long an operator may take to begin stopping the Pods of a database.
+/// How long a controller may take to begin stopping its Pods.
 const HIBERNATION_SECONDS: i64 = 20;
 
-fn workloads<'a>(facts: &'a Facts, plan: &RollbackStatus) -> Vec<&'a Workload> {
-    let is_used = |workload: &&Workload| plan.volumes.iter().any(|it| workload.uses(&it.claim));
-    facts.workloads.iter().filter(|it| it.held.kind.is_workload()).filter(is_used).collect()
+fn workloads<'a>(facts: &'a Facts, plan: &RollbackStatus) -> Vec<&'a HeldObject> {
+    let is_used = |workload: &&HeldObject| plan.volumes.iter().any(|it| workload.uses(&it.claim));
+    facts.workloads.iter().filter(|it| it.kind.is_workload()).filter(is_used).collect()
 }
 
 /// Returns the writes that stop the workloads, and records their state in the plan.
 pub fn effects(facts: &Facts, plan: &mut RollbackStatus, now: Time) -> Vec<Effect> {
     let holder = facts.holder();
     let mut effects = vec![];
-    for Workload { held, .. } in workloads(facts, plan) {
-        let stop = held.stop(&holder).map(|(edit, _)| edit);
-        if held.is_running() {
+    let mut stopping = vec![];
+    for held in workloads(facts, plan) {
+        if held.is_running() && plan.stopped.contains(&held.path()) {
             record_running(plan, held.path(), held.last_manager.clone());
+            continue;
         }
+        let stop = held.stop(&holder).map(|(edit, _)| edit);
         if stop.is_some() || !held.is_running() {
             record_stopped(plan, held.path());
         }
-        effects.extend(held.keep(&holder, &plan.site).or(stop).map(Effect::Edit));
+        let edit = held.keep(&holder, &plan.site).or(stop);
+        // An ordered StatefulSet stops no Pod while several are unready.
+        let progresses = now.seconds_since(plan.stage_time) < HIBERNATION_SECONDS
+            || facts.users.0.iter().any(|(claim, users)| {
+                held.uses(claim) && users.iter().any(|it| it.deleted.is_some())
+            });
+        stopping.extend((edit.is_some() || !held.is_running() && progresses).then_some(held));
+        effects.extend(edit.map(Effect::Edit));
     }
 
+    let mut hibernating = vec![];
     let volumes = plan.volumes.clone();
     for database in units::of(facts, &volumes).iter().filter_map(|unit| unit.live) {
         if !database.is_stopped() {
             record_running(plan, database.key.to_string(), last_writer(&database.live["metadata"]));
         }
+        if is_left_to_fence(facts, plan, database, now) {
+            continue;
+        }
+        hibernating.push(database);
         let writes = stop_database(facts, plan, database, now);
         if database.is_stopped() || matches!(writes[..], [Effect::Edit(_)]) {
             record_stopped(plan, database.key.to_string());
@@ -56,7 +76,62 @@ pub fn effects(facts: &Facts, plan: &mut RollbackStatus, now: Time) -> Vec<Effec
                 .or_insert(manager);
         }
     }
+
+    let is_stopping = |namespace: &str, user: &ClaimUser| {
+        user.deleted.is_some()
+            || hibernating.iter().any(|it| it.owns(&user.pod.uid))
+            || stopping.iter().any(|it| user.controller.iter().any(|of| it.runs(namespace, of)))
+    };
+    effects.extend(fences(facts, plan, is_stopping));
     effects
+}
+
+fn fences(
+    facts: &Facts,
+    plan: &RollbackStatus,
+    is_stopping: impl Fn(&str, &ClaimUser) -> bool,
+) -> Vec<Effect> {
+    let mut effects = vec![];
+    for live in &facts.namespaces {
+        let namespace = &live.name_any();
+        let claims =
+            || plan.volumes.iter().map(|it| &it.claim).filter(|it| split_claim(it).0 == namespace);
+        let users = claims().flat_map(|claim| facts.users.active(claim));
+        let pods = users.filter(|it| it.recreated_by.is_some() && !is_stopping(namespace, it));
+
+        let order = Order {
+            operation: Operation::of(&facts.restore),
+            namespace: namespace.clone(),
+            policy: facts
+                .site
+                .as_ref()
+                .map_or(names::DEFAULT_POLICY, |it| &it.spec.policy_ref.name)
+                .to_owned(),
+            claims: claims().map(|it| split_claim(it).1.to_owned()).collect(),
+            pods: pods.map(|it| (it.pod.name.clone(), it.clone())).collect(),
+        };
+        effects.extend((!order.is_done(live)).then_some(Effect::Fence(order)));
+    }
+    effects
+}
+
+/// Adds the lifting of the fences to the writes that start the workloads. If only an operator's
+/// pause is left, whose end a webhook may refuse, the workloads go first.
+pub fn lift_fences(facts: &Facts, effects: &mut Vec<Effect>) {
+    for namespace in &facts.namespaces {
+        let Some(fence) = Fence::of(namespace, &facts.owner().uid) else { continue };
+        let position = if fence.claims.is_empty() { effects.len() } else { 0 };
+        effects.insert(position, Effect::LiftFence(namespace.name_any()));
+    }
+}
+
+/// Whether asking its operator to stop the Pods would delete PVCs, or has not worked.
+fn is_left_to_fence(facts: &Facts, plan: &RollbackStatus, database: &Operated, now: Time) -> bool {
+    let deletes_claims =
+        facts.workloads.iter().any(|it| database.owns(&it.precondition.uid) && !it.keeps_claims());
+    let has_failed = plan.reversed_by.contains_key(&database.key.to_string())
+        || now.seconds_since(plan.stage_time) >= SHUTDOWN_SECONDS;
+    pause_of(database).is_none() && (deletes_claims || has_failed)
 }
 
 fn record_stopped(plan: &mut RollbackStatus, workload: String) {
@@ -71,14 +146,6 @@ fn record_running(plan: &mut RollbackStatus, workload: String, manager: Option<S
             .entry(workload)
             .or_insert(manager.unwrap_or("an unknown client".to_owned()));
     }
-}
-
-/// Whether scaling down does not keep the Pods of a PVC stopped.
-pub fn is_contested(facts: &Facts, plan: &RollbackStatus, claim: &str) -> bool {
-    facts
-        .workloads
-        .iter()
-        .any(|it| it.uses(claim) && plan.reversed_by.contains_key(&it.held.path()))
 }
 
 /// Names who works against the rollback, and the remedy.
@@ -153,10 +220,8 @@ pub enum Handover {
 
 pub fn handover(unit: &Unit<'_>, plan: &mut RollbackStatus) -> Handover {
     let Some(database) = unit.live else { return Handover::Done };
-    let is_halted = match pause_of(database) {
-        Some(pause) => pause.is_set_on(&database.live) && runners(database).next().is_none(),
-        None => database.is_stopped(),
-    };
+    let is_halted = pause_of(database)
+        .is_none_or(|pause| pause.is_set_on(&database.live) && runners(database).next().is_none());
 
     let reverts = plan.stage == RollbackStage::Reverting;
     let planned = plan.primaries.iter_mut().find(|it| it.database == unit.key.to_string());

@@ -34,7 +34,7 @@ pub fn describe(
         false => Command::FromBin { id: &plan.site_id, volumes },
     };
     format!(
-        "PVC {claims} did not get its previous volume back, so its workloads stay stopped: {}. Fix that, then run `{command}`",
+        "PVC {claims} did not get its previous volume back, so its workloads stay stopped, unless an operator or a sync starts them on an empty volume: {}. Fix that, then run `{command}`",
         plan.revert_cause.as_deref().unwrap_or_default()
     )
 }

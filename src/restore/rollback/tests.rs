@@ -8,15 +8,17 @@ use serde_json::{Value, json};
 
 use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
 use super::facts::Source;
-use super::facts::{Effect, Facts, Staged, Workload};
+use super::facts::{Effect, Facts, Staged};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::apply_patch;
+use crate::hold::fence::Fence;
 use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::HeldKind;
 use crate::kinds::{ConditionType, Conditions, DataSource, Restore, RollbackStage, Time};
+use crate::restore::serving::Problem;
 use crate::restore::volume::facts as volume;
 use crate::store::fixtures::catalogued;
 use crate::store::{CatalogueEntry, CataloguedSnapshot, Identity, Storage, Volumes};
@@ -36,8 +38,12 @@ struct World {
     other: Option<Restore>,
     /// Whether the workload never becomes ready.
     is_broken: bool,
-    /// Whether another client has scaled the workload up.
-    was_restarted: bool,
+    namespace: Value,
+    /// What the software's state describes: `current` or `backup`.
+    state: &'static str,
+    has_state: bool,
+    /// The Backup of that state.
+    saved: Option<&'static str>,
     site: Value,
     set: Value,
     claims: BTreeMap<String, Value>,
@@ -71,7 +77,7 @@ impl World {
             volumes: BTreeMap::new(),
             pod: None,
             snapshots: Staged::Ready(None),
-            uids: 0, other: None, is_broken: false, was_restarted: false,
+            uids: 0, other: None, is_broken: false, namespace: json!({"metadata": {"name": "acme"}}), state: "current", has_state: false, saved: None,
         };
         world.run_controllers();
         world.volumes.values_mut().for_each(|volume| volume["data"] = json!("current"));
@@ -88,12 +94,13 @@ impl World {
 
     /// Acts as the StatefulSet controller, the provisioner and the volume controller.
     fn run_controllers(&mut self) {
-        let runs = self.set["spec"]["replicas"] != 0;
+        let is_scaled_down = self.set["spec"]["replicas"] == 0;
+        let runs = !is_scaled_down && (self.pod.is_some() || !self.has_fence());
         for name in CLAIMS.iter().filter(|_| runs) {
             let metadata = json!({"namespace": "acme", "name": name["acme/".len()..], "finalizers": ["kubernetes.io/pvc-protection"]});
             self.create_claim(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": {"storageClassName": "c"}}));
         }
-        if !runs
+        if is_scaled_down
             && self.set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete"
         {
             self.claims.clear();
@@ -132,13 +139,17 @@ impl World {
             finished: false,
             deleted: None,
             controller,
+            recreated_by: "StatefulSet.apps/acme/db".parse().ok(),
         });
     }
 
     fn restart(&mut self) {
         self.set["spec"]["replicas"] = json!(1);
         self.set["metadata"]["managedFields"] = json!([{"manager": "kustomize-controller"}]);
-        self.was_restarted = true;
+    }
+
+    fn has_fence(&self) -> bool {
+        self.namespace["metadata"]["labels"]["reprieve.dev/fenced"] == "true"
     }
 
     fn data_of(&self, claim: &str, entry: &CatalogueEntry) -> volume::Facts {
@@ -177,7 +188,17 @@ impl World {
             volumes,
             snapshots,
         }));
-        let held = parse_workload(HeldKind::StatefulSet, "StatefulSet", &self.set);
+        let is_owned = self.set["metadata"]["ownerReferences"].is_array();
+        let held = parse_workload(
+            if is_owned { HeldKind::KeepsRunning } else { HeldKind::StatefulSet },
+            "StatefulSet",
+            &self.set,
+        );
+        let key = "StatefulSet.apps/acme/db".parse().unwrap();
+        let unready =
+            Problem { key, why: "is not ready".to_owned(), may_pass: true, is_outage: true };
+        let verified = ["Succeeded", "Verified"].map(|it| json!({"type": it, "status": "True", "reason": "Verified", "message": "", "lastTransitionTime": self.now}));
+        let backup = json!({"metadata": {"name": "saved"}, "spec": {"siteRef": {"name": "acme"}}, "status": {"location": "saved", "conditions": verified}});
         Facts {
             restore: self.restore.clone(),
             rollbacks: self.other.iter().chain([&self.restore]).cloned().collect(),
@@ -194,11 +215,15 @@ impl World {
             volumes: self.volumes.clone(),
             owned: vec!["acme".to_owned()],
             all_claims: self.claims.clone(),
-            workloads: vec![Workload {
-                held,
-                claims: vec![],
-                waiting_for: (self.is_broken || self.pod.is_none()).then(String::new),
-            }],
+            workloads: vec![held],
+            services: vec![],
+            problems: Vec::from_iter((self.is_broken || self.pod.is_none()).then_some(unready)),
+            namespaces: vec![serde_json::from_value(self.namespace.clone()).unwrap()],
+            state: super::facts::FoundState {
+                objects: Vec::from_iter(self.has_state.then(Default::default)),
+                left: vec![],
+            },
+            state_backup: self.saved.map(|_| serde_json::from_value(backup).unwrap()),
             users: ClaimUsers(
                 CLAIMS.map(|claim| (claim.to_owned(), Vec::from_iter(self.pod.clone()))).into(),
             ),
@@ -217,11 +242,12 @@ impl World {
             return;
         }
         let decision = decide(&self.facts(), self.now);
-        if writes > decision.effects.len() {
-            self.restore.status = Some(decision.status);
-        }
+        let writes_status = writes > decision.effects.len();
         for effect in decision.effects.into_iter().take(writes) {
             self.perform(effect);
+        }
+        if writes_status {
+            self.restore.status = Some(decision.status);
         }
     }
 
@@ -241,10 +267,26 @@ impl World {
                 let live = self.volumes.get_mut(&edit.precondition.name).or(Some(&mut self.set));
                 return patch(live, &edit.precondition, edit.patch);
             }
-            Effect::DeleteClaim { token, .. } if self.pod.is_some() => {
-                assert!(self.was_restarted, "deleted a PVC that is in use");
-                let change = json!({"metadata": {"deletionTimestamp": self.now}});
-                return patch(self.claims.get_mut(&key(token.target())), token.target(), change);
+            Effect::DeleteClaim { .. } | Effect::SaveState | Effect::WriteState
+                if self.pod.is_some() =>
+            {
+                panic!("{effect:?} under a running Pod");
+            }
+            Effect::SaveState => self.saved = Some(self.state),
+            Effect::WriteState => {
+                let reverts = self.facts().plan().unwrap().stage == RollbackStage::Reverting;
+                self.state = if reverts { self.saved.unwrap() } else { "backup" };
+            }
+            Effect::Fence(order) => {
+                let fence = Fence { claims: order.claims, ..Fence::new(order.operation) };
+                let change = fence.patch(&self.facts().namespaces[0]).unwrap_or(json!({}));
+                apply_patch(&mut self.namespace, &change);
+                self.pod.take_if(|_| !order.pods.is_empty());
+            }
+            Effect::LiftFence(_) => {
+                let facts = self.facts();
+                let fence = Fence::of(&facts.namespaces[0], &facts.owner().uid).unwrap();
+                apply_patch(&mut self.namespace, &fence.removal(&facts.namespaces[0]));
             }
             Effect::DeletePod { .. } => self.pod = None,
             Effect::DeleteClaim { token, .. } => {
@@ -319,8 +361,11 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(38), failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn ends_with_all_old_or_all_new_volumes_and_never_loses_one(events in events()) {
-        let mut world = World::new();
+    fn ends_with_all_old_or_all_new_volumes_and_never_loses_one(events in events(), has_operator: bool, has_state: bool) {
+        let mut world = World { has_state, ..World::new() };
+        if has_operator {
+            world.set["metadata"]["ownerReferences"] = json!([]);
+        }
         world.confirm();
         let mut restarts = 0;
         let calm = [Event::Reconcile(usize::MAX), Event::Controllers].repeat(30);
@@ -342,11 +387,12 @@ proptest! {
         let outcome = world.outcome();
         let is_replaced = outcome.starts_with("RolledBack") || outcome.starts_with("WaitingForReady");
         let expected = json!(if is_replaced { "backup" } else { "current" });
-        prop_assert!(world.restore.has_ended(), "{outcome}");
+        prop_assert!(world.restore.has_ended() && !world.has_fence(), "{outcome}");
         if outcome.contains("to stop. Fix that") {
             prop_assert!(world.site["status"]["missingVolumes"].is_array(), "{outcome}");
             return Ok(());
         }
+        prop_assert!(!has_state || expected == world.state, "the state is {}", world.state);
         prop_assert_eq!(world.data(), [expected.clone(), expected], "{}", outcome);
         prop_assert!(world.pod.is_some() && world.site["metadata"]["annotations"]["reprieve.dev/restore"].is_null());
         prop_assert_eq!(&world.set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"], "Delete");
@@ -425,7 +471,16 @@ fn refuses_what_it_cannot_do_safely() {
             },
             "--claim acme/data-db-0 --claim acme/wal-db-0",
         ),
-        (|it| it.pod.as_mut().unwrap().controller = None, "Pod db-0"),
+        (
+            |it| {
+                it.pod = it.pod.take().map(|pod| ClaimUser {
+                    controller: None,
+                    recreated_by: None,
+                    ..pod
+                })
+            },
+            "Pod db-0",
+        ),
         (|it| it.set["status"] = json!({"replicas": 1, "updatedReplicas": 0}), "rollout"),
         (|it| it.site["spec"]["id"] = json!("other"), "does not exist"),
         (

@@ -129,12 +129,18 @@ impl RestoreContext {
         let mut verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
         let not_serving =
             super::operators::check(&writer, plan, created, progress.wait_expired).await?;
-        let failures = [
+        let mut failures = [
             created.refused.clone(),
             not_serving,
             recreated::check(self, &writer, job, plan, created).await?,
         ]
         .concat();
+        if failures.is_empty() {
+            let created = &created.clone();
+            failures =
+                Box::pin(self.check_serving(plan, vec![app.namespace.clone()], created, progress))
+                    .await?;
+        }
         if !failures.is_empty() {
             return Err(Interrupted::Failed(failures));
         }

@@ -78,7 +78,8 @@ pub struct RestoreContext {
     pub preview_rollback: PreviewRollback,
 }
 
-/// What would happen to each PVC of a rollback, or why it would be refused.
+/// What would happen to each PVC of a rollback, or why it would be refused. It also has the keys
+/// of the objects whose state would go back.
 pub type RollbackPreview = BTreeMap<String, Result<String, String>>;
 
 /// It is passed in, because rollbacks build on this module.

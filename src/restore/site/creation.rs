@@ -40,6 +40,12 @@ impl Creation<'_> {
             return create(context, writer, job, plan, None, done, progress.wait_expired).await;
         }
 
+        // The finalizer may need one of the missing objects in order to finish.
+        let deleters = Box::pin(context.deleters(plan)).await?;
+        if let Some(deleter) = deleters.first().filter(|_| context.awaits_finalizers()) {
+            return Err(Interrupted::waiting(Reason::StillTerminating, &deleter.message));
+        }
+
         // Nothing is overwritten unless the data can come back too.
         let replaced = match context.options.is_undo {
             true => None,
@@ -116,7 +122,8 @@ impl Creation<'_> {
         context.restart_readers(plan, &reverted, &progress.swaps, &mut created).await?;
 
         // The workloads may not start until these are resolved.
-        progress.wait_expired |= !taken.is_empty() || !swapped.failures.is_empty();
+        progress.wait_expired |=
+            !taken.is_empty() || !swapped.failures.is_empty() || !deleters.is_empty();
         created.refused.extend(swapped.failures.into_iter().chain(taken));
         if !outdated.is_empty() {
             let names = listed(&Vec::from_iter(outdated.iter().map(ToString::to_string)), 30);

@@ -1,6 +1,5 @@
 //! Restores one site: creates its missing objects, then reads all of them back and verifies them.
 
-pub mod affected;
 pub mod app;
 pub mod attempt;
 pub mod changes;
@@ -9,6 +8,7 @@ pub mod context;
 pub mod crd_defaults;
 pub mod create;
 pub mod creation;
+mod deleters;
 pub mod drill;
 mod history;
 pub mod hooks;
@@ -31,8 +31,8 @@ pub mod results;
 mod retry;
 pub mod revert;
 pub mod safety;
+mod serving;
 pub mod stage;
-pub mod started;
 pub mod status;
 pub mod swap;
 pub mod undo;
@@ -98,6 +98,9 @@ impl RestoreContext {
             progress.fills.set_message(Some(why.clone()));
             // The volumes have their own timings, so the time for the objects starts again.
             progress.started = None;
+        }
+        if let Err(Interrupted::Failed(failures)) = &mut attempt {
+            failures.splice(..0, Box::pin(self.deleters(&plan)).await.unwrap_or_default());
         }
         // After a failed hook, the PVCs that it should have filled are still empty.
         if let Err(Interrupted::Failed(failures)) = &attempt
@@ -232,26 +235,21 @@ impl RestoreContext {
                 result => result?,
             };
         Box::pin(self.await_mounts(job, plan, progress)).await?;
-        let mut not_serving = vec![];
-        if verified.left_out == 0 {
-            let mut restarted = swap::restarted(&progress.swaps);
-            restarted.extend(outcome.restarted.iter().cloned());
-            not_serving =
-                Box::pin(self.check_started(plan, restarted, progress.wait_expired)).await?;
-            let was_deployed =
-                self.replace && outcome.existed.iter().any(|key| key.group == "apps");
-            if (self.options.is_undo || was_deployed) && not_serving.is_empty() {
-                not_serving = Box::pin(self.check_affected(plan, progress.wait_expired)).await?;
-            }
-        }
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();
-        not_serving.extend(operators::check(&writer, plan, &outcome, progress.wait_expired).await?);
+        let without_pods = operators::check(&writer, plan, &outcome, progress.wait_expired).await?;
         let before = plan.notices.clone();
-        match recreated::check(self, &writer, job, plan, &outcome).await {
-            Ok(failures) => {
-                // Both checks report an operator that has created no Pod.
-                let failures = if failures.is_empty() { not_serving } else { failures };
+        let checked = match recreated::check(self, &writer, job, plan, &outcome).await {
+            // Each of these checks would report an operator that has created no Pod.
+            Ok(none) if none.is_empty() && without_pods.is_empty() && verified.left_out == 0 => {
+                Box::pin(self.check_serving(plan, live.namespace_names(), &outcome, progress)).await
+            }
+            Ok(none) if none.is_empty() => Ok(without_pods),
+            other => other,
+        };
+        match checked {
+            Ok(mut failures) => {
+                failures.extend(Box::pin(self.deleters(plan)).await?);
                 verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
                 progress
                     .created

@@ -20,9 +20,9 @@ use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::routine::changes::Content;
-use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site, names};
+use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site};
 use crate::restore::archive::{DesiredObject, Plan};
-use crate::restore::backups::{self, SAFETY_SECONDS};
+use crate::restore::backups;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::outcome::is_transient;
@@ -80,10 +80,7 @@ impl RestoreContext {
         // Try all objects first, so that one refusal changes none.
         let (tried, missing) = self.overwrite_all(writer, job, plan, swap, None).await?;
         let api: Api<Backup> = Api::all(self.cluster.client.clone());
-        let until = self.created.plus_seconds(SAFETY_SECONDS);
-        // A Backup of no volumes runs no hook, snapshot or copy, which the damage could break.
-        let mut before = backups::new(site, "before", &self.uid, until, true);
-        before.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), String::new());
+        let before = backups::of_objects(site, "before", &self.uid, self.created);
         let name = before.name_any();
         let Some(before) = api.get_opt(&name).await? else {
             if !tried.keys.is_empty() {
@@ -216,6 +213,10 @@ impl RestoreContext {
                 continue;
             };
             if let Some(planned) = job.overwrites.get(&key) {
+                // The swap writes it after the Pods have stopped.
+                if planned.is_only_state && swap.contains_key(&key.to_string()) {
+                    continue;
+                }
                 let mut obstacle = unrestorable_need(planned, plan)
                     .or_else(|| unswappable_volume(planned, plan, swap));
                 if saved.is_some()

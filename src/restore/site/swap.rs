@@ -16,7 +16,8 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{
-    ConditionType, Conditions, Reason, Restore, RestoreFailure, RestoreIds, RollbackClaim, names,
+    ConditionType, Conditions, Reason, Restore, RestoreFailure, RestoreIds, RollbackClaim,
+    RollbackStatus, names,
 };
 use crate::restore::archive::Plan;
 use crate::restore::job::{Job, Overwrite, failure};
@@ -190,8 +191,8 @@ impl RestoreContext {
         Err(Interrupted::Failed(swapped.failures.into_iter().map(lacks_data).collect()))
     }
 
-    /// Plans the next rollback if recorded state depends on it. That state is written first, so that
-    /// the Pods find it when they start on their earlier volumes.
+    /// Plans the next rollback if recorded state depends on it. What the rollback does not move
+    /// is written first, so that the Pods find it when they start on their earlier volumes.
     pub async fn preview_swap(
         &self,
         writer: &ObjectWriter<'_>,
@@ -236,8 +237,14 @@ impl RestoreContext {
         ended: &[Restore],
     ) -> Result<Swapped, Interrupted> {
         let done = ended.iter().map(outcome).filter(|it| it.0);
+        let of_swaps = ended
+            .iter()
+            .filter(|it| outcome(it).0)
+            .flat_map(|it| &it.status)
+            .flat_map(|it| &it.notices);
         let notices = done
             .map(|(_, message)| failure(&job.name, None, Reason::RolledBack, message))
+            .chain(of_swaps.filter(|it| it.reason == Reason::ChangesNotUndone.as_str()).cloned())
             .collect();
         let Some(next) = next else {
             return Ok(Swapped { notices, ..Swapped::default() });
@@ -299,6 +306,14 @@ pub fn has_resumed(swaps: &[Restore], planned: &Overwrite) -> bool {
 
 /// Returns the workloads that these rollbacks have stopped and started, as `Kind/namespace/name`.
 pub fn restarted(swaps: &[Restore]) -> BTreeSet<String> {
-    let plans = swaps.iter().filter(|swap| outcome(swap).0).flat_map(|swap| &swap.status);
-    plans.flat_map(|it| &it.rollback).flat_map(|plan| plan.workloads.clone()).collect()
+    plans(swaps).flat_map(|plan| plan.workloads.clone()).collect()
+}
+
+/// Returns the plans of those that have succeeded.
+pub fn plans(swaps: &[Restore]) -> impl Iterator<Item = &RollbackStatus> {
+    swaps
+        .iter()
+        .filter(|swap| outcome(swap).0)
+        .flat_map(|swap| &swap.status)
+        .flat_map(|it| &it.rollback)
 }

@@ -32,6 +32,10 @@ pub fn is_regenerated(entry: &RawEntry, live: &Value) -> bool {
 }
 
 impl RestoreContext {
+    pub(super) fn awaits_finalizers(&self) -> bool {
+        self.cluster.now().seconds_since(self.created) < FINALIZER_SECONDS
+    }
+
     /// Waits for the objects that are still being deleted. Returns a failure for each object that the undo cannot bring back.
     pub async fn check_taken(
         &self,
@@ -57,7 +61,7 @@ impl RestoreContext {
                     "is still being deleted, because of its finalizers {}",
                     live["metadata"]["finalizers"]
                 );
-                if self.cluster.now().seconds_since(self.created) < FINALIZER_SECONDS {
+                if self.awaits_finalizers() {
                     return Err(Interrupted::Waiting(
                         Reason::StillTerminating,
                         format!("{key} {why}"),

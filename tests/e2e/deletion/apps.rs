@@ -272,10 +272,10 @@ async fn held_and_cancelled(stage: &TestCluster) {
         ("/namespaces/0/name", json!("acme")),
         ("/disks/0/claim", json!("acme/data-run-0")),
         ("/disks/1/claim", json!("acme/data-wiki-db-0")),
-        ("/runsOn", json!(["ConfigMap/acme/wiki"])),
     ] {
         assert_eq!(entity.pointer(field), Some(&value), "{field} of {entity}");
     }
+    assert!(entity["runsOn"].is_null(), "a fence stops the dependent StatefulSet: {entity}");
     stage.approve("held");
     stage.admin.wait_until("app wiki -n acme", "held", |live| {
         live["status"]["state"] == "PendingDeletion"
@@ -381,7 +381,10 @@ async fn purged(stage: &TestCluster) {
         let expected =
             (record.group != names::GROUP).then_some("system:serviceaccount:acme:reprieve-app");
         assert_eq!(acted_as, expected, "{}", record.uri);
-        seen.push(conditions["uid"].as_str().unwrap_or_default().to_owned());
+        // The hold has stopped this Pod behind a fence.
+        if (&*record.resource, &*record.name) != ("pods", "run-0") {
+            seen.push(conditions["uid"].as_str().unwrap_or_default().to_owned());
+        }
     }
     expected_uids.sort();
     seen.sort();
@@ -415,7 +418,7 @@ async fn restore_app(stage: &TestCluster, before: &Snapshot) {
     expect("value changed after the first backup", "Yg==", &secret["data"]["key"], &secret);
     // The static volumes name a StorageClass that does not exist.
     for notice in live["status"]["notices"].as_array().into_iter().flatten() {
-        // This PVC comes from the first backup, after which its Pod kept running.
+        // This PVC comes from the first backup, during which its Pod was running.
         let is_older = notice["object"] == "v1 PersistentVolumeClaim acme/data-run-0";
         assert!(
             notice["reason"] == "ReferenceMissing" || is_older && notice["reason"] == "VolumeNewer",

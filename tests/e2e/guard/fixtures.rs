@@ -126,6 +126,10 @@ pub async fn create_fixtures(c: &Cluster) {
     let scratch =
         object(json!({"metadata": {"name": "t-drill", "labels": {names::LABEL_DRILL: "u"}}}));
     namespaces.create(&post, &scratch).await.expect("a namespace");
+    let fenced =
+        object(json!({"metadata": {"name": "t-fenced", "labels": {names::LABEL_FENCED: "true"},
+        "annotations": {"fence.reprieve.dev/u": "Restore/back data wal {}"}}}));
+    namespaces.create(&post, &fenced).await.expect("a namespace");
     let phase = json!({"status": {"deletion": {
         "requestRef": {"name": "r"}, "requestUid": "u", "phase": "Purging"}}});
     for name in ["t-site", "t-purging"] {

@@ -188,6 +188,7 @@ async fn namespaces(c: &Cluster, rows: &mut Vec<Row>) {
     ] {
         rows.push(row(p, what, RequestType::Merge, path).body(label(value)).allowed_for(&o));
     }
+    rows.extend(fences());
     let purge = json!({"metadata": {"annotations": {names::ANNOTATION_PURGE: "u"}}});
     rows.push(
         row(p, "set the purge annotation", RequestType::Merge, &own).body(purge).allowed_for(&o),
@@ -427,6 +428,11 @@ fn policies(rows: &mut Vec<Row>) {
         ("maxAgeSeconds raised", max_age(json!(3601)), Some("backup.maxAgeSeconds")),
         ("maxAgeSeconds removed", max_age(Value::Null), Some("backup.maxAgeSeconds")),
         ("maxAgeSeconds lowered", max_age(json!(3599)), None),
+        (
+            "statefulKinds added",
+            json!({"statefulKinds": [{"group": "apps", "kind": "StatefulSet", "replicated": true}]}),
+            Some("statefulKinds"),
+        ),
         ("externalKinds removed", kinds(Value::Null), Some("externalKinds")),
         ("externalKinds narrowed", kinds(json!([narrowed])), Some("externalKinds")),
         ("externalKinds extended", kinds(json!([other, listed])), None),
@@ -624,4 +630,52 @@ fn service_accounts(rows: &mut Vec<Row>) {
     let label = json!({"metadata": {"labels": {"a": "b"}}});
     let what = "label an App with a custom ServiceAccount";
     rows.push(row(p, what, RequestType::Merge, &path).body(label).allowed_for(&ALL_IDENTITIES));
+}
+
+fn fences() -> Vec<Row> {
+    let fenced = &format!("{NAMESPACES}/t-fenced");
+    let other = &format!("{NAMESPACES}/t-site");
+    let operator = &[Identity::Operator];
+
+    let mark = |what, path, field: &str, key: &str, value: Option<&str>| {
+        row(policy::NAMESPACE_MARKS, what, RequestType::Merge, path)
+            .body(json!({"metadata": {field: {key: value}}}))
+            .allowed_for(operator)
+    };
+    let create = |what, plural: &str, name: &str, spec: Value| {
+        let body = json!({"metadata": {"name": name}, "spec": spec});
+        row(policy::FENCE, what, RequestType::Post, &format!("{fenced}/{plural}"))
+            .body(body)
+            .denial_contains("wal is fenced by Restore/back")
+    };
+    let claim =
+        || json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let pod = |claims: &[&str]| {
+        let volumes =
+            claims.iter().map(|it| json!({"name": it, "persistentVolumeClaim": {"claimName": it}}));
+        json!({"containers": [{"name": "a", "image": "a"}], "volumes": Vec::from_iter(volumes), "automountServiceAccountToken": false})
+    };
+
+    vec![
+        mark("set the label of a fence", other, "labels", names::LABEL_FENCED, Some("true")),
+        mark("remove the label of a fence", fenced, "labels", names::LABEL_FENCED, None),
+        mark("switch a fence off", fenced, "labels", names::LABEL_FENCED, Some("false"))
+            .allowed_for(&WITH_SPECIAL_VERBS),
+        mark(
+            "add a fence",
+            fenced,
+            "annotations",
+            "fence.reprieve.dev/v",
+            Some("Restore/x other {}"),
+        ),
+        mark("remove a fence", fenced, "annotations", "fence.reprieve.dev/u", None),
+        create("CREATE a fenced PVC", "persistentvolumeclaims", "wal", claim())
+            .allowed_for(operator),
+        create("CREATE another PVC", "persistentvolumeclaims", "back", claim())
+            .allowed_for(&ALL_IDENTITIES),
+        create("CREATE a Pod on a fenced PVC", "pods", "a", pod(&["other", "wal"])),
+        create("CREATE a Pod on another PVC", "pods", "data", pod(&["data-2"]))
+            .allowed_for(&ALL_IDENTITIES),
+        create("CREATE a Pod without volumes", "pods", "a", pod(&[])).allowed_for(&ALL_IDENTITIES),
+    ]
 }

@@ -60,6 +60,12 @@ pub fn base(kind: &str) -> Value {
             "backup": {"keepSeconds": 2_592_000, "drillBeforePurge": true, "drilledWithinSeconds": 2_764_800, "maxAgeSeconds": 86400, "snapshots": true, "storeData": true, "dataBeforePurge": true},
             "externalKinds": [{"group": "*.example.com", "kind": "Db", "annotation": "example.com/keep", "value": "yes"}],
             "recycleBin": {"keepSeconds": 3600, "excludeStorageClasses": ["local"], "changes": true, "excludeKinds": ["Secret"]},
+            "statefulKinds": [{
+                "group": "db.example.com", "kind": "Db", "matchLabels": {"app": "db"},
+                "pause": {"annotation": "example.com/paused", "value": "true"},
+                "stateObjects": [{"group": "db.example.com", "kind": "Member", "name": "$(NAME)-0"}],
+                "stateFields": ["status.clusterId"], "replicated": true,
+            }],
             "protectCrds": true,
             "copyVolumes": true,
             "backupOnChange": {"intervalSeconds": 3600},
@@ -183,6 +189,7 @@ pub fn full(kind: &str) -> Value {
     }
     if kind == "DeletionPolicy" {
         object["spec"]["externalKinds"][0]["field"] = json!("spec.deletionPolicy");
+        object["spec"]["statefulKinds"][0]["pause"]["field"] = json!("spec.paused");
     }
     if kind == "Notifier" {
         object["spec"]["slack"] = json!({});
@@ -305,6 +312,20 @@ pub fn rules() -> Vec<Case> {
             &["annotation", "field"],
             json!({"/spec/externalKinds": [{"group": "example.com"}]}),
             json!({"/spec/externalKinds/0/value": null}),
+        ),
+        create(
+            "DeletionPolicy",
+            ".spec.statefulKinds[]",
+            &["custom resource"],
+            json!({"/spec/statefulKinds": [{"group": "apps", "kind": "StatefulSet"}]}),
+            json!({"/spec/statefulKinds/0/group": "apps"}),
+        ),
+        create(
+            "DeletionPolicy",
+            ".spec.statefulKinds[].pause",
+            &["annotation", "field"],
+            json!({"/spec/statefulKinds/0/pause": {"field": "spec.paused", "value": "true"}}),
+            json!({"/spec/statefulKinds/0/pause/annotation": null}),
         ),
         update(
             "DeletionRequest",

@@ -50,20 +50,19 @@ pub async fn with_crashes(
             proxy.clear();
             return live;
         }
-        let is_relevant = |resource: &str, subresource: &str| {
-            ["backups", "restores", "deployments", "jobs", "secrets"].contains(&resource)
+        let is_relevant = |call: &Call| {
+            let resource = call.resource.as_str();
+            ["backups", "restores", "deployments", "jobs", "secrets", "namespaces", "statefulsets"]
+                .contains(&resource)
                 || ["volumesnapshot", "persistentvolume"]
                     .iter()
                     .any(|kind| resource.starts_with(kind))
-                || (resource, subresource) == ("sites", "")
+                || ["pods", "configmaps"].contains(&resource)
+                    && !call.namespace.starts_with("reprieve-")
+                || resource == "sites" && call.subresource.is_empty()
         };
         proxy.clear();
-        proxy.add(
-            Rule::new(Fault::HoldAnswer)
-                .writes()
-                .when(move |call| is_relevant(&call.resource, &call.subresource))
-                .nth(writes),
-        );
+        proxy.add(Rule::new(Fault::HoldAnswer).writes().when(is_relevant).nth(writes));
         if what.starts_with("restore") {
             let is_slow =
                 |call: &Call| call.verb == Verb::Get && call.resource.starts_with("volumesnapshot");
@@ -86,7 +85,7 @@ pub async fn with_crashes(
         proxy.release();
 
         let mut own = proxy.writes().split_off(earlier);
-        own.retain(|call| is_relevant(&call.resource, &call.subresource));
+        own.retain(is_relevant);
         let known = written.len();
         written.extend(own.iter().map(|call| format!("{:?} {}", call.verb, call.uri)));
         fruitless = if written.len() > known { 0 } else { fruitless + 1 };

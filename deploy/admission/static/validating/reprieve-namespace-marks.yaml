@@ -68,6 +68,17 @@ spec:
     messageExpression: "'namespace ' + object.metadata.name + ' cannot be released, because of a legal hold. To list the holds: kubectl reprieve legal-hold'"
     reason: Forbidden
   - expression: >-
+      variables.isOperator || [variables.annotationsBefore,
+      variables.annotations].all(side, side.all(key, !key.startsWith('fence.reprieve.dev/') ||
+      variables.annotationsBefore[?key] == variables.annotations[?key])) &&
+      (variables.labelsBefore[?'reprieve.dev/fenced'] == variables.labels[?'reprieve.dev/fenced'] ||
+      'reprieve.dev/fenced' in variables.labelsBefore &&
+      variables.labels[?'reprieve.dev/fenced'].orValue('') == 'false' &&
+      authorizer.group('reprieve.dev').resource('deletionpolicies') .check('weaken').allowed())
+    message: only the operator can set or lift a fence
+    messageExpression: "'a fence in namespace ' + object.metadata.name + ' can be set or lifted only by the operator. To lift one, cancel its operation: kubectl get restores,deletionrequests. If the operator is down, see docs/break-glass.md'"
+    reason: Forbidden
+  - expression: >-
       request.?subResource.orValue('') != 'finalize' || !('reprieve.dev/site' in
       variables.labelsBefore || 'reprieve.dev/site' in variables.labels) ||
       (variables.mayFinalize && has(oldObject.metadata.deletionTimestamp))

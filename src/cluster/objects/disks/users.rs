@@ -11,7 +11,9 @@ use super::volumes::split_claim;
 use crate::cluster::client::error::{Error, Result};
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
+use crate::cluster::objects::third_party::Controller;
 use crate::kinds::Time;
 
 /// A Pod that refers to a PVC.
@@ -26,6 +28,8 @@ pub struct ClaimUser {
     pub deleted: Option<Time>,
     /// The kind and name of its controller.
     pub controller: Option<(String, String)>,
+    /// That controller, if it would replace the Pod without running a task a second time.
+    pub recreated_by: Option<ObjectKey>,
 }
 
 /// The Pods of each PVC, by `namespace/name`.
@@ -86,10 +90,15 @@ pub fn mounted_by(object: &Value) -> impl Iterator<Item = &str> {
     claims_in(&owner["spec"].get("template").unwrap_or(owner)["spec"])
 }
 
-fn uses(pod: &Value) -> Vec<(String, ClaimUser)> {
+/// Returns a Pod as the user of each of its PVCs.
+pub fn uses(pod: &Value) -> Vec<(String, ClaimUser)> {
     let metadata = &pod["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+    let controller = owners.find(|it| it["controller"] == true);
+    let recreated_by = controller
+        .filter(|_| pod["spec"]["restartPolicy"] == "Always")
+        .and_then(|it| Controller::named_by(it, metadata["namespace"].as_str()));
     let user = ClaimUser {
         pod: ObjectVersion {
             name: text(&metadata["name"]),
@@ -99,9 +108,8 @@ fn uses(pod: &Value) -> Vec<(String, ClaimUser)> {
         finished: matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")),
         is_scheduled: pod["spec"]["nodeName"].is_string(),
         deleted: serde_json::from_value(metadata["deletionTimestamp"].clone()).ok(),
-        controller: owners
-            .find(|it| it["controller"] == true)
-            .map(|it| (text(&it["kind"]), text(&it["name"]))),
+        recreated_by: recreated_by.map(|it| it.key),
+        controller: controller.map(|it| (text(&it["kind"]), text(&it["name"]))),
     };
     let namespace = text(&metadata["namespace"]);
     claims_in(&pod["spec"]).map(|claim| (format!("{namespace}/{claim}"), user.clone())).collect()

@@ -25,6 +25,10 @@ const BOOKKEEPING: [&str; 4] = [
     "reprieve.dev/",
 ];
 
+pub fn is_bookkeeping(annotation: &str) -> bool {
+    BOOKKEEPING.iter().any(|part| annotation.contains(part))
+}
+
 /// Whether every change of such an object is routine, as for Helm's history.
 pub fn is_always_routine(lifetime: Lifetime) -> bool {
     !matches!(lifetime, Lifetime::Lasting | Lifetime::UntilRenewed)
@@ -134,7 +138,7 @@ fn routine_fields(object: &Value) -> Vec<Vec<&str>> {
     for (name, value) in object["metadata"]["annotations"].as_object().into_iter().flatten() {
         let is_time =
             value.as_str().is_some_and(|it| chrono::DateTime::parse_from_rfc3339(it).is_ok());
-        if is_time || BOOKKEEPING.iter().any(|part| name.contains(part)) {
+        if is_time || is_bookkeeping(name) {
             all.push(vec!["metadata", "annotations", name]);
         }
     }

@@ -99,6 +99,7 @@ fn a_database_that_does_not_hibernate_is_paused_and_a_revert_leaves_it_as_it_was
         for effect in effects {
             match effect {
                 Effect::Edit(edit) => apply_patch(&mut database.live, &edit.patch),
+                Effect::Fence(order) => assert!(order.pods.is_empty()),
                 Effect::DeletePod { .. } => database.dependents.retain(|it| it.kind != "Pod"),
                 Effect::SetStatus { status, .. } => {
                     apply_patch(&mut database.live["status"], &status)

@@ -5,8 +5,8 @@ use crate::restore::rollback::decide::blocked;
 
 #[test]
 fn a_cancel_ends_a_rollback_whose_writes_fail_from_any_point_on() {
-    for allowed in 0..30 {
-        let (mut world, mut writes) = (World::new(), 0);
+    for (allowed, has_state) in (0..30).flat_map(|it| [(it, false), (it, true)]) {
+        let (mut world, mut writes) = (World { has_state, ..World::new() }, 0);
         world.confirm();
         for _ in 0..60 {
             if world.restore.has_ended() {
@@ -28,7 +28,13 @@ fn a_cancel_ends_a_rollback_whose_writes_fail_from_any_point_on() {
             let [data, log] = world.pod.as_ref().map(|_| world.data()).unwrap_or_default();
             assert!(data == log && data != "empty", "the Pod runs on {data} and {log}");
         }
-        assert!(world.restore.has_ended(), "after {allowed} writes: {}", world.outcome());
+        // No Pod may start until state that may have been overwritten is back.
+        let is_overwritten = world.facts().plan().unwrap().state.iter().any(|it| it.overwritten);
+        assert!(
+            world.restore.has_ended() || is_overwritten && world.has_fence(),
+            "after {allowed} writes: {}",
+            world.outcome()
+        );
         assert_eq!(world.volumes.values().filter(|it| it["data"] == "current").count(), 2);
     }
 }

@@ -38,7 +38,7 @@ impl State {
     }
 
     fn key(&self) -> String {
-        let World { restore, other, site, set, claims, volumes, pod, .. } = &self.world;
+        let World { restore, other, site, set, claims, volumes, pod, namespace, .. } = &self.world;
         let plan = |status: &crate::kinds::RestoreStatus| {
             status.rollback.as_ref().map(|it| (it.stage, it.digest.clone()))
         };
@@ -46,7 +46,10 @@ impl State {
             .map(|it| (it.has_ended(), it.status.as_ref().map(plan)));
         let pending =
             self.pending.each_ref().map(|it| it.as_ref().map(|it| (plan(&it.status), &it.effects)));
-        format!("{stored:?}{pending:?}{}", json!([site, set, claims, volumes, pod.is_some()]))
+        format!(
+            "{stored:?}{pending:?}{}",
+            json!([site, set, claims, volumes, pod.is_some(), namespace])
+        )
     }
 }
 

@@ -2,13 +2,14 @@
 //! that differ are compared field by field.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use super::attempt::{Created, Interrupted, ReadBack, Seen};
 use super::context::RestoreContext;
 use super::read_back::{SERVER_OVERHEAD, read_back, reads};
+use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::readiness::{ObjectState, readiness};
@@ -20,6 +21,8 @@ use crate::restore::objects::{
     Cause, Difference, LiveObject, ObjectWriter, awaited_volume, check_unchanged,
     describe_replaced_volume, differences,
 };
+
+const OPERATOR_DELAY: Duration = Duration::from_secs(60);
 
 /// Finds the objects of the plan that already exist, and whether each matches the backup.
 pub async fn find_existing(
@@ -71,6 +74,13 @@ pub fn not_ready(item: &Item, live: &Value) -> Option<String> {
     (ready < wanted).then(|| format!("{ready} of {wanted} previously ready Pods are ready"))
 }
 
+/// An operator can clean up an object that comes back just before its custom resource does. It
+/// creates that object again when it has seen the resource.
+fn may_be_recreated(plan: &Plan, created: &Created) -> bool {
+    created.at.is_some_and(|at| at.elapsed() < OPERATOR_DELAY)
+        && plan.items().any(|(key, _)| can_be_marked(&key.group) && created.is_new(key))
+}
+
 /// Reads all objects back, compares them, and finds those that are not ready yet. Objects that were
 /// kept must exist but are not compared, because their differences have already been reported.
 pub async fn verify(
@@ -114,21 +124,24 @@ pub async fn verify(
         plan.items().map(|(key, _)| key).filter(|key| !existing.contains(*key)).collect();
     missing.retain(|key| !created.left_out.contains(*key));
     missing.sort();
+    // The reason to repeat the read-back, if any.
+    let mut retry = missing
+        .first()
+        .filter(|_| may_be_recreated(plan, created))
+        .map(|key| format!("{key}: was deleted again; waiting for its operator to recreate it"));
     for key in missing {
         let message = "was created, but no longer exists".to_owned();
         failures.push(plan.notice(key, Reason::VerifyFailed, message));
     }
     let left_out = i64::try_from(created.left_out.len()).unwrap_or(i64::MAX);
     let count = plan.total() - left_out;
-    // The reason to repeat the read-back, if any.
-    let mut retry = None;
     plan.notices.extend(created.notices.iter().cloned());
     if !different.is_empty() {
         let found = compare(context, writer, job, plan, &different).await?;
         failures.extend(found.failures);
         // An unready object may still change. For example, an unbound PVC has not lost its volume.
         let unclear = starting.iter().find(|(key, _)| different.contains(*key));
-        retry = unclear.map(|(key, why)| format!("{key}: {why}")).or(found.changing);
+        retry = unclear.map(|(key, why)| format!("{key}: {why}")).or(found.changing).or(retry);
         // Skip notices that were already reported during creation.
         let is_reported = |notice: &RestoreFailure| {
             let same = |n: &RestoreFailure| {

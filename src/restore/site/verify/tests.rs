@@ -123,6 +123,31 @@ async fn detects_missing_objects() {
     }
 }
 
+#[tokio::test]
+async fn waits_briefly_for_an_operator_to_recreate_what_it_has_cleaned_up() {
+    let database = json!({"apiVersion": "example.com/v1", "kind": "Database", "metadata": {"name": "db", "namespace": "acme"}});
+    for (objects, seconds, waits) in [
+        (vec![map(0), database.clone()], 1, true),
+        (vec![map(0), database], 61, false),
+        (vec![map(0)], 1, false),
+    ] {
+        let (client, kinds) = served(&Server { page: 3, ..Server::default() }).await;
+        let writer = ObjectWriter::new(&client, &kinds, "r", "s-1", "");
+        let (context, job) = context(&client);
+        let mut plan = plan(&objects);
+        plan.restrict(objects.iter().filter_map(ObjectKey::of).collect());
+
+        let created = Created {
+            at: Instant::now().checked_sub(Duration::from_secs(seconds)),
+            ..Created::default()
+        };
+        match verify(&context, &writer, &job, &mut plan, &created).await {
+            Err(Interrupted::Waiting(_, why)) => assert!(waits && why.contains("acme/m0"), "{why}"),
+            result => assert!(!waits && result.is_ok_and(|it| !it.refused.is_empty())),
+        }
+    }
+}
+
 /// Only starting objects are polled. Everything is read again if the last read-back is old, or if
 /// one of them has changed.
 #[tokio::test]

@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::{Member, Roles, rules_of};
+use crate::hold::operated::Described;
 use crate::journal::facts::{Entries, Origin, Version};
 use crate::kinds::Time;
 
@@ -71,7 +72,35 @@ pub fn awaiting_collection<'a>(
     live.iter().filter(|claim| !claim.is_deleting).find(is_doomed).map(|claim| &claim.key)
 }
 
+/// Returns the volumes of the declared replicas that have left while another one has kept its volume
+/// throughout the period, and serves.
+pub fn retired_replicas(
+    described: &[Described],
+    versions: &[Version],
+    volumes: &HashMap<String, Volume>,
+) -> HashSet<String> {
+    let deleted = || versions.iter().filter(|it| it.key.is_pvc() && it.origin != Origin::Backup);
+    let is_retired = |claim: &&Version| {
+        let has_survived = |peer: String| {
+            deleted().all(|it| it.key.claim_name() != peer)
+                && volumes.values().any(|it| {
+                    it.is_bound && it.claim.as_ref() == Some(&peer) && it.created < Some(claim.seen)
+                })
+        };
+        let is_in_use =
+            claim.volume.iter().any(|name| volumes.get(name).is_some_and(|it| it.is_bound));
+        !is_in_use
+            && described
+                .iter()
+                .flat_map(|it| it.serving_peers(&claim.key.claim_name()))
+                .any(has_survived)
+    };
+    deleted().filter(is_retired).filter_map(|it| it.volume.clone()).collect()
+}
+
 pub struct Databases<'a> {
+    /// The result of [`retired_replicas`].
+    retired: &'a HashSet<String>,
     versions: &'a [Version],
     /// The versions of the databases' bound PVCs, oldest first.
     claims: Vec<(&'a Version, &'a Member)>,
@@ -84,11 +113,12 @@ impl<'a> Databases<'a> {
         versions: &'a [Version],
         live: &'a [LiveMember],
         volumes: &'a HashMap<String, Volume>,
+        retired: &'a HashSet<String>,
     ) -> Self {
         let bound = versions.iter().filter(|it| it.volume.is_some());
         let mut claims: Vec<_> = bound.filter_map(|it| Some((it, it.member.as_ref()?))).collect();
         claims.sort_by_key(|(claim, _)| claim.seen);
-        Self { versions, claims, live, volumes }
+        Self { retired, versions, claims, live, volumes }
     }
 
     /// Returns the PVCs that have had the volume of this one, oldest first.
@@ -104,7 +134,7 @@ impl<'a> Databases<'a> {
     pub fn is_retired(&self, claim: &Version) -> bool {
         let Some((last, member)) = self.history(claim).last().filter(|_| !self.is_in_use(claim))
         else {
-            return false;
+            return claim.volume.iter().any(|it| self.retired.contains(it));
         };
 
         let is_replaced = |name: &String| self.volumes.get(name).is_some_and(|it| it.is_replaced);

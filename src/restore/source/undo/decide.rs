@@ -28,6 +28,8 @@ pub struct Facts<'a> {
     pub volumes: &'a HashMap<String, Volume>,
     /// The existing PVCs of replicated databases.
     pub members: &'a [LiveMember],
+    /// The volumes without which a kind that is declared as replicated has gone on.
+    pub retired: &'a HashSet<String>,
     /// The UIDs of the owners that are known to be gone, and have no version.
     pub gone_owners: &'a HashSet<String>,
     pub include: &'a [ObjectSelector],
@@ -65,7 +67,7 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
     }
     selected.deleted_earlier = without_earlier(&mut by_key, facts.earlier);
 
-    let databases = Databases::new(facts.versions, facts.members, facts.volumes);
+    let databases = Databases::new(facts.versions, facts.members, facts.volumes, facts.retired);
     let classes = routine::find(&by_key, facts.live, facts.gone_owners, &databases);
     let class_of = |version: &Version| classes.get(version.instance.uid.as_str()).copied();
 
@@ -287,6 +289,7 @@ mod tests {
             since: at(100),
             until: Some(at(200)),
             members: &[],
+            retired: &Default::default(),
             gone_owners: &HashSet::new(),
             include: &[],
             earlier: &[],

@@ -11,10 +11,11 @@ use super::{failures, notices};
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Error, list_where};
+use crate::hold::operated::{Described, list_described};
 use crate::journal::facts::Version;
 use crate::journal::read::{Events, Journal, STALLED, settle};
 use crate::kinds::check::is_scratch;
-use crate::kinds::{ObjectSelector, Reason, Site, Time, UndoSource};
+use crate::kinds::{DeletionPolicy, ObjectSelector, Reason, Site, Time, UndoSource};
 use crate::restore::archive::plan::matches;
 use crate::restore::source::selection::{Choice, SourceError, id_failure, store_error};
 use crate::store::{CatalogueEntry, Identity, Store};
@@ -34,6 +35,8 @@ pub struct Undo<'a> {
     pub namespaces: Namespaces,
     pub coverage: Arc<Coverage>,
     pub broken_kinds: HashSet<String>,
+    /// Those that have `statefulKinds`.
+    pub policies: Vec<DeletionPolicy>,
 }
 
 pub fn unavailable(error: Error) -> SourceError {
@@ -77,7 +80,12 @@ impl<'a> Undo<'a> {
 
         let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
         let broken_kinds = observe::broken_kinds(ctx, &coverage).await.map_err(unavailable)?;
+        let declares = |policy: &DeletionPolicy| !policy.spec.stateful_kinds.is_empty();
+        let policies = list_where(&Api::all(ctx.client.clone()), "list DeletionPolicies", declares)
+            .await
+            .map_err(unavailable)?;
         let undo = Self {
+            policies,
             ctx,
             store,
             source,
@@ -142,6 +150,17 @@ impl<'a> Undo<'a> {
         let coverage = Some(self.coverage.clone());
         let opened = Journal::open(self.store, &identity, policy, coverage, self.ctx.now()).await;
         Ok(opened.map_err(|it| store_error(&it))?.of_history(site.history()).split_by_uid())
+    }
+
+    /// Reads nothing unless the Site's policy has `statefulKinds`.
+    pub async fn described_in(&self, site: &Site) -> Result<Vec<Described>, Error> {
+        let Some(policy) =
+            self.policies.iter().find(|it| it.name_any() == site.spec.policy_ref.name)
+        else {
+            return Ok(vec![]);
+        };
+        let namespaces = site.namespace_names().into_iter().collect();
+        Box::pin(list_described(self.ctx, &policy.spec.stateful_kinds, &namespaces)).await
     }
 
     pub fn has_bin(&self, site: &Site) -> bool {

@@ -107,6 +107,7 @@ mod tests {
             apps: &HashMap::new(),
             volumes: &HashMap::new(),
             members: &[],
+            retired: &Default::default(),
             gone_owners: &["gone".to_owned()].into(),
             include: &[],
             earlier: &[],

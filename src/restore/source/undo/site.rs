@@ -23,6 +23,7 @@ use crate::journal::facts::{Instance, Origin, Version};
 use crate::journal::read::{Journal, Query};
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
 use crate::restore::job::{Earlier, Overwrites, failure};
+use crate::restore::serving::{self, Expected};
 use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
 use crate::store::{CatalogueEntry, Identity};
 
@@ -58,6 +59,7 @@ struct Observed {
     live: HashMap<ObjectKey, Instance>,
     apps: HashMap<String, Option<Time>>,
     members: Vec<LiveMember>,
+    retired: HashSet<String>,
     gone_owners: HashSet<String>,
 }
 
@@ -177,6 +179,13 @@ impl<'a> SiteUndo<'a> {
             choice.chosen.push(self.write(&restored, planned.overwrites).await?);
         }
 
+        if !has_work
+            && undo.source.ids.is_some()
+            && undo.include.is_empty()
+            && undo.exclude.is_empty()
+        {
+            choice.failures.extend(self.outages().await?);
+        }
         let mut outside = vec![];
         if has_work || undo.source.ids.is_some() {
             outside = self.outside(&selected).await?;
@@ -237,6 +246,24 @@ impl<'a> SiteUndo<'a> {
         let gaps =
             SiteGaps { site: self.identity, gaps: self.deletions.gaps, remedy: Remedy::NotListed };
         Ok(Suspects { deletions, gaps, changes, has_all_changes })
+    }
+
+    /// Checks a Site that has nothing to undo. It is not waited for, because nothing has been repaired.
+    async fn outages(&self) -> Result<Vec<RestoreFailure>, SourceError> {
+        let expected = Expected {
+            namespaces: self.site.namespace_names().into_iter().collect(),
+            disturbed_since: Some(self.since),
+            served_since: Some(self.since),
+            covers_everything: true,
+            ..Expected::default()
+        };
+        let problems = serving::check(self.undo.ctx, &expected).await.map_err(unavailable)?;
+
+        let outages = problems.iter().filter(|it| it.is_outage).map(|problem| {
+            let why = format!("there is nothing to undo, but the tenant does not serve: {problem}");
+            failure(&self.identity.name, None, Reason::WaitingForReady, why)
+        });
+        Ok(outages.take(MAX_SAMPLED).collect())
     }
 
     async fn outside(
@@ -393,12 +420,22 @@ impl<'a> SiteUndo<'a> {
         let live = observe::live(ctx, versions).await?;
         let namespaces = self.site.namespace_names();
         let members = namespaces.iter().filter_map(|name| disks.members.get(name)).flatten();
-        Ok(Observed { live, apps, members: members.cloned().collect(), gone_owners })
+        let members = members.cloned().collect();
+        let mut retired = HashSet::new();
+        if versions.iter().any(|it| it.key.is_pvc()) {
+            retired = databases::retired_replicas(
+                &self.undo.described_in(&self.site).await?,
+                versions,
+                &disks.volumes,
+            );
+        }
+        Ok(Observed { live, retired, apps, members, gone_owners })
     }
 
     fn select<'b>(&'b self, observed: &'b Observed, needed: BTreeSet<ObjectKey>) -> Selected<'b> {
-        let Observed { live, apps, members, gone_owners } = observed;
+        let Observed { live, apps, members, retired, gone_owners } = observed;
         select(&Facts {
+            retired,
             since: self.since,
             until: self.undo.source.until_time,
             include: self.undo.include,

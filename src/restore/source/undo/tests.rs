@@ -18,6 +18,7 @@ fn restored(journal: &[Value], live: &[Value]) -> String {
         live: &HashMap::new(),
         apps: &HashMap::new(),
         gone_owners: &Default::default(),
+        retired: &Default::default(),
         include: &[],
         earlier: &[],
         volumes: &HashMap::new(),

@@ -84,7 +84,7 @@ async fn an_undo_waits_for_the_workloads_that_the_accident_left_unready() {
         office.admin.wait_until(&format!("restore {site}"), "a wait for the database", |it| {
             assert!(it["status"]["completionTime"].is_null(), "{it}");
             let message = condition(it, "Reconciling");
-            message.contains(&format!("StatefulSet.apps/{site}/db")) && message.contains("0 of 1")
+            message.contains(&format!("/{site}/db")) && message.contains("0 of 1")
         });
         office.kubectl(&format!(
             r#"patch quota pods -n {site} -p {{"spec":{{"hard":{{"pods":9}}}}}}"#

@@ -8,6 +8,7 @@ mod change_faults;
 mod changes;
 mod churn;
 mod closing;
+mod fences;
 mod from_backup;
 mod incomplete;
 mod journal;

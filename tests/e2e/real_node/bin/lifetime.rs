@@ -22,7 +22,7 @@ pub(super) fn tenant(stage: &Stage, site: &str) -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
     let (step, Some(stage)) = (steps(), Stage::bare(None).await) else { return };
     install(&stage.sandbox).await;

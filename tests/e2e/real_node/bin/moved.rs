@@ -34,7 +34,7 @@ fn move_disk(stage: &Stage, old: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn a_moved_disk_keeps_its_files_and_every_other_disk_leaves_the_bin() {
     let Some(stage) = Stage::bare(None).await else { return };
     let step = steps();

@@ -10,7 +10,7 @@ use crate::real_node::tenant::{claim, create_files, in_files, mount};
 use crate::support::user::{condition, http};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn the_printed_command_returns_every_file_that_was_deleted_during_downtime() {
     const READ_ALL: &str = "cd /files && cat *";
     let Some(stage) = Stage::bare(None).await else { return };

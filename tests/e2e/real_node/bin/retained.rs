@@ -16,7 +16,7 @@ fn delete_in_use(stage: &Stage, site: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn a_retained_volume_returns_without_a_backup_and_the_last_one_wins() {
     let Some(stage) = Stage::bare(None).await else { return };
     stage.sandbox.install().await.expect("install Reprieve");

@@ -4,7 +4,7 @@ use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{Database, Rows};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn every_acknowledged_row_is_there_after_an_undo() {
     let Some(stage) = Stage::start(None, &[]).await else { return };
     let kubectl = |line: &str| _ = stage.admin.kubectl(line).expect_ok();

@@ -43,3 +43,36 @@ async fn a_prune_is_undone_before_or_after_the_commit_is_reverted() {
     let warning = ["A sync will start", "Deployment/acme/files (kustomize-controller)"];
     tenant.reprieve("explain dreq/leave", 0, &warning);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all controllers"]
+async fn an_undo_is_not_verified_while_a_finalizer_keeps_pruning() {
+    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let Stage { admin, restorer, .. } = &stage;
+    let flux = Flux::start(&stage).await;
+    stage.create_site("acme", &serde_json::json!({}));
+    flux.commit(
+        &(NO_TENANT.replace("default", "acme")
+            + "---\napiVersion: v1\nkind: Namespace\nmetadata: {name: acme}"),
+    );
+    let wait_for_deletion = |what| _ = admin.wait_until(what, "its deletion", |it| it.is_null());
+
+    // The guard refuses the namespace, so the finalizer fails and starts over.
+    let undo = format!("undo --site=acme --yes --since={}", chrono::Utc::now().format("%FT%TZ"));
+    admin.kubectl("delete crd kustomizations.kustomize.toolkit.fluxcd.io --wait=false").expect_ok();
+    wait_for_deletion("configmap other -n acme");
+    let output = restorer.expect_line(
+        &undo,
+        3,
+        &["1 of 1 object restored", "default/tenants is being deleted"],
+    );
+    wait_for_deletion("configmap other -n acme");
+
+    let advice = output.split('`').find_map(|it| it.strip_prefix("kubectl patch")).expect("advice");
+    admin.kubectl(&format!("patch{}", advice.replace('\'', ""))).expect_ok();
+    wait_for_deletion("crd kustomizations.kustomize.toolkit.fluxcd.io");
+    for _ in 0..2 {
+        restorer.expect_line(&undo, 0, &[]);
+        admin.get("configmap other -n acme");
+    }
+}

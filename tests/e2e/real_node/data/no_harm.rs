@@ -14,7 +14,7 @@ fn policy(stage: &Stage, volume: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
@@ -37,7 +37,7 @@ async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
         let patch = json!({"spec": {"minReadySeconds": seconds}});
         admin.kubectl(&format!("patch deployment files -n acme -p {patch}")).expect_ok();
     };
-    let waits = |list: &Value| list.to_string().contains("Deployment acme/files is not ready");
+    let waits = |list: &Value| list.to_string().contains("Deployment/acme/files is not ready");
     delay(500);
     restorer.expect_line("rollback site-acme --yes --no-wait", 0, &[]);
     admin.wait_until("restores", "the wait for the workload", waits);
@@ -61,7 +61,7 @@ async fn a_rollback_loses_neither_the_filled_volume_nor_the_kept_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
     let step = steps();
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
@@ -97,7 +97,7 @@ async fn no_second_volume_is_created_for_a_share_that_the_class_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn a_mover_leaves_the_available_volume_of_another_tenant_alone() {
     let step = steps();
     let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
@@ -151,7 +151,7 @@ async fn a_mover_leaves_the_available_volume_of_another_tenant_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo test-all operations"]
+#[ignore = "cargo test-all node"]
 async fn no_workload_starts_on_a_volume_whose_fill_was_cancelled() {
     let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
     stage.create_site("acme", &json!({"data": {"store": true, "withoutSnapshot": "Live"}}));

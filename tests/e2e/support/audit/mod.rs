@@ -167,6 +167,9 @@ pub fn check(
                 "I1: {what} was deleted without UID and resourceVersion preconditions"
             ));
         }
+        if log.only_stops_a_pod(record) {
+            continue;
+        }
         let delete = Delete { record, uid };
         if record.request["propagationPolicy"] == "Orphan" {
             let violations = log.release(&delete).into_iter();
@@ -274,6 +277,21 @@ fn before<'a>(history: &[(DateTime<Utc>, &'a Value)], at: DateTime<Utc>) -> Opti
 }
 
 impl<'a> Log<'a> {
+    /// Whether a hold has deleted a Pod on a PVC that its controller will recreate, which purges nothing.
+    fn only_stops_a_pod(&self, delete: &AuditRecord) -> bool {
+        let pod = &delete.response;
+        let requests = self.requests.values().filter_map(|of| before(of, delete.time));
+        let held = requests.filter(|it| it["status"]["state"] == "Held");
+        let mut namespaces = held
+            .flat_map(|it| elements(&it["status"]["plan"]["entities"]))
+            .flat_map(|it| elements(&it["namespaces"]));
+
+        delete.resource == "pods"
+            && elements(&pod["metadata"]["ownerReferences"]).any(|it| it["controller"] == true)
+            && elements(&pod["spec"]["volumes"]).any(|it| it["persistentVolumeClaim"].is_object())
+            && namespaces.any(|it| it["name"] == delete.namespace)
+    }
+
     /// Returns the request that planned the deleted object, in its state at that time, and the
     /// plan's entity.
     fn planned(&self, delete: &Delete<'_>) -> Option<(&'a Value, &'a Value)> {

@@ -257,7 +257,10 @@ impl Run {
         let mut found = Findings::new();
         for site in self.restored.iter().flatten() {
             let subject = site.subject();
-            if self.pending.as_ref().is_some_and(|pending| !pending.contains_key(&subject)) {
+            // Another thread may have checked its own Restore meanwhile, and gone on to delete objects.
+            if CHECKED.lock().contains(site.restore_uid())
+                || self.pending.as_ref().is_some_and(|pending| !pending.contains_key(&subject))
+            {
                 continue;
             }
             let missing = site.unaccounted(&mut LiveObjects::new(&list), &mut self.skipped)?;

@@ -157,6 +157,10 @@ impl RestoredSite {
         }
     }
 
+    pub fn restore_uid(&self) -> &str {
+        super::uid(&self.restore)
+    }
+
     pub fn subject(&self) -> String {
         format!("Restore {} of {}", name(&self.restore), self.target)
     }

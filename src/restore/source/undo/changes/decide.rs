@@ -237,10 +237,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the last version that was written up to this time, unless that is the live one.
     pub fn version_at(&self, time: Time) -> Option<&'a Version> {
-        let all = self.changes.iter().copied().chain(self.deletions());
-        let current = all.filter(|it| it.seen >= time && it.instance.created < Some(time));
-        let ended = self.deletions().filter(|it| it.instance.created < Some(time)).last();
-        current.min_by_key(|it| it.revision).or(ended).or(self.deleted)
+        Version::at(self.changes.iter().copied().chain(self.deletions()), time).or(self.deleted)
     }
 
     fn is_late(&self, time: Time) -> bool {
@@ -304,7 +301,7 @@ mod tests {
     #[test]
     fn the_state_at_the_start_comes_back_unless_something_speaks_against_it() {
         let [first, second, last] = [20, 30, 40].map(|seen| version(0, seen));
-        let successor = version(41, 50);
+        let successor = Version { origin: Origin::Deletion, ..version(41, 50) };
         let repair = Version { origin: Origin::Repair, ..version(0, 35) };
         let restored = |value| live(41, value, false).map(|it| Live { is_restored: true, ..it });
         let base = || Facts {

@@ -12,6 +12,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::{entries, program};
 use crate::cluster::objects::routine::changes::{Content, copy_field, differing_leaves};
 use crate::cluster::objects::third_party::suspensions;
+use crate::hold::operated::{Described, is_among};
 use crate::journal::facts::Version;
 use crate::kinds::Time;
 use crate::restore::source::undo::fleet::Undo;
@@ -27,6 +28,7 @@ pub struct Adjustment {
     pub kept: Option<Kept>,
     /// The PVCs whose earlier data the recorded state fits, if that goes back too.
     pub volumes: Vec<ObjectKey>,
+    pub is_only_state: bool,
 }
 
 /// `claims` are the PVCs that the undo restores.
@@ -48,12 +50,16 @@ pub async fn find(
     };
 
     let suspended = if facts.is_named { vec![] } else { suspensions(key, &last) };
+    let declared =
+        workloads.described.iter().flat_map(Described::state).filter(|(object, _)| object == key);
+    let declared: Vec<String> = declared.flat_map(|(_, fields)| fields).collect();
     let mut its: Vec<&Workload> = vec![];
-    if entries(&last).any(|entry| program(entry).is_some()) {
+    if !declared.is_empty() || entries(&last).any(|entry| program(entry).is_some()) {
         let all = workloads.beside(key).await?;
         its.extend(all.iter().filter(|it| it.tie_to(key, &last).is_some()));
     }
-    if suspended.is_empty() && its.is_empty() {
+    let may_have_state = !its.is_empty() || !declared.is_empty();
+    if suspended.is_empty() && !may_have_state {
         return Ok(Adjustment::default());
     }
 
@@ -61,8 +67,11 @@ pub async fn find(
     let mut object = earlier.clone();
     suspended.iter().for_each(|field| copy_field(&last, &mut object, field));
     let mut cause = (object != *earlier).then_some(Cause::Suspension);
-    if its.is_empty() {
-        return Ok(Adjustment { kept: cause.map(|cause| Kept { object, cause }), volumes: vec![] });
+    if !may_have_state {
+        return Ok(Adjustment {
+            kept: cause.map(|cause| Kept { object, cause }),
+            ..Adjustment::default()
+        });
     }
 
     let is_writable = may_write(undo.ctx, &its, key).await?;
@@ -70,12 +79,15 @@ pub async fn find(
         let state = state::Facts { key, earlier, current, workloads: &its, is_writable };
         let [before, after] = [earlier, current].map(|it| canonical_form(it.clone()));
         let mut fields = differing_leaves(&before, &after);
-        fields.retain(|field| state.is_state(field));
+        fields.retain(|field| state.is_state(field) || is_among(field, &declared));
         fields
     };
 
     let mut volumes = vec![];
     let closest = state::closest(&its, key, &last);
+    let mut without_state = last.clone();
+    state_of(&last).iter().for_each(|field| copy_field(earlier, &mut without_state, field));
+    let is_only_state = Content::of(&without_state) == Content::of(earlier);
     let mut current = last;
     if let Some(version) =
         rewind_time(undo, &closest, claims).and_then(|time| facts.version_at(time))
@@ -92,7 +104,11 @@ pub async fn find(
         copy_field(&current, &mut object, &field);
         cause = Some(Cause::State);
     }
-    Ok(Adjustment { kept: cause.map(|cause| Kept { object, cause }), volumes })
+    Ok(Adjustment {
+        kept: cause.map(|cause| Kept { object, cause }),
+        is_only_state: is_only_state && !volumes.is_empty(),
+        volumes,
+    })
 }
 
 /// Finds the earlier repairs of an object that have kept some fields. Their results are in no version

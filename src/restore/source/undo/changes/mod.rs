@@ -5,8 +5,8 @@ mod kept;
 mod needs;
 mod planned;
 pub mod recorded;
-mod state;
-mod workloads;
+pub mod state;
+pub mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +15,14 @@ use serde_json::Value;
 use self::decide::{Cause, Facts, Live, Verdict, decide};
 pub use self::planned::Planned;
 use self::recorded::Recorded;
-use self::workloads::{KINDS_MAX_AGE, Workloads};
+use self::workloads::Workloads;
 use super::decide::{Selected, is_named};
 use super::failures;
 use super::fleet::Undo;
-use crate::cluster::client::request;
+
 use crate::cluster::objects::autoscalers::is_autoscaled;
-use crate::cluster::objects::discovery::object_path;
+
+use crate::cluster::Result;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
@@ -29,7 +30,6 @@ use crate::cluster::objects::managers::is_controlled;
 use crate::cluster::objects::routine::Routine;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
-use crate::cluster::{During, Result};
 use crate::journal::archives::Archives;
 use crate::journal::facts::{Body, Instance, Origin, Version};
 use crate::kinds::Site;
@@ -58,7 +58,8 @@ pub async fn plan<'a>(
         deletions.entry(&version.key).or_default().push(version);
     }
     let lost = undo.namespaces.lost_by(site);
-    let mut workloads = Workloads::new(undo, archives, deleted);
+    let described = undo.described_in(site).await?;
+    let mut workloads = Workloads::new(undo, archives, deleted, &described);
     let mut chosen: BTreeMap<_, _> = selected.restored.drain(..).map(|it| (&it.key, it)).collect();
     let changed = recorded
         .versions
@@ -123,7 +124,14 @@ pub async fn plan<'a>(
         planned.needed.extend(needs.clone());
         chosen.insert(key, target);
         if let Some((live, summary)) = live.zip(facts.live) {
-            planned.overwrite(key, &live, summary.is_autoscaled, needs, adjustment.volumes);
+            planned.overwrite(
+                key,
+                &live,
+                summary.is_autoscaled,
+                needs,
+                adjustment.volumes,
+                adjustment.is_only_state,
+            );
         }
     }
     selected.routine.retain(|(key, class)| *class != Routine::Renewal || !chosen.contains_key(key));
@@ -198,13 +206,10 @@ fn joined_gap(undo: &Undo<'_>, all: &[Gap]) -> Option<Gap> {
 /// Returns nothing for an object that is being deleted, or whose kind is unavailable.
 async fn read_live(undo: &Undo<'_>, site: &Site, key: &ObjectKey) -> Result<Option<Value>> {
     let is_lost = key.namespace.iter().any(|it| undo.namespaces.lost_by(site).contains_key(it));
-    let is_readable = !is_lost && !undo.broken_kinds.contains(&key.qualified_kind());
-    let kinds = undo.ctx.available_kinds(KINDS_MAX_AGE).await?;
-    let kind = kinds.find_in_any_version(&format!("{}/", key.group), &key.kind);
-    let Some(kind) = kind.filter(|_| is_readable) else { return Ok(None) };
+    if is_lost || undo.broken_kinds.contains(&key.qualified_kind()) {
+        return Ok(None);
+    }
 
-    let path = object_path(&kind.path(key.namespace.as_deref()), &key.name);
-    let live: Option<Value> =
-        request::get(&undo.ctx.bulk, &path).await.during(format!("read {key}"))?;
+    let live = undo.ctx.read_object(key).await?.map(|(_, live)| live);
     Ok(live.filter(|it| it["metadata"]["deletionTimestamp"].is_null() && is_undoable(key, it)))
 }

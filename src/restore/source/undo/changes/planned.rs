@@ -39,10 +39,13 @@ impl Planned {
         is_autoscaled: bool,
         needs: Vec<ObjectKey>,
         volumes: Vec<ObjectKey>,
+        is_only_state: bool,
     ) {
         let fingerprint = fingerprint(live, is_autoscaled);
-        self.overwrites
-            .insert(key.clone(), Overwrite { fingerprint, is_autoscaled, needs, volumes });
+        self.overwrites.insert(
+            key.clone(),
+            Overwrite { fingerprint, is_autoscaled, needs, volumes, is_only_state },
+        );
         if let Some(tool) = deploying_tool(live) {
             self.deployed.entry(tool.to_owned()).or_default().push(key.clone());
         }

@@ -7,11 +7,14 @@ use serde_json::{Map, Value};
 
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::managers::{entries, owns, program};
+use crate::cluster::objects::managers::{created_by_us, entries, is_ours, owns, program};
+use crate::cluster::objects::routine::changes::{differing_leaves, is_bookkeeping};
 use crate::cluster::objects::third_party::Controller;
 use crate::cluster::objects::uses::used_by;
+use crate::hold::operated::is_among;
 
 /// A StatefulSet, a Deployment or a Pod that has PVCs.
+#[derive(Clone)]
 pub struct Workload {
     pub key: ObjectKey,
     pub owners: Vec<ObjectKey>,
@@ -61,7 +64,7 @@ impl Workload {
         if self.owners.contains(key) || owners_of(object).iter().any(is_related) {
             return Some(Tie::Owner);
         }
-        if key.name.strip_prefix(&self.key.name).is_some_and(|rest| rest.starts_with('-')) {
+        if is_named_after(key, &self.key.name) {
             return Some(Tie::Name(self.key.name.len()));
         }
 
@@ -69,6 +72,10 @@ impl Workload {
         let shared = self.labels.iter().filter(|(name, value)| labels[name] == **value).count();
         (shared > 0).then_some(Tie::Labels(shared))
     }
+}
+
+pub fn is_named_after(object: &ObjectKey, workload: &str) -> bool {
+    object.name.strip_prefix(workload).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
 }
 
 /// A greater one is closer.
@@ -84,6 +91,10 @@ pub enum Tie {
 /// Returns the workloads whose data an object describes. A chart's other workloads share only a part of
 /// its name or labels.
 pub fn closest<'a>(all: &[&'a Workload], key: &ObjectKey, object: &Value) -> Vec<&'a Workload> {
+    // The Pods of a StatefulSet or a Deployment have more labels than their template.
+    let mut all = all.to_vec();
+    all.retain(|it| it.owners.iter().all(|owner| owner.group != "apps"));
+
     let best = all.iter().map(|it| it.tie_to(key, object)).max().flatten();
     all.iter().copied().filter(|it| it.tie_to(key, object) == best).collect()
 }
@@ -107,30 +118,89 @@ impl Facts<'_> {
         let last = if is_removed { self.earlier } else { self.current };
         let mut writers = entries(last).filter(|entry| owns(entry, field)).filter_map(program);
 
-        // What its Pods are started with is configuration, whoever writes it.
-        let is_configuration =
-            self.key.group == "apps" || self.workloads.iter().any(|it| it.uses.contains(self.key));
-        !is_configuration && writers.any(|writer| self.is_software(writer))
+        !self.is_configuration()
+            && writers.any(|writer| self.is_software(writer, |it| has_written(writer, it)))
     }
 
-    fn is_software(&self, writer: &str) -> bool {
-        let has_written = |object| entries(object).any(|entry| program(entry) == Some(writer));
+    /// Returns the field managers whose values go back with the volumes. `earlier` is the object
+    /// that fits those, or null if there was none.
+    pub fn recorders(&self) -> Vec<String> {
+        // Operators derive Secrets, and many objects share a label, so these need more evidence.
+        let is_close = self
+            .workloads
+            .iter()
+            .any(|it| it.tie_to(self.key, self.current) > Some(Tie::Labels(usize::MAX)));
+        if self.is_configuration() || !self.is_writable && (self.key.is("", "Secret") || !is_close)
+        {
+            return vec![];
+        }
+
+        let versions = [self.earlier, self.current];
+        let fields = versions.map(|it| differing_leaves(it, &Value::Null)).concat();
+        let is_recorder = |writer: &String| {
+            // A restore does not keep the field managers of most objects.
+            let may_have_written =
+                |it: &Value| has_written(writer, it) || it.is_null() || created_by_us(it, "");
+            let has_field = |field: &Vec<String>| {
+                is_recorded_by(std::slice::from_ref(writer), self.earlier, self.current, field)
+            };
+            self.is_software(writer, may_have_written) && fields.iter().any(has_field)
+        };
+        let writers = versions.into_iter().flat_map(entries).filter_map(program).map(str::to_owned);
+        BTreeSet::from_iter(writers).into_iter().filter(is_recorder).collect()
+    }
+
+    /// What its Pods are started with is configuration, whoever writes it.
+    fn is_configuration(&self) -> bool {
+        self.key.group == "apps" || self.workloads.iter().any(|it| it.uses.contains(self.key))
+    }
+
+    fn is_software(&self, writer: &str, has_written: impl Fn(&Value) -> bool) -> bool {
         let managed =
             || self.workloads.iter().filter(|it| it.managers.iter().any(|of| of == writer));
         let is_deployer = managed().any(|it| it.owners.is_empty() && it.key.kind != "Pod");
         let runs_it = managed().any(|it| !it.owners.is_empty());
 
-        // The accident may have taken the permission, but nobody deploys an object without content.
-        let has_content = |object: &Value| {
-            ["data", "binaryData", "spec", "rules", "subjects"]
-                .iter()
-                .any(|it| !object[it].is_null())
-        };
-        let is_record =
-            !has_content(self.earlier) && matches!(&*self.key.kind, "ConfigMap" | "Endpoints");
-        let maintains_it = has_written(self.earlier) && (self.is_writable || is_record);
-
+        // The accident may have taken the permission.
+        let maintains_it =
+            has_written(self.earlier) && (self.is_writable || is_record(self.earlier));
         has_written(self.current) && !is_deployer && (runs_it || maintains_it)
+    }
+}
+
+fn has_written(writer: &str, object: &Value) -> bool {
+    entries(object).any(|entry| program(entry) == Some(writer))
+}
+
+/// Nobody deploys an object without content, so its annotations are all that it is for.
+fn is_record(object: &Value) -> bool {
+    matches!(object["kind"].as_str(), Some("ConfigMap" | "Endpoints"))
+        && object["data"].is_null()
+        && object["binaryData"].is_null()
+}
+
+/// Whether [`Facts::recorders`] can find any for this object.
+pub fn may_be_recorded(live: &Value) -> bool {
+    entries(live).any(|entry| program(entry).is_some() || is_ours(entry))
+}
+
+/// Whether a field goes back with the volumes, given the [`Facts::recorders`]. Labels stay, because the
+/// software finds its objects by them. Addresses may belong to other Pods by now.
+pub fn is_recorded_by(writers: &[String], earlier: &Value, live: &Value, field: &[String]) -> bool {
+    let is_content = is_among(field, &["metadata.annotations", "data", "binaryData"])
+        && !field.iter().any(|it| is_bookkeeping(it));
+    if !is_content || writers.is_empty() || earlier.is_null() && !is_record(live) {
+        return false;
+    }
+
+    let owners = |object| {
+        Vec::from_iter(entries(object).filter(|entry| owns(entry, field) && !is_ours(entry)))
+    };
+    match [live, earlier].map(owners).iter().find(|owners| !owners.is_empty()) {
+        Some(owners) => {
+            owners.iter().any(|entry| writers.iter().any(|it| program(entry) == Some(it)))
+        }
+        None => is_record(live) && (earlier.is_null() || is_record(earlier)),
     }
 }
 

@@ -1,7 +1,6 @@
 //! Reads the stateful workloads of a Site, for the namespaces in which an undo needs them.
 
 use std::collections::{BTreeSet, HashMap};
-use std::time::Duration;
 
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
@@ -13,11 +12,11 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Error, Result};
+use crate::hold::operated::Described;
 use crate::journal::archives::Archives;
 use crate::journal::facts::Version;
 use crate::restore::source::undo::fleet::Undo;
 
-pub const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
 const KINDS: [(&str, &str, &str); 3] = [
     ("apps/v1", "StatefulSet", "statefulsets"),
     ("apps/v1", "Deployment", "deployments"),
@@ -28,12 +27,18 @@ pub struct Workloads<'a> {
     pub undo: &'a Undo<'a>,
     pub archives: &'a Archives,
     pub deleted: &'a [Version],
+    pub described: &'a [Described],
     by_namespace: HashMap<String, Vec<Workload>>,
 }
 
 impl<'a> Workloads<'a> {
-    pub fn new(undo: &'a Undo<'a>, archives: &'a Archives, deleted: &'a [Version]) -> Self {
-        Self { undo, archives, deleted, by_namespace: HashMap::new() }
+    pub fn new(
+        undo: &'a Undo<'a>,
+        archives: &'a Archives,
+        deleted: &'a [Version],
+        described: &'a [Described],
+    ) -> Self {
+        Self { undo, archives, deleted, described, by_namespace: HashMap::new() }
     }
 
     /// Returns those in the namespace of an object, including the deleted ones.
@@ -47,21 +52,7 @@ impl<'a> Workloads<'a> {
     }
 
     async fn read(&self, namespace: &String) -> Result<Vec<Workload>> {
-        let namespaces = BTreeSet::from([namespace.clone()]);
-        let mut all = vec![];
-        for (version, kind, plural) in KINDS {
-            let kind = api_kind(version, kind, plural, true);
-            let listed =
-                in_namespaces(&self.undo.ctx.bulk, &kind, &namespaces, |it| Workload::of(&it))
-                    .await;
-            all.extend(
-                listed
-                    .map_err(|error| Error::other("list workloads", error))?
-                    .into_iter()
-                    .flatten(),
-            );
-        }
-
+        let mut all = list(self.undo.ctx, namespace).await?;
         for deleted in self.deleted {
             if deleted.key.group == "apps" && deleted.key.namespace.as_ref() == Some(namespace) {
                 all.extend(Workload::of(&self.archives.load(self.undo.store, deleted).await?));
@@ -71,10 +62,22 @@ impl<'a> Workloads<'a> {
     }
 }
 
+pub async fn list(ctx: &Context, namespace: &str) -> Result<Vec<Workload>> {
+    let namespaces = BTreeSet::from([namespace.to_owned()]);
+    let mut all = vec![];
+    for (version, kind, plural) in KINDS {
+        let kind = api_kind(version, kind, plural, true);
+        let listed = in_namespaces(&ctx.bulk, &kind, &namespaces, |it| Workload::of(&it)).await;
+        all.extend(
+            listed.map_err(|error| Error::other("list workloads", error))?.into_iter().flatten(),
+        );
+    }
+    Ok(all)
+}
+
 /// Whether the Pods of one of these workloads have the permission to change an object.
 pub async fn may_write(ctx: &Context, workloads: &[&Workload], key: &ObjectKey) -> Result<bool> {
-    let kinds = ctx.available_kinds(KINDS_MAX_AGE).await?;
-    let kind = kinds.find_in_any_version(&format!("{}/", key.group), &key.kind);
+    let kind = ctx.kind_of(key).await?;
     let Some((kind, namespace)) = kind.zip(key.namespace.as_ref()) else { return Ok(false) };
 
     let accounts: BTreeSet<_> = workloads.iter().map(|it| &it.account).collect();

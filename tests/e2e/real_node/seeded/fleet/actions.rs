@@ -39,6 +39,8 @@ pub enum Action {
     UndoAgainstSync,
     RollBack,
     RollBackTo,
+    /// Rolls back while another controller owns the workload, so that only a fence can stop its Pod.
+    RollBackFenced,
     /// Runs the command that the last rollback has printed.
     Undo,
     /// Runs the rollback that a backup or a refused restore has printed after a wipe.
@@ -127,6 +129,7 @@ impl<'a> Sequence<'a> {
             (UndoAgainstSync, 1, has_bin && runs),
             (RollBack, 1, runs),
             (RollBackTo, 1, runs),
+            (RollBackFenced, 2, runs),
             (Undo, 5, runs && self.undo.is_some()),
             (FollowAdvice, 15, runs && self.advice.is_some()),
             (TwoRollbacks, 1, runs),
@@ -212,6 +215,11 @@ impl<'a> Sequence<'a> {
             }
             Action::RollBack => {
                 self.roll_back(&self.line("rollback", None), self.oracle.allowed(None))
+            }
+            Action::RollBackFenced => {
+                self.site.set_controlled(true);
+                self.perform(Action::RollBackTo);
+                self.site.set_controlled(false);
             }
             Action::RollBackTo => {
                 self.roll_back(&self.line("rollback", point), self.oracle.allowed(point))

@@ -67,7 +67,7 @@ async fn fixed_sequences_return_the_right_bytes() {
         (
             3,
             setup(true, false, false),
-            &[Write, BackUp, Write, TwoRollbacks, DeleteClaims, RestoreObject],
+            &[Write, BackUp, Write, TwoRollbacks, DeleteClaims, RestoreObject, RollBackFenced],
         ),
         (
             4,

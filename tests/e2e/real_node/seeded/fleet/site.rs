@@ -98,6 +98,18 @@ impl<'a> Site<'a> {
         mount_all(self.stage, &self.name, &CLAIMS);
     }
 
+    pub fn set_controlled(&self, is_controlled: bool) {
+        let Self { stage, name, .. } = self;
+        let uid =
+            stage.admin.get(&format!("serviceaccount default -n {name}"))["metadata"]["uid"].take();
+        let owner = json!({"apiVersion": "v1", "kind": "ServiceAccount", "name": "default", "uid": uid, "controller": true});
+        let patch = json!({"metadata": {"ownerReferences": is_controlled.then_some([owner])}});
+        stage
+            .admin
+            .kubectl(&format!("patch deployment files -n {name} --type=merge -p {patch}"))
+            .expect_ok();
+    }
+
     pub fn has_workload(&self) -> bool {
         self.stage.admin.try_get(&format!("deployment files -n {}", self.name)).is_ok()
     }
@@ -165,6 +177,11 @@ impl<'a> Site<'a> {
     /// Runs the automatic checks, and waits for the backups that Reprieve has started by itself.
     pub fn settle(&self) {
         crate::support::checks::after_command(self.stage.sandbox.dir());
+        let fenced = self
+            .stage
+            .admin
+            .get(&format!("namespaces -l reprieve.dev/fenced,reprieve.dev/site={}", self.name));
+        assert_eq!(fenced["items"], json!([]), "a fence was left behind");
         self.stage.admin.wait_until(
             "backups",
             &format!("the end of those of {}", self.name),

@@ -1,4 +1,4 @@
-# Two synchronous PostgreSQL instances under Patroni, which keeps its state in ConfigMaps.
+# Two synchronous PostgreSQL instances under Patroni, which keeps its state in ConfigMaps or Endpoints.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: db, namespace: acme}
@@ -7,7 +7,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: db, namespace: acme}
 rules:
-  - {apiGroups: [""], resources: [configmaps, pods], verbs: [get, list, watch, create, patch, update]}
+  - {apiGroups: [""], resources: [configmaps, endpoints, services, pods], verbs: [get, list, watch, create, patch, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -17,7 +17,7 @@ subjects: [{kind: ServiceAccount, name: db}]
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: db, namespace: acme}
+metadata: {name: db, namespace: acme, labels: {app: db}}
 spec: {selector: {app: db, role: primary}, ports: [{port: 5432}]}
 ---
 apiVersion: v1
@@ -26,7 +26,7 @@ metadata: {name: settings, namespace: acme, labels: {app: db}}
 data:
   patroni.yaml: |
     scope: db
-    kubernetes: {namespace: acme, labels: {app: db}}
+    kubernetes: {namespace: acme, labels: {app: db}, use_endpoints: false}
     restapi: {listen: "0.0.0.0:8008"}
     watchdog: {mode: "off"}
     bootstrap:
@@ -42,10 +42,11 @@ data:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: db, namespace: acme}
+metadata: {name: db, namespace: acme, labels: {app: db}}
 spec:
   replicas: 2
   podManagementPolicy: Parallel
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}
   selector: {matchLabels: {app: db}}
   volumeClaimTemplates:
     - metadata: {name: data}
@@ -62,12 +63,14 @@ spec:
           imagePullPolicy: Never
           resources: {requests: {cpu: 100m}}
           volumeMounts: [{name: data, mountPath: /data}, {name: settings, mountPath: /settings}]
-          readinessProbe: {httpGet: {path: /readiness, port: 8008}, periodSeconds: 3, timeoutSeconds: 10}
+          # A Pod is ready even if no instance leads.
+          readinessProbe: {httpGet: {path: /liveness, port: 8008}, periodSeconds: 3, timeoutSeconds: 10}
           env:
             - {name: PATH, value: "/usr/lib/postgresql/15/bin:/usr/bin:/bin"}
             - {name: PYTHONPATH, value: /opt/patroni}
             - {name: PATRONI_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: ADDRESS, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: PATRONI_KUBERNETES_POD_IP, value: "$(ADDRESS)"}
             - {name: PATRONI_RESTAPI_CONNECT_ADDRESS, value: "$(ADDRESS):8008"}
             - {name: PATRONI_POSTGRESQL_CONNECT_ADDRESS, value: "$(ADDRESS):5432"}
           # db-1 becomes the first primary, because a rollout replaces that Pod first.

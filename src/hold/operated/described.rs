@@ -1,0 +1,115 @@
+//! Applies the `statefulKinds` of a DeletionPolicy, and the table of third-party kinds, to one object. Pure.
+
+use super::facts::Operated;
+use crate::cluster::objects::external::Mechanism;
+use crate::cluster::objects::hold_record::{Mark, can_be_marked};
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_of;
+use crate::kinds::StatefulKind;
+
+const WHOLE_OBJECT: [&str; 5] = ["binaryData", "data", "metadata.annotations", "spec", "status"];
+
+#[derive(Clone, Debug)]
+pub struct Described {
+    pub object: Operated,
+    declared: Option<StatefulKind>,
+}
+
+impl Described {
+    /// The first entry that matches the object applies.
+    pub fn new(object: Operated, entries: &[StatefulKind]) -> Self {
+        let labels = &object.live["metadata"]["labels"];
+        let declared = entries.iter().find(|entry| {
+            object.key.is(&entry.group, &entry.kind)
+                && entry.match_labels.iter().all(|(name, value)| labels[name] == *value)
+        });
+        Self { declared: declared.cloned(), object }
+    }
+
+    /// Returns the missing marks that pause its operator. An operator that Reprieve
+    /// can ask to stop the Pods must not be paused before it has done so.
+    pub fn missing_pause(&self) -> Vec<Mark> {
+        let Operated { key, live, .. } = &self.object;
+        if rules_of(key).pods.is_some() || !can_be_marked(&key.group) {
+            return vec![];
+        }
+
+        let Some(declared) = &self.declared else {
+            return rules_of(key).pauses().filter_map(|it| it.missing(live)).collect();
+        };
+        let pauses = declared
+            .pause
+            .iter()
+            .map(|it| Mechanism::declared(&it.annotation, &it.field, Some(&it.value)));
+        pauses.filter_map(|it| it.missing(live)).collect()
+    }
+
+    /// Returns the objects that describe the data on its volumes, each with the paths of those fields.
+    pub fn state(&self) -> Vec<(ObjectKey, Vec<String>)> {
+        let key = &self.object.key;
+        let own = match &self.declared {
+            Some(declared) => declared.state_fields.clone(),
+            None => rules_of(key).state.iter().map(|path| (*path).to_owned()).collect(),
+        };
+
+        let others = self.declared.iter().flat_map(|it| &it.state_objects).map(|it| {
+            let group = it.group.as_deref().unwrap_or_default();
+            let name = it.name.replace("$(NAME)", &key.name);
+            let other = ObjectKey::new(group, &it.kind, key.namespace.as_deref(), &name);
+            (other, WHOLE_OBJECT.map(str::to_owned).into())
+        });
+        others.chain((!own.is_empty()).then(|| (key.clone(), own))).collect()
+    }
+
+    /// Returns the other replicas of a PVC on which a Pod is ready. All are named `namespace/name`.
+    pub fn serving_peers(&self, claim: &str) -> Vec<String> {
+        if self.declared.as_ref().is_none_or(|it| !it.replicated) {
+            return vec![];
+        }
+
+        let namespace = self.object.key.namespace.as_deref().unwrap_or_default();
+        let pods = self.object.dependents.iter().filter(|it| it.is_ready_server());
+        pods.flat_map(|pod| &pod.mounts)
+            .map(|name| format!("{namespace}/{name}"))
+            .filter(|peer| peer != claim && without_ordinal(peer) == without_ordinal(claim))
+            .collect()
+    }
+}
+
+/// Returns what precedes and follows the last number between hyphens.
+fn without_ordinal(claim: &str) -> Vec<&str> {
+    let mut parts: Vec<&str> = claim.split('-').collect();
+    let first_of_name = parts.iter().position(|part| part.contains('/')).unwrap_or_default();
+    if let Some(ordinal) = parts[first_of_name..].iter_mut().rfind(|it| it.parse::<u32>().is_ok()) {
+        *ordinal = "";
+    }
+    parts
+}
+
+/// Whether a field is at or below one of these dotted paths.
+pub fn is_among(field: &[String], paths: &[impl AsRef<str>]) -> bool {
+    paths.iter().any(|path| {
+        path.as_ref()
+            .split('.')
+            .enumerate()
+            .all(|(at, step)| field.get(at).is_some_and(|it| it == step))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_ordinal;
+
+    #[test]
+    fn only_the_same_volume_of_another_instance_is_a_replica() {
+        for (one, other, are_peers) in [
+            ("acme/data-db-0", "acme/data-db-10", true),
+            ("acme/db-1-wal", "acme/db-2-wal", true),
+            ("acme/data-db-0", "acme/wal-db-1", false),
+            ("acme/data-shard-1-0", "acme/data-shard-2-0", false),
+            ("shop-1-eu/data", "shop-2-eu/data", false),
+        ] {
+            assert_eq!(without_ordinal(one) == without_ordinal(other), are_peers, "{one} {other}");
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! Moves what stateful software has recorded about its data, such as its leader, together with the volumes.
+//!
+//! The plan names the objects, their writers and the moment of the data. The values stay in the backup
+//! store, because they may be those of a Secret.
+
+mod act;
+pub mod decide;
+mod history;
+mod observe;
+
+pub use act::{save, write};
+pub use observe::{find, read_backup};

@@ -1,0 +1,119 @@
+//! Finds what keeps a tenant from serving. Pure.
+
+use super::facts::{Expected, Facts, Labels, Need, Problem, Service, Workload, path_of};
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::third_party::rules_of;
+
+/// Causes come before their effects.
+pub fn problems(expected: &Expected, facts: &Facts) -> Vec<Problem> {
+    let outdated = facts.outdated.iter().map(|key| {
+        let why = "is not ready: its controller has not observed the latest generation yet";
+        Problem { is_outage: false, ..outage(key, why.to_owned()) }
+    });
+    let needed = expected.workloads.iter().filter(|(_, need)| **need == Need::Ready);
+
+    outdated
+        .chain(
+            needed.filter_map(|(path, _)| of_custom_resource(expected, facts, &path.parse().ok()?)),
+        )
+        .chain(facts.workloads.iter().filter_map(|it| of_workload(expected, it)))
+        .chain(facts.unserved().filter_map(|it| of_service(expected, facts, it)))
+        .collect()
+}
+
+fn outage(key: &ObjectKey, why: String) -> Problem {
+    Problem { key: key.clone(), why, may_pass: true, is_outage: true }
+}
+
+/// Only its Pods count, because a restore may have written its status.
+fn of_custom_resource(expected: &Expected, facts: &Facts, key: &ObjectKey) -> Option<Problem> {
+    let is_its = |owner: &Option<ObjectKey>| owner.as_ref() == Some(key);
+    let pods: Vec<_> = facts
+        .pods
+        .iter()
+        .filter(|it| is_its(&it.owner) && !it.is_finished && !it.is_deleting)
+        .collect();
+
+    let wanted = expected.pods.get(&path_of(key)).map_or(1, |count| *count as usize);
+    let why = match facts.operated.iter().find(|it| it.key == *key) {
+        Some(known) => known.waiting_for()?,
+        // A known resource that is not listed is a part of another one.
+        None if key.group.is_empty() || rules_of(key).pods.is_some() => return None,
+        None if pods.len() < wanted => format!(
+            "it has {} of {wanted} Pods; see its events and the log of its operator",
+            pods.len()
+        ),
+        None => pods
+            .iter()
+            .find_map(|it| Some(format!("Pod {}: {}", it.key.name, it.waiting_for.as_ref()?)))?,
+    };
+    Some(outage(key, format!("is not ready: {why}")))
+}
+
+fn of_workload(expected: &Expected, workload: &Workload) -> Option<Problem> {
+    let need = expected.workloads.get(&path_of(&workload.key));
+    if need.is_some() && workload.is_paused_without_pods {
+        let why = "has no Pods until you resume its rollout".to_owned();
+        return Some(Problem { may_pass: false, ..outage(&workload.key, why) });
+    }
+
+    let is_disturbed = expected
+        .disturbed_since
+        .is_some_and(|since| workload.status_changed.is_none_or(|it| it >= since));
+    let why = workload
+        .waiting_for
+        .as_ref()
+        .filter(|_| need.map_or(is_disturbed, |it| *it == Need::Ready))?;
+    let is_outage = !workload.has_ready_pod && !workload.is_scaled_down;
+    Some(Problem { is_outage, ..outage(&workload.key, format!("is not ready: {why}")) })
+}
+
+fn of_service(expected: &Expected, facts: &Facts, service: &Service) -> Option<Problem> {
+    let problem = outage(&service.key, "had a ready endpoint, but has none now".to_owned());
+
+    let workloads = workloads_of(facts, service);
+    if workloads.is_empty() {
+        let pods = facts.pods.iter().filter(|it| it.key.namespace == service.key.namespace);
+        // An operator's own Pods have no template that shows which of their labels can change.
+        let pods = pods.filter(|it| it.owner.is_some() || fits(service, &it.labels));
+        let pods: Vec<_> = pods.filter(|it| shared(service, &it.labels) > 0).collect();
+        let is_missed =
+            pods.is_empty() && (expected.covers_everything || service.selector.is_empty());
+        return (is_missed || pods.iter().any(|it| !it.is_finished)).then_some(problem);
+    }
+    if workloads.iter().any(|it| !it.is_scaled_down) {
+        return Some(problem);
+    }
+
+    let is_written = |key: &ObjectKey| expected.workloads.contains_key(&path_of(key));
+    let stopped = workloads
+        .iter()
+        .find(|it| expected.covers_everything && !it.may_rest && !is_written(&it.key))?;
+    Some(Problem {
+        why: format!("{}, because {} is scaled to zero", problem.why, path_of(&stopped.key)),
+        may_pass: stopped.owner.iter().any(is_written),
+        ..problem
+    })
+}
+
+/// Returns the workloads whose Pods a Service selects. Software adds labels such as its role to
+/// its own Pods, so a template may have only a part of the selector.
+fn workloads_of<'a>(facts: &'a Facts, service: &Service) -> Vec<&'a Workload> {
+    let fitting = || {
+        facts
+            .workloads
+            .iter()
+            .filter(|it| it.key.namespace == service.key.namespace && fits(service, &it.labels))
+    };
+
+    let most = fitting().map(|it| shared(service, &it.labels)).max().filter(|count| *count > 0);
+    fitting().filter(|it| Some(shared(service, &it.labels)) == most).collect()
+}
+
+fn fits(service: &Service, labels: &Labels) -> bool {
+    service.selector.iter().all(|(name, value)| labels.get(name).is_none_or(|it| it == value))
+}
+
+fn shared(service: &Service, labels: &Labels) -> usize {
+    service.selector.iter().filter(|(name, value)| labels.get(*name) == Some(value)).count()
+}

@@ -1,0 +1,18 @@
+//! Decides whether a tenant serves. Every restore, undo and rollback asks [`check`] before it succeeds.
+
+mod decide;
+mod facts;
+pub mod history;
+mod observe;
+#[cfg(test)]
+mod tests;
+
+use crate::cluster::{Context, Result};
+
+pub use facts::{Expected, Need, Problem, path_of};
+pub use observe::services;
+
+pub async fn check(ctx: &Context, expected: &Expected) -> Result<Vec<Problem>> {
+    let facts = Box::pin(observe::observe(ctx, expected)).await?;
+    Ok(decide::problems(expected, &facts))
+}

@@ -1,0 +1,114 @@
+//! Reads the Services and workloads of a tenant, but only the kinds that the decision needs.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use serde_json::Value;
+
+use super::facts::{Expected, Facts, Need, Pod, Service, Workload, path_of};
+use crate::cluster::objects::autoscalers::is_autoscaled;
+use crate::cluster::objects::endpoints::{ready_endpoints, service_of};
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::pages::in_namespaces;
+use crate::cluster::objects::readiness::is_outdated;
+use crate::cluster::objects::untyped::api_kind;
+use crate::cluster::{Context, Error, Result};
+use crate::hold::operated::list_operated;
+
+pub async fn observe(ctx: &Context, expected: &Expected) -> Result<Facts> {
+    let mut facts = Facts { services: services(ctx, expected).await?, ..Facts::default() };
+    let needed = expected.workloads.iter().filter(|(_, need)| **need == Need::Ready);
+    let needed: Vec<ObjectKey> = needed.filter_map(|(path, _)| path.parse().ok()).collect();
+    let has_custom = needed.iter().any(|key| !key.group.is_empty());
+
+    if !facts.services.is_empty() {
+        facts.endpoints =
+            list(ctx, expected, "discovery.k8s.io/v1", "EndpointSlice", endpoints).await?.concat();
+    }
+    if !facts.services.is_empty() || has_custom {
+        facts.pods = list(ctx, expected, "v1", "Pod", Pod::of).await?;
+    }
+    if has_custom {
+        facts.operated = list_operated(ctx, &expected.namespaces).await?;
+    }
+
+    let has_unserved = facts.unserved().next().is_some();
+    if has_unserved || !expected.workloads.is_empty() || expected.disturbed_since.is_some() {
+        let lists = ["Deployment", "StatefulSet", "DaemonSet"]
+            .map(|kind| list(ctx, expected, "apps/v1", kind, Workload::of));
+        facts.workloads =
+            futures::future::try_join_all(lists).await?.into_iter().flatten().collect();
+    }
+    if needed.iter().any(|key| key.kind == "ReplicaSet") {
+        let sets = list(ctx, expected, "apps/v1", "ReplicaSet", Workload::of).await?;
+        facts.workloads.extend(
+            sets.into_iter().filter(|it| expected.workloads.contains_key(&path_of(&it.key))),
+        );
+    }
+    for workload in facts.workloads.iter_mut().filter(|it| it.is_scaled_down && has_unserved) {
+        workload.may_rest |= is_autoscaled(&ctx.client, &workload.key, Some(0)).await?;
+    }
+
+    // Until its operator has acted on a written resource, the workloads show the earlier one.
+    let owners =
+        facts.workloads.iter().map(|it| &it.owner).chain(facts.pods.iter().map(|it| &it.owner));
+    let written: BTreeSet<_> =
+        owners.flatten().filter(|it| expected.workloads.contains_key(&path_of(it))).collect();
+    for key in written {
+        if ctx.read_object(key).await?.is_some_and(|(_, live)| is_outdated(&live)) {
+            facts.outdated.push(key.clone());
+        }
+    }
+    Ok(facts)
+}
+
+/// Returns the Services that need a ready endpoint.
+pub async fn services(ctx: &Context, expected: &Expected) -> Result<Vec<Service>> {
+    if expected.served_since.is_none() && expected.archived_services.is_empty() {
+        return Ok(vec![]);
+    }
+    let mut all = list(ctx, expected, "v1", "Service", Service::of).await?;
+    all.retain(|service| has_served(ctx, expected, service));
+    Ok(all)
+}
+
+fn has_served(ctx: &Context, expected: &Expected, Service { key, created, .. }: &Service) -> bool {
+    let has_served_since = |since| {
+        // An accident may have added a Service for Pods that its undo replaces.
+        let is_added = expected.covers_everything
+            && !expected.workloads.is_empty()
+            && *created > Some(since)
+            && !expected.restored_services.contains(key);
+        !is_added && ctx.endpoints.lock().was_ready_since(key, since)
+    };
+    expected.archived_services.contains(key) || expected.served_since.is_some_and(has_served_since)
+}
+
+fn endpoints(live: &Value) -> Option<Vec<(ObjectKey, Option<String>)>> {
+    let slice: EndpointSlice = serde_json::from_value(live.clone()).ok()?;
+    let service = service_of(&slice)?;
+
+    let pods = ready_endpoints(&slice).map(|endpoint| {
+        let target = endpoint.target_ref.as_ref()?;
+        target.uid.clone().filter(|_| {
+            target.kind.as_deref() == Some("Pod") && target.namespace == service.namespace
+        })
+    });
+    Some(pods.map(|pod| (service.clone(), pod)).collect())
+}
+
+async fn list<T>(
+    ctx: &Context,
+    expected: &Expected,
+    version: &str,
+    kind: &str,
+    parse: fn(&Value) -> Option<T>,
+) -> Result<Vec<T>> {
+    let kind = api_kind(version, kind, &format!("{}s", kind.to_lowercase()), true);
+    let all = in_namespaces(&ctx.client, &kind, &expected.namespaces, |live| parse(&live)).await;
+    Ok(all
+        .map_err(|error| Error::other("check whether the tenant serves", error))?
+        .into_iter()
+        .flatten()
+        .collect())
+}

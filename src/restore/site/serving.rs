@@ -1,0 +1,83 @@
+//! Says what a restore or an undo expects of a tenant, and waits for it.
+
+use super::attempt::{AttemptProgress, Created, Interrupted};
+use super::context::RestoreContext;
+use super::swap;
+use crate::cluster::objects::hold_record::can_be_marked;
+use crate::cluster::objects::readiness::ObjectState;
+use crate::cluster::objects::third_party::rules_of;
+use crate::kinds::{Reason, RestoreFailure};
+use crate::restore::archive::{Plan, notice};
+use crate::restore::job::failure;
+use crate::restore::serving::{self, Expected, Need, Problem, path_of};
+
+impl RestoreContext {
+    /// Returns a failure for each problem, once waiting cannot help or the wait has expired.
+    /// `namespaces` are those that the recovery answers for.
+    pub(super) async fn check_serving(
+        &self,
+        plan: &Plan,
+        namespaces: Vec<String>,
+        created: &Created,
+        progress: &AttemptProgress,
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let mut expected = self.expected(plan, created);
+        expected.namespaces.extend(namespaces);
+        expected.workloads.extend(created.restarted.iter().map(|path| (path.clone(), Need::Ready)));
+        swap::plans(&progress.swaps).for_each(|plan| expected.add_rollback(plan));
+
+        let problems = serving::check(&self.cluster, &expected).await?;
+        if let Some(problem) = problems.iter().find(|it| it.may_pass && !progress.wait_expired) {
+            return Err(Interrupted::waiting(Reason::WaitingForReady, problem));
+        }
+
+        let describe = |problem: Problem| match problem.key.group.as_str() {
+            "" => notice(&plan.name, &problem.key, "v1", Reason::WaitingForReady, problem.why),
+            "apps" => {
+                notice(&plan.name, &problem.key, "apps/v1", Reason::WaitingForReady, problem.why)
+            }
+            _ => failure(&plan.name, None, Reason::WaitingForReady, problem.to_string()),
+        };
+        Ok(problems.into_iter().map(describe).collect())
+    }
+
+    fn expected(&self, plan: &Plan, created: &Created) -> Expected {
+        let is_undo = self.options.is_undo;
+        // A workload may need an object that the user has left out.
+        let is_whole = self.selection.include.is_empty() && self.selection.exclude.is_empty();
+        let was_deployed = self.replace && created.existed.iter().any(|key| key.group == "apps");
+        let services = || plan.items().map(|(key, _)| key).filter(|key| key.is("", "Service"));
+
+        let mut expected = Expected {
+            disturbed_since: plan.index.time.filter(|_| is_whole && (is_undo || was_deployed)),
+            archived_services: services()
+                .filter(|it| plan.index.served.contains(it))
+                .cloned()
+                .collect(),
+            restored_services: services().cloned().collect(),
+            served_since: plan
+                .index
+                .time
+                .map(|time| if is_whole { time } else { self.created })
+                .filter(|_| is_undo),
+            covers_everything: is_undo && is_whole,
+            ..Expected::default()
+        };
+
+        // Any other restore has awaited the workloads that it has created, while it read them back.
+        for (key, item) in plan.items().filter(|_| is_undo || was_deployed) {
+            let is_workload = key.group == "apps" && key.kind != "ReplicaSet";
+            if is_workload && item.state == ObjectState::Ready {
+                expected.workloads.insert(path_of(key), Need::Ready);
+            } else if is_workload || can_be_marked(&key.group) {
+                expected.workloads.entry(path_of(key)).or_insert(Need::Nothing);
+            }
+
+            // The journal does not have the Pods of a database.
+            let owner = if key.is_pvc() { plan.index.owner_of(key) } else { Some(key.clone()) };
+            let database = owner.filter(|it| is_undo && rules_of(it).pods.is_some());
+            expected.workloads.extend(database.map(|it| (path_of(&it), Need::Ready)));
+        }
+        expected
+    }
+}
