@@ -45,8 +45,8 @@ pub fn steps() -> impl Fn(&str) {
     move |label| eprintln!("{:6.1} s {label}", started.elapsed().as_secs_f64())
 }
 
-/// The default timeout for waits. It allows for a busy machine.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
+/// The default timeout for waits. It only detects a hang, so it allows for five clusters on two slow cores.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// The standard users and their ClusterRoles: one requester and two approvers.
 pub const USERS: [(&str, &str); 3] =
