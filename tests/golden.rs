@@ -142,6 +142,7 @@ fn live(object: &Value) -> JsonText {
 fn pod() -> Entry {
     let object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web-x1", "namespace": "acme"}});
     Entry {
+        event: None,
         key: "Pod/acme/web-x1".parse().unwrap(),
         digest: object_digest(&object),
         state: ObjectState::Ready,
@@ -322,7 +323,8 @@ async fn write_new_ones() {
             let key: ObjectKey = key.parse().unwrap();
             let owners = owners(&key.to_string());
             let live = Some(live(&object));
-            let entry = Entry { key, digest, state, object, owners, live, derived: false };
+            let entry =
+                Entry { key, digest, state, object, owners, live, derived: false, event: None };
             writer.add(&entry).await.unwrap();
         }
         writer.add(&pod()).await.unwrap();

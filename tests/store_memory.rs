@@ -81,7 +81,7 @@ async fn measure(label: &str, store: &Store, mib: u64) {
                 object,
                 owners: None,
                 live: None,
-                derived: false,
+                derived: false, event: None,
             };
             writer.add(&entry).await.unwrap();
         }

@@ -83,6 +83,8 @@ const PURE: &[&str] = &[
     "hold/provenance",
     "hold/workload",
     "hooks/dump",
+    "journal/details",
+    "journal/timeline",
     "kubectl/ids/file",
     "notify/pages/html",
     "notify/pages/state",
@@ -95,6 +97,7 @@ const PURE: &[&str] = &[
     "restore/dry_run/tally",
     "restore/estimate",
     "restore/objects/diff",
+    "restore/removal",
     "restore/rollback/outcome",
     "restore/rollback/plan",
     "restore/rollback/replace",
@@ -105,7 +108,9 @@ const PURE: &[&str] = &[
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",
-    "restore/source/undo/bursts",
+    "restore/source/undo/replayed",
+    "restore/source/undo/request",
+    "restore/source/undo/timeline/describe",
     "restore/source/undo/databases",
     "restore/source/undo/failures",
     "restore/source/undo/notices",
@@ -440,8 +445,9 @@ fn the_guard_and_the_api_do_no_io() {
     assert_eq!(violations, [""; 0]);
 }
 
-const DELETES: [&str; 8] = [
+const DELETES: [&str; 9] = [
     ".delete(",
+    "delete_in_site(",
     "delete_as_site(",
     "delete_collection(",
     "delete_if_unchanged(",
@@ -451,8 +457,8 @@ const DELETES: [&str; 8] = [
     "Method::DELETE",
 ];
 
-/// Only `deletion/act.rs` deletes tenants' objects, apart from the PVCs that a rollback replaces. The
-/// other files here delete Reprieve's own.
+/// Only `deletion/act.rs` deletes tenants' objects, apart from the PVCs that a rollback replaces and
+/// the additions that an undo removes. The other files here delete Reprieve's own.
 #[test]
 fn only_known_files_delete_objects() {
     let mut deleters = vec![];
@@ -491,6 +497,7 @@ fn only_known_files_delete_objects() {
         "kubectl/dry_run.rs",
         "kubectl/rollback.rs",
         "restore/rollback/act.rs",
+        "restore/site/added.rs",
         "snapshots/cleanup.rs",
     ];
     assert_eq!(deleters, expected);

@@ -70,11 +70,13 @@ async fn roll_out(
     let container = json!({"name": "main", "image": format!("example.invalid/shop:{version}")});
     let change = async |site| {
         let first = SystemTime::now();
-        let secret = format!("/api/v1/namespaces/{}/secrets/secret-0", name(site));
+        let secret =
+            format!("/api/v1/namespaces/{}/secrets/secret-0?fieldManager=helm", name(site));
         patch(client, secret, json!({"stringData": {"password": version}})).await?;
 
         let second = SystemTime::now();
-        let deployment = format!("/apis/apps/v1/namespaces/{}/deployments/web-0", name(site));
+        let deployment =
+            format!("/apis/apps/v1/namespaces/{}/deployments/web-0?fieldManager=helm", name(site));
         patch(
             client,
             deployment,

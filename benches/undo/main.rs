@@ -14,6 +14,7 @@ mod breaker;
 mod changes;
 #[path = "../common/mod.rs"]
 mod common;
+mod timeline;
 use common::fleet::{back_up, create_fleet, create_secret, name, until_ready, until_settled};
 use common::{REPRIEVE, get, in_parallel, median, post, status_when};
 
@@ -82,17 +83,19 @@ async fn start(binary: &Path, sites: usize, objects: usize) -> Result<(Sandbox, 
 }
 
 async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
-    let (sandbox, _operator) = start(binary, sites, common::fleet::OBJECTS).await?;
+    let (sandbox, operator) = start(binary, sites, common::fleet::OBJECTS).await?;
     let client = &sandbox.admin();
     in_parallel(
         (0..sites).map(|site| post(client, "/api/v1/persistentvolumes".to_owned(), volume(site))),
     )
     .await?;
     until_volumes_are(client, "Bound").await?;
+    timeline::add_earlier_days(&sandbox, sites).await?;
     back_up(client, sites).await?;
     let ids = Vec::from_iter((0..sites).map(|site| format!("site-{site}")));
     let from_backup = json!({"source": {"sites": {"ids": ids}}, "include": DELETED.map(|(_, kind)| json!({"kind": kind}))});
     let (before, mut ratios, mut delays) = (counts(client).await?, vec![], vec![]);
+    let mut undos = vec![];
     for round in 0..rounds {
         let mut seconds = [0.0; 2];
         for turn in [round % 2, 1 - round % 2] {
@@ -106,11 +109,13 @@ async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
             for (site, sent) in sent.into_iter().enumerate() {
                 delays.extend(journal_delays(&sandbox, site, sent)?);
             }
+            let spec = if turn == 0 { timeline::by_id(client, &spec).await? } else { spec };
             seconds[turn] = restore(client, &format!("round-{round}-{turn}"), spec).await?;
             until_volumes_are(client, "Bound").await?;
             ensure!(counts(client).await? == before, "objects are missing");
         }
         println!("{sites} Sites: undo {:.1} s, restore {:.1} s", seconds[0], seconds[1]);
+        undos.push(seconds[0]);
         ratios.push(seconds[0] / seconds[1]);
     }
     delays.sort();
@@ -119,6 +124,9 @@ async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
         median(ratios),
         delays[delays.len() * 99 / 100]
     );
+
+    timeline::measure_last_day(client, sites, median(undos)).await?;
+    println!("peak of {} MiB", operator.process().peak_memory() >> 20);
     Ok(())
 }
 
@@ -184,7 +192,9 @@ async fn script(client: &Client, site: usize) -> Result<[SystemTime; 2]> {
 fn journal_delays(sandbox: &Sandbox, site: usize, sent: [SystemTime; 2]) -> Result<[Duration; 2]> {
     let files = std::fs::read_dir(sandbox.store_dir().join(format!("sites/site-{site}/bin")))?;
     let times: Vec<_> = files
-        .filter_map(|it| it.ok()?.metadata().ok()?.modified().ok())
+        .flatten()
+        .filter(|it| !it.file_name().to_string_lossy().contains(".creations."))
+        .filter_map(|it| it.metadata().ok()?.modified().ok())
         .filter(|it| *it >= sent[0])
         .collect();
     let (first, last) =

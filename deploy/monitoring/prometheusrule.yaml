@@ -27,7 +27,7 @@ spec:
       annotations:
         description: >-
           The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl
-          reprieve undo`. It lists the deletions since about {{ (toTime $value).Format
+          reprieve timeline`. It lists the deletions since about {{ (toTime $value).Format
           "2006-01-02T15:04:05Z" }}, and the command that reverses them.
         runbook: docs/runbooks/breaker.md
         runbook_url: docs/runbooks/breaker.md

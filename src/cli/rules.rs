@@ -58,7 +58,7 @@ pub fn rules() -> Vec<Rule> {
             severity: "critical",
             summary: "Something is deleting objects in many Sites",
             description: "The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl \
-                 reprieve undo`. It lists the deletions since about \
+                 reprieve timeline`. It lists the deletions since about \
                  {{ (toTime $value).Format \"2006-01-02T15:04:05Z\" }}, and the command that reverses them.",
             runbook: "breaker",
         },

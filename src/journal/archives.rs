@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde_json::{Value, json};
 
+use super::details::Details;
 use super::facts::{Body, Origin, Version};
 use crate::cluster::Error;
 use crate::cluster::objects::apply_order::rank;
@@ -66,12 +67,15 @@ impl Archives {
             let key = entry.key.clone();
             if wanted(&key) && is_undoable(&key, &live) {
                 self.bytes += entry.live.as_ref().map_or(MAX_LOADED_BYTES, |it| it.get().len());
+                self.bytes += entry.event.as_ref().map_or(0, |it| it.get().len());
+                let details = Details { patch: None, ..details_of(&entry) };
                 let body = if self.bytes < MAX_LOADED_BYTES {
                     Body::Loaded(Box::new(entry))
                 } else {
                     Body::Stored(self.sources.len())
                 };
-                let mut version = Version::of(key, &live, origin, seen, body);
+                let mut version =
+                    Version { details, ..Version::of(key, &live, origin, seen, body) };
                 if self.with_content {
                     version.content = Some(Content::of(&live));
                     version.uses.extend(used_by(&live));
@@ -86,19 +90,29 @@ impl Archives {
 
     /// Returns a version as the API server had it.
     pub async fn load(&self, store: &Store, version: &Version) -> Result<Value, Error> {
+        Ok(self.load_event(store, version).await?.0)
+    }
+
+    /// Also returns the details of its event, with the patch.
+    pub async fn load_event(
+        &self,
+        store: &Store,
+        version: &Version,
+    ) -> Result<(Value, Details), Error> {
         let (location, expected) = match &version.body {
-            Body::Loaded(entry) => return Ok(live_form(entry)),
+            Body::Loaded(entry) => return Ok((live_form(entry), details_of(entry))),
             Body::Stored(source) => &self.sources[*source],
         };
 
         let failed = |error| Error::other("read the journal", error);
         let mut reader = store.read(location, expected.clone()).await.map_err(failed)?;
         // An archive is verified only at its end.
-        let mut found = Value::Null;
+        let mut found = Default::default();
         while let Some(entry) = reader.next_raw().await.map_err(failed)? {
             if entry.key == version.key {
-                found =
+                let live =
                     entry.live.as_ref().and_then(|it| it.read()).unwrap_or_else(|| entry.object());
+                found = (live, entry.event.and_then(|it| it.read()).unwrap_or_default());
             }
         }
         Ok(found)
@@ -163,12 +177,17 @@ impl Archives {
     }
 }
 
+fn details_of(entry: &Entry) -> Details {
+    entry.event.as_ref().and_then(|it| it.read()).unwrap_or_default()
+}
+
 fn live_form(entry: &Entry) -> Value {
     entry.live.as_ref().and_then(|it| it.read()).unwrap_or_else(|| entry.object.clone())
 }
 
 /// Says whether the restore is to wait for a workload.
 fn with_expected_state(mut entry: Entry, since: Time) -> Entry {
+    entry.event = None;
     if entry.key.group != "apps" {
         return entry;
     }

@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
+use super::details::{Details, revision_of};
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::managers::created_by_us;
-use crate::cluster::objects::managers::is_controlled;
+use crate::cluster::objects::managers::{created_by_us, entries, is_controlled};
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::routine::{Lifetime, PULL_SECRET};
 use crate::cluster::objects::third_party::{Controller, Member, Roles};
@@ -28,6 +28,8 @@ pub enum Origin {
     Change,
     /// The object as it was before Reprieve itself overwrote it.
     Repair,
+    /// The object as it was created.
+    Creation,
 }
 
 /// What the journal says about a period.
@@ -85,6 +87,10 @@ pub struct Version {
     pub is_restored: bool,
     /// Whether the journal has paused for this object afterwards, because it changes too often.
     pub starts_pause: bool,
+    /// Its field managers.
+    pub managers: Vec<String>,
+    /// Without the patch, which stays in the body.
+    pub details: Details,
     pub body: Body,
 }
 
@@ -118,9 +124,21 @@ impl Version {
     pub fn at<'a>(all: impl Iterator<Item = &'a Self>, time: Time) -> Option<&'a Self> {
         let (current, ended): (Vec<_>, Vec<_>) =
             all.filter(|it| it.instance.created < Some(time)).partition(|it| it.seen >= time);
-        let deleted =
-            ended.into_iter().rfind(|it| !matches!(it.origin, Origin::Change | Origin::Repair));
+        let deleted = ended.into_iter().rfind(|it| !it.is_change());
         current.into_iter().min_by_key(|it| it.revision).or(deleted)
+    }
+
+    pub fn is_change(&self) -> bool {
+        matches!(self.origin, Origin::Change | Origin::Repair)
+    }
+
+    pub fn is_by_reprieve(&self) -> bool {
+        self.origin == Origin::Repair || self.details.writer.is_reprieve()
+    }
+
+    /// Orders the events of one kind. It is the resourceVersion of the write, if that is known.
+    pub fn position(&self) -> u64 {
+        self.details.revision.unwrap_or(self.revision.saturating_add(self.is_change().into()))
     }
 
     /// Whether this StatefulSet had the PVC, which it would replace with an empty one.
@@ -145,9 +163,9 @@ impl Version {
         let first = live["spec"]["ordinals"]["start"].as_i64().unwrap_or(0);
         let app = key.namespace.as_ref().zip(text(&metadata["labels"][names::LABEL_APP]));
         Self {
-            revision: text(&metadata["resourceVersion"])
-                .and_then(|it| it.parse().ok())
-                .unwrap_or(0),
+            revision: revision_of(live).unwrap_or(0),
+            managers: entries(live).filter_map(|it| text(&it["manager"])).collect(),
+            details: Details::default(),
             content: None,
             uses: vec![],
             ordinals: first..first.saturating_add(live["spec"]["replicas"].as_i64().unwrap_or(1)),

@@ -1,8 +1,10 @@
 //! The journal has the objects that were deleted or overwritten inside Sites, so that an undo needs no backup.
 
 pub mod archives;
+pub mod details;
 pub mod facts;
 pub mod read;
 pub mod record;
 #[cfg(test)]
 mod tests;
+pub mod timeline;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::archives::Archives;
 use super::facts::{Entries, Origin};
-use crate::cluster::objects::gaps::{Coverage, Fault, Gap};
+use crate::cluster::objects::gaps::{CREATION_LOST, Coverage, Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::BUSY_SECONDS;
 use crate::cluster::{self, Context};
 use crate::kinds::{SiteHistory, Time};
-use crate::store::journal::{BUSY, BinFile, CHANGES, JOURNAL, REPAIRS};
+use crate::store::journal::{BUSY, BinFile, CHANGES, CREATIONS, JOURNAL, REPAIRS};
 use crate::store::{Expected, Identity, Store, StoreError, emptied, layout};
 
 pub const STALLED: &str = "the latest deletions are not known to be in the backup store yet";
@@ -19,6 +19,7 @@ pub const STALLED: &str = "the latest deletions are not known to be in the backu
 pub enum Events {
     Deletions,
     Changes,
+    Creations,
 }
 
 impl Events {
@@ -26,7 +27,7 @@ impl Events {
     pub fn max_versions(self) -> usize {
         match self {
             Self::Deletions => 20_000,
-            Self::Changes => 10_000,
+            Self::Changes | Self::Creations => 10_000,
         }
     }
 
@@ -34,6 +35,7 @@ impl Events {
         match file.content.as_str() {
             JOURNAL => Some((Self::Deletions, Origin::Deletion)),
             CHANGES | BUSY => Some((Self::Changes, Origin::Change)),
+            CREATIONS => Some((Self::Creations, Origin::Creation)),
             REPAIRS => Some((Self::Changes, Origin::Repair)),
             _ => None,
         }
@@ -55,6 +57,10 @@ impl Query {
         Self { events: Events::Deletions, since, until: None, last_files: None }
     }
 
+    pub fn creations(since: Time) -> Self {
+        Self { events: Events::Creations, ..Self::deletions(since) }
+    }
+
     pub fn changes(since: Time) -> Self {
         Self { events: Events::Changes, ..Self::deletions(since) }
     }
@@ -68,7 +74,7 @@ pub async fn settle(
     events: Events,
 ) -> cluster::Result<Option<Arc<Coverage>>> {
     let Some(mut coverage) = ctx.journal.settled().await else { return Ok(None) };
-    if events == Events::Changes {
+    if events != Events::Deletions {
         coverage.changes = ctx.journal.settled_changes().await;
     }
 
@@ -222,10 +228,11 @@ impl Journal {
 
         let mut gaps = match events {
             Events::Deletions => coverage.gaps_of(&self.site.name, &self.policy, since, self.now),
-            Events::Changes => {
+            Events::Changes | Events::Creations => {
                 coverage.change_gaps_of(&self.site.name, &self.policy, since, self.now)
             }
         };
+        gaps.retain(|gap| events == Events::Creations || gap.cause != CREATION_LOST);
         gaps.retain(|gap| until.is_none_or(|until| gap.from <= until));
         gaps
     }

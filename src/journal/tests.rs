@@ -175,7 +175,7 @@ async fn a_query_returns_its_period_and_names_the_files_that_it_skips() {
 
     let paused = Recorded::of(read(&journal, Query::changes(time(20))).await, time(20));
     assert_eq!(
-        (paused.versions.len(), Vec::from_iter(paused.busy.into_values())),
+        (paused.versions.len(), Vec::from_iter(paused.busy.values().map(|it| it.seen))),
         (0, vec![time(5)])
     );
 }

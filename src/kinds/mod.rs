@@ -88,9 +88,15 @@ pub use restore::dry_run::{
     DryRunReport, ObjectOutcome, OutcomeCount, ReportOptions, ReportType, ReportedBackup,
     ReportedObject,
 };
+pub(crate) use restore::entry_id::EntryId;
 pub use restore::report::{
     EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
     VerifiedSite,
+};
+pub(crate) use restore::timeline::undo_command;
+pub use restore::timeline::{
+    Outage, Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap, TimelineObjects,
+    TimelineScope, Undone,
 };
 pub use restore::undo::{Burst, ObjectGroup, UndoReport, UndoSource};
 pub use restore::{

@@ -933,6 +933,8 @@ reasons! {
     SeveralVersions: Some("If that version is a leaked key or revoked access, delete it and run the command in the message."),
     /// An undo has left changed objects as they are. The message says why.
     ChangesNotUndone: Some("Check these objects. See docs/undo-changes.md."),
+    /// An undo has saved and deleted an object that the undone events had added.
+    Removed: None,
     /// Helm or a GitOps tool manages objects whose changes an undo reverses.
     MayBeAppliedAgain: Some("Fix the chart or the commit, and suspend the sync until then."),
     /// A restored or reverted object grants access again.
@@ -971,7 +973,7 @@ reasons! {
     /// The guard is in the mode `Warn`, in which nothing is purged or erased.
     GuardInWarnMode: Some("Cancel the request, or set the chart value guard.mode to Enforce. See docs/warn-mode.md."),
     /// All namespaces of the Site were deleted, and the window of its recycle bin has not ended.
-    NamespacesDeleted: Some("If that was a mistake, run `kubectl reprieve undo`. Otherwise, do nothing."),
+    NamespacesDeleted: Some("If that was a mistake, run `kubectl reprieve timeline`, and then the command of its entry. Otherwise, do nothing."),
     /// The window of the recycle bin has ended, so the operator releases the Site through a DeletionRequest.
     RetirementDue: Some("If the Site stays, check that request with `kubectl get deletionrequests`."),
     /// Some deletions were not recorded, so an undo relies on backups for them.

@@ -128,7 +128,7 @@ async fn show(session: &Session, name: &str) -> Result<Exit> {
             backup.spec.site_ref.name
         );
     }
-    show!("{}", reasons("Backup", name, &serde_json::to_value(&backup)?, &session.reader));
+    show!("{}", reasons("Backup", name, &serde_json::to_value(&backup)?, false, &session.reader));
     let snapshots = backup.status.iter().flat_map(|status| &status.snapshots);
     let rows: Vec<Vec<String>> = snapshots
         .map(|it| {

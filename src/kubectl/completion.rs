@@ -126,9 +126,11 @@ async fn live(before: &[String]) -> Result<Vec<(String, String)>> {
         }
         (_, Some("app" | "apps")) => ids(&session, TargetKind::App).await,
         (_, Some("site" | "sites"))
-        | ("diff" | "explain" | "history" | "legal-hold" | "rollback" | "restore-volume", None) => {
-            ids(&session, TargetKind::Site).await
-        }
+        | (
+            "diff" | "explain" | "history" | "legal-hold" | "rollback" | "restore-volume"
+            | "timeline",
+            None,
+        ) => ids(&session, TargetKind::Site).await,
         _ => Ok(vec![]),
     }
 }

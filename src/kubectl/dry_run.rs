@@ -65,7 +65,11 @@ pub async fn diff(session: &Session, args: &DiffArgs) -> Result<Exit> {
 
 /// Shows what the restore would do. Unless that is all, asks whether to continue.
 pub async fn preview(session: &Session, spec: Value, is_all: bool) -> Result<Exit> {
-    let status = plan(session, spec, is_all).await?;
+    conclude(&plan(session, spec, is_all).await?, is_all).await
+}
+
+/// The part of [`preview`] that follows the plan.
+pub async fn conclude(status: &RestoreStatus, is_all: bool) -> Result<Exit> {
     let go_on = match is_all {
         true => status.conditions.is_true(ConditionType::Succeeded),
         false => tokio::task::spawn_blocking(|| confirm("Restore now?")).await??,
@@ -97,7 +101,7 @@ pub async fn review_fleet(session: &Session, spec: Value) -> Result<Consent> {
     Ok(Consent::Refused)
 }
 
-async fn plan(session: &Session, spec: Value, is_all: bool) -> Result<RestoreStatus> {
+pub async fn plan(session: &Session, spec: Value, is_all: bool) -> Result<RestoreStatus> {
     let is_fleet = spec["source"]["store"].is_string();
     let status = match run(session, spec).await {
         Err(error) if !is_all && !error.is::<Interrupted>() => {
@@ -137,7 +141,12 @@ pub async fn report(session: &Session, spec: Value) -> Result<DryRunReport> {
 }
 
 /// Runs a Restore with this spec as a dry run, and returns its status.
-pub async fn run(session: &Session, mut spec: Value) -> Result<RestoreStatus> {
+pub async fn run(session: &Session, spec: Value) -> Result<RestoreStatus> {
+    run_within(session, spec, MAX_CHECKS).await
+}
+
+/// Gives up after this number of [`CHECK_INTERVAL`]s.
+pub async fn run_within(session: &Session, mut spec: Value, checks: u32) -> Result<RestoreStatus> {
     // An operator that predates dry runs would restore for real. It obeys `cancel`, which a dry run ignores.
     (spec["dryRun"], spec["cancel"]) = (json!(true), json!(true));
     let interrupt = Interrupt::catch();
@@ -148,7 +157,7 @@ pub async fn run(session: &Session, mut spec: Value) -> Result<RestoreStatus> {
     let status = tokio::select! {
         biased;
         () = interrupt.wait() => Err(Interrupted.into()),
-        status = wait(session, &name) => status,
+        status = wait(session, &name, checks) => status,
     };
     let preconditions = Some(Preconditions { uid: created.uid(), resource_version: None });
     let params = DeleteParams { preconditions, ..DeleteParams::default() };
@@ -158,8 +167,8 @@ pub async fn run(session: &Session, mut spec: Value) -> Result<RestoreStatus> {
     status
 }
 
-async fn wait(session: &Session, name: &str) -> Result<RestoreStatus> {
-    for check in 0..MAX_CHECKS {
+async fn wait(session: &Session, name: &str, checks: u32) -> Result<RestoreStatus> {
+    for check in 0..checks {
         let live = session.wait_until(name, CHECK_INTERVAL, Restore::has_ended).await?;
         if live.has_ended() {
             return match live.status.filter(|status| status.report.is_some()) {

@@ -8,7 +8,8 @@ use super::session::{Session, with_advice, with_operation};
 use super::view::plan::plan;
 use super::view::reasons::reasons;
 use super::view::terms::terms;
-use super::{Exit, history, kinds};
+use super::view::timeline::text::checked_outages;
+use super::{Exit, history, kinds, timeline};
 use crate::cli::history::rows::Row;
 use crate::cli::history::table;
 use crate::cli::text::printable;
@@ -92,7 +93,13 @@ async fn print_object(session: &Session, resource: &ApiResource, name: &str) -> 
     if print_value(&object)? {
         return Ok(());
     }
-    show!("{}", reasons(&resource.kind, name, &object.data, &session.reader));
+    let outages = match resource.kind.as_str() {
+        "Site" => timeline::outages(session, object.data["spec"]["id"].as_str()).await?,
+        _ => Ok(Default::default()),
+    };
+    let is_down = outages.as_ref().is_ok_and(|it| it.down_count > 0);
+    show!("{}", reasons(&resource.kind, name, &object.data, is_down, &session.reader));
+    show!("{}", checked_outages(&outages, &session.reader));
     if let Some(reason) = object.data["spec"]["legalHold"]["reason"].as_str() {
         say!("Under a legal hold: {}", quoted(reason, 8192));
     }

@@ -3,7 +3,7 @@
 const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Recover what was lost",
-        &["undo", "bin", "rollback", "restore-volume", "restore", "unfreeze"],
+        &["timeline", "undo", "bin", "rollback", "restore-volume", "restore", "unfreeze"],
     ),
     ("Find out what happened", &["status", "watch", "explain", "diff", "inspect", "history"]),
     (

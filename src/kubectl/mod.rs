@@ -33,6 +33,7 @@ mod rollback;
 mod session;
 mod status;
 mod storage;
+mod timeline;
 mod undo;
 mod unfreeze;
 mod view;
@@ -47,6 +48,9 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::cli::adopt;
 use crate::cli::terminal::{EXIT_INTERRUPTED, listen_for_interrupts};
 use crate::kinds::RequestAction;
+
+/// Public for the test in a browser.
+pub use self::view::timeline::page::render as timeline_page;
 
 /// The plugin's field manager. GitOps tools remove fields whose manager starts with `kubectl`.
 const MANAGER: &str = "reprieve-cli";
@@ -111,9 +115,14 @@ enum Command {
     ///
     /// Names the fields that differ, and never prints their values.
     Diff(dry_run::DiffArgs),
-    /// Deleted or overwritten objects, and deleted PVCs: bring them back from the recycle bin.
+    /// Start here: list who deleted, changed or added what, and which tenants are down.
     ///
-    /// Without --since, lists the recent bursts of deletions and changes with their commands, and writes nothing.
+    /// Each entry has the command that undoes it. No value of an object is printed. With `-o html`, the
+    /// output is one page that you can share.
+    Timeline(timeline::Args),
+    /// An entry of the timeline, or a period: restore, revert and restart what it has damaged.
+    ///
+    /// Without an ID or --since, lists the deletions and changes of the last day, and writes nothing.
     Undo(undo::Args),
     /// Lift a freeze and reset the circuit breaker, or pause it before a planned removal.
     Unfreeze(unfreeze::Args),
@@ -262,6 +271,7 @@ async fn run(cli: &Cli) -> anyhow::Result<Exit> {
         Command::RestoreVolume(args) => {
             restore_volume::restore_volume(&session().await?, args).await
         }
+        Command::Timeline(args) => timeline::timeline(&session().await?, args).await,
         Command::Undo(args) => undo::undo(&session().await?, args).await,
         Command::Unfreeze(args) => unfreeze::unfreeze(&session().await?, args).await,
         Command::Rollback(args) => rollback::rollback(&session().await?, args).await,

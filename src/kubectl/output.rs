@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::OnceLock;
 
 use anyhow::{Result, bail};
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
 use serde_json::json;
@@ -21,6 +22,9 @@ pub enum Format {
     Json,
     Yaml,
     Name,
+    /// Only `timeline` has it.
+    #[value(skip)]
+    Html,
 }
 
 /// Like `print!`, for text for people.
@@ -44,6 +48,12 @@ pub fn with_flag(command: clap::Command) -> clap::Command {
     }
     let flag =
         clap::Arg::new(FLAG).short('o').long("output").value_name("FORMAT").help("Output format");
+    if command.get_name() == "timeline" {
+        let format = |name: String| clap::ValueEnum::from_str(&name, false).unwrap_or(Format::Html);
+        return command.arg(
+            flag.value_parser(PossibleValuesParser::new(["json", "yaml", "html"]).map(format)),
+        );
+    }
     command.arg(flag.value_parser(clap::value_parser!(Format))).mut_subcommands(with_flag)
 }
 
@@ -54,6 +64,10 @@ pub fn select(matches: &clap::ArgMatches) {
         (None, Ok(Some(format))) => _ = FORMAT.set(*format),
         (None, _) => {}
     }
+}
+
+pub fn is_html() -> bool {
+    FORMAT.get() == Some(&Format::Html)
 }
 
 pub fn is_wide() -> bool {
@@ -88,7 +102,7 @@ where
 /// Like [`print`], for a result that is not an object of the cluster.
 pub fn print_value(value: &impl Serialize) -> Result<bool> {
     match FORMAT.get() {
-        None | Some(Format::Wide) => return Ok(false),
+        None | Some(Format::Wide | Format::Html) => return Ok(false),
         Some(Format::Json) => println!("{}", serde_json::to_string_pretty(value)?),
         Some(Format::Yaml) => print!("{}", yaml(&[value])),
         Some(Format::Name) => bail!("this command does not support -o name. Use json or yaml"),

@@ -21,7 +21,11 @@ pub async fn create(session: &Session, restore: serde_json::Value) -> Result<Res
             // `restore all --yes` implies it, and must work with an older operator too.
             it.spec.replace && it.spec.source.store.is_none(),
             it.spec.source.at_time,
-            it.spec.source.recycle_bin.as_ref().map(|of| (of.until_time, of.list_bursts)),
+            it.spec
+                .source
+                .recycle_bin
+                .as_ref()
+                .map(|of| (of.until_time, of.list_bursts, of.timeline, of.remove_added)),
         )
     };
     if safeguards(&restore) != Default::default() {

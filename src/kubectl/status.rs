@@ -22,6 +22,7 @@ use super::session::{Session, with_advice, with_operation};
 use super::view::advice::with_flags;
 use super::view::bin::Kept;
 use super::view::overview::{Facts, overview};
+use super::view::timeline::text::checked_outages;
 use crate::cluster::{chain, events, list_where};
 use crate::kinds::format::duration;
 use crate::kinds::{
@@ -50,11 +51,20 @@ pub async fn status(session: &Session) -> Result<Exit> {
     let (mut value, trip) =
         (as_value(&facts, down.is_some()), super::unfreeze::trip(session).await);
     value["breaker"] = json!(trip);
+    let outages = match facts.sites.is_empty() {
+        true => Ok(Default::default()),
+        false => super::timeline::outages(session, None).await?,
+    };
+    value["down"] = json!(outages.as_ref().ok().map(|it| &it.down));
     if !print_value(&value)? {
         if let Some(trip) = trip {
             say!("! {trip}");
         }
-        show!("{}", overview(&facts, &session.reader));
+        show!(
+            "{}{}",
+            checked_outages(&outages, &session.reader),
+            overview(&facts, &session.reader)
+        );
     }
     Ok(Exit::Success)
 }
@@ -180,7 +190,7 @@ async fn observe(session: &Session) -> Result<Facts> {
         (session.all(), session.all(), session.all(), session.all());
     let (requests, restores, drills, sites) = tokio::try_join!(
         list_where(&requests, "list the DeletionRequests", |r: &DeletionRequest| !r.has_ended()),
-        list_where(&restores, "list the Restores", |r: &Restore| !r.has_ended()),
+        list_where(&restores, "list the Restores", |r: &Restore| !r.has_ended() && !r.spec.dry_run),
         list_where(&drills, "list the RestoreDrills", |_: &RestoreDrill| true),
         list_where(&sites, "list the Sites", |_: &Site| true),
     )

@@ -1,4 +1,4 @@
-//! The `undo` command: reverses the deletions inside Sites.
+//! The `undo` command: reverses entries of the timeline, or the events of a period.
 
 use anyhow::{Result, bail};
 use serde_json::json;
@@ -6,16 +6,19 @@ use serde_json::json;
 use super::output::{is_for_programs, print_value, say, show};
 use super::restore_object::selectors;
 use super::session::Session;
+use super::timeline::timeline_in;
+use super::view::timeline::text;
 use super::view::undo as view;
 use super::{Exit, dry_run, kinds, restore};
 use crate::cli::terminal::is_interactive;
 use crate::cli::times;
-use crate::kinds::{Time, UndoSource, names};
+use crate::kinds::{EntryId, Time, UndoSource, names};
 
-/// How far back the list of bursts reaches.
+/// How far back the list reaches.
 const LISTED_SECONDS: i64 = 86_400;
-/// These mean nothing for the list of bursts. A script that has lost its time must not succeed.
-const NEED_SINCE: [&str; 9] = [
+/// These mean nothing for the list. A script that has lost its ID or its time must not succeed.
+const NEED_EVENTS: [&str; 10] = [
+    "remove_added",
     "object",
     "exclude",
     "revert",
@@ -28,8 +31,16 @@ const NEED_SINCE: [&str; 9] = [
 ];
 
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("acting").args(NEED_SINCE).multiple(true).requires("since"))]
+#[command(group = clap::ArgGroup::new("acting").args(NEED_EVENTS).multiple(true).requires("events"))]
+#[command(group = clap::ArgGroup::new("events").args(["entries", "since"]))]
+#[command(group = clap::ArgGroup::new("writes").args(["entries", "changes"]).multiple(true))]
 pub struct Args {
+    /// IDs of entries from `kubectl reprieve timeline`.
+    #[arg(value_name = "ID", conflicts_with_all = ["until", "repairs"])]
+    entries: Vec<EntryId>,
+    /// Save and delete the objects that were added. PVCs and anything else that can hold data stay.
+    #[arg(long, requires = "writes")]
+    remove_added: bool,
     /// Undo the deletions from this time on: `30m` ago, `07:00` or `2026-11-20 07:00` in your local time zone, or
     /// `2026-11-20T06:00:00Z`.
     #[arg(long, value_name = "TIME", value_parser = times::since)]
@@ -57,8 +68,12 @@ pub struct Args {
     #[arg(long)]
     revert: bool,
     /// Restart the workloads whose Pods hold a reverted value, or the token of a deleted ServiceAccount.
+    /// With IDs, this is the default.
     #[arg(long)]
     restart: bool,
+    /// Restart no workload.
+    #[arg(long, conflicts_with = "restart")]
+    no_restart: bool,
     /// Create a PVC empty if neither the recycle bin nor a backup has its data.
     #[arg(long)]
     accept_data_loss: bool,
@@ -85,33 +100,44 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         ids.insert(kinds::site_id(session, site).await?);
     }
     let end = args.until.unwrap_or(session.reader.now);
+    let entries =
+        std::collections::BTreeSet::from_iter(args.entries.iter().map(EntryId::to_string));
+    let has_entries = !entries.is_empty();
     let source = UndoSource {
-        since_time: args.since.unwrap_or(end.plus_seconds(-LISTED_SECONDS)),
+        entries: has_entries.then(|| Vec::from_iter(entries)),
+        since_time: (!has_entries).then(|| args.since.unwrap_or(end.plus_seconds(-LISTED_SECONDS))),
         until_time: args.until,
         ids: (!ids.is_empty()).then(|| Vec::from_iter(ids)),
         changes: args.changes,
         repairs: args.repairs,
-        list_bursts: args.since.is_none(),
+        remove_added: args.remove_added,
+        list_bursts: args.since.is_none() && !has_entries,
+        ..UndoSource::default()
     };
-    if !is_for_programs() {
-        say!("{}", view::period(&source, &session.reader));
-    }
     if source.list_bursts {
         return list(session, &source).await;
     }
+    if let Some(since) = args.since.filter(|_| !is_for_programs()) {
+        say!("{}", view::period(&source, since, &session.reader));
+    }
 
-    let spec = json!({
+    let mut spec = json!({
         "source": { "recycleBin": source },
         "include": Some(selectors(&args.object)?).filter(|it| !it.is_empty()),
         "exclude": Some(selectors(&args.exclude)?).filter(|it| !it.is_empty()),
         "revert": args.revert,
-        "restart": args.restart.then_some(true),
+        "restart": (args.restart || has_entries && !args.no_restart).then_some(true),
         "acceptDataLoss": args.accept_data_loss,
         "data": args.skip_safety_backup.then(|| json!({ "skipSafetyBackup": true })),
     });
     if !args.yes {
         let asks = !args.dry_run && is_interactive() && !is_for_programs();
-        let exit = dry_run::preview(session, spec.clone(), !asks).await?;
+        let plan = dry_run::plan(session, spec.clone(), !asks).await?;
+        let confirm = plan.undo.as_ref().and_then(|it| it.confirm.as_ref());
+        spec["source"]["recycleBin"]["confirm"] = json!(confirm);
+
+        // Entries that were not found have no plan to confirm.
+        let exit = dry_run::conclude(&plan, !asks || has_entries && confirm.is_none()).await?;
         if args.dry_run || exit == Exit::Unsuccessful {
             return Ok(exit);
         }
@@ -126,11 +152,12 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
 
 async fn list(session: &Session, source: &UndoSource) -> Result<Exit> {
     let status = dry_run::run(session, json!({ "source": { "recycleBin": source } })).await?;
-    let Some(report) = &status.undo else {
-        bail!("the operator is too old to list deletions. Upgrade Reprieve, or add --since");
-    };
     if !print_value(&status)? {
-        show!("{}", view::bursts(report, &status, &session.reader));
+        let timeline = match timeline_in(&status) {
+            Err(_) if !status.failures.is_empty() => &Default::default(),
+            found => found?,
+        };
+        show!("{}\nNothing was changed.\n", text::render(timeline, &status, &session.reader));
     }
     Ok(if status.failures.is_empty() { Exit::Success } else { Exit::Unsuccessful })
 }

@@ -1,25 +1,27 @@
-//! Looks up the bursts of deletions behind a trip of the circuit breaker, which prints their command.
+//! Looks up the entries behind a trip of the circuit breaker, which prints their command.
 
 use std::time::{Duration, Instant};
 
 use super::source::selection::SourceError;
-use super::source::undo::bursts::Deletion;
-use super::source::undo::find_bursts;
+use super::source::undo::timeline::entries_since;
 use crate::cluster::objects::breaker::{Accident, KINDS, Trip};
 use crate::cluster::{Context, Error, Loop, Result};
-use crate::kinds::{Burst, Time, UndoSource};
+use crate::journal::timeline::entries::Entry;
+use crate::journal::timeline::event::Event;
+use crate::journal::timeline::parts::Part;
+use crate::kinds::{Burst, Time, TimelineAction};
 use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(1);
-/// While a burst goes on, the pause is this multiple of a lookup's duration.
+/// While an entry goes on, the pause is this multiple of a lookup's duration.
 const PAUSE_FACTOR: u32 = 5;
-/// How long before the first hit a burst may have begun.
+/// How long before the first hit an entry may have begun.
 const LEAD_SECONDS: i64 = 3600;
 
 pub struct Lookup {
     ctx: Context,
     store: Store,
-    /// The hits whose bursts have ended.
+    /// The hits whose entries have ended.
     settled: Option<(Time, Time)>,
 }
 
@@ -31,16 +33,29 @@ impl Loop for Lookup {
         let Some(trip @ Trip { hits: Some(hits), .. }) = trip else { return Ok(TICK) };
 
         let started = Instant::now();
+        let now = self.ctx.now();
         let found = self.find(&trip.sites, hits).await;
-        let burst = found.as_ref().ok().cloned().flatten();
-        *self.ctx.accident.lock() = Some(Accident { hits, burst });
-
-        if found?.is_some_and(|it| it.ongoing) {
+        let entries = found.iter().flatten().map(|it| (it.id().to_string(), it.start())).collect();
+        *self.ctx.accident.lock() = Some(Accident { hits, entries });
+        if found?.iter().any(|it| it.is_ongoing(now)) {
             return Ok(TICK.max(started.elapsed() * PAUSE_FACTOR));
         }
         self.settled = Some(hits);
         Ok(TICK)
     }
+}
+
+/// An upgrade that renames an object is no hit.
+fn may_be_hit(part: &Part, event: &Event) -> bool {
+    let is_successor = |it: &Event| {
+        it.action == TimelineAction::Added && it.key.kind == event.key.kind && it.key != event.key
+    };
+    event.action == TimelineAction::Deleted
+        && !event.is_routine
+        && KINDS
+            .iter()
+            .any(|(_, kind)| event.key.qualified_kind().trim_end_matches(".apps") == *kind)
+        && !part.events.iter().any(is_successor)
 }
 
 impl Lookup {
@@ -52,26 +67,23 @@ impl Lookup {
         &self,
         first_sites: &[String],
         (first, last): (Time, Time),
-    ) -> Result<Option<Burst>> {
-        let source = UndoSource {
-            since_time: first.plus_seconds(-LEAD_SECONDS),
-            until_time: None,
-            ids: None,
-            list_bursts: true,
-            changes: false,
-            repairs: false,
-        };
-        let (bursts, _) = find_bursts(&self.ctx, &self.store, &source).await.map_err(|error| {
-            let (SourceError::Refused(_, why) | SourceError::Waiting(_, why)) = error;
-            Error::other("look up the deletions that tripped the circuit breaker", why)
-        })?;
+    ) -> Result<Vec<Entry>> {
+        let mut entries = entries_since(&self.ctx, &self.store, first.plus_seconds(-LEAD_SECONDS))
+            .await
+            .map_err(|error| {
+                let (SourceError::Refused(_, why) | SourceError::Waiting(_, why)) = error;
+                Error::other("look up the deletions that tripped the circuit breaker", why)
+            })?;
 
         // A hit is counted a little after its deletion.
-        let may_be_hit = |it: &Deletion| {
-            let delay = if first_sites.contains(&it.site.name) { Burst::PAUSE_SECONDS } else { 0 };
-            (first.plus_seconds(-delay)..=last).contains(&it.time)
-                && KINDS.iter().any(|(_, kind)| it.kind.trim_end_matches(".apps") == *kind)
+        let has_hit = |part: &Part| {
+            let delay =
+                if first_sites.contains(&part.site.name) { Burst::PAUSE_SECONDS } else { 0 };
+            part.events.iter().any(|it| {
+                (first.plus_seconds(-delay)..=last).contains(&it.time) && may_be_hit(part, it)
+            })
         };
-        Ok(bursts.deletions.around(may_be_hit))
+        entries.retain(|it| !it.writer().is_reprieve() && it.parts.iter().any(has_hit));
+        Ok(entries)
     }
 }

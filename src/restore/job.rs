@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::ClaimResult;
 use crate::kinds::format::{MAX_NAME_BYTES, displayed};
-use crate::kinds::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, VerifiedSite};
+use crate::kinds::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, Time, VerifiedSite};
 use crate::store::{CataloguedApp, Identity};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,22 @@ pub struct Job {
     /// Whether this is an undo that creates a lost namespace again.
     pub recreates_namespace: bool,
     pub overwrites: Overwrites,
+    pub follow_up: FollowUp,
+}
+
+/// What an undo does after it has restored and reverted its objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FollowUp {
+    /// The added objects to delete, each with its fingerprint.
+    pub removals: BTreeMap<ObjectKey, String>,
+    /// The Secrets and ConfigMaps that are right again, each with the period of its bad value.
+    pub repaired: BTreeMap<ObjectKey, (Time, Time)>,
+}
+
+impl FollowUp {
+    pub fn is_empty(&self) -> bool {
+        self.removals.is_empty() && self.repaired.is_empty()
+    }
 }
 
 /// The objects that an undo of changes overwrites.
@@ -44,6 +60,9 @@ pub struct Overwrite {
     /// Whether nothing but that state differs, so that a swap of the PVCs can write all of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_only_state: bool,
+    /// Whether only labels and annotations differ, so that no Pod needs a restart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_values: bool,
 }
 
 /// An older backup of the same ID. The Site may have had a different UID at that time.
@@ -82,6 +101,7 @@ impl Job {
             scope,
             recreates_namespace: false,
             overwrites: Overwrites::new(),
+            follow_up: FollowUp::default(),
         }
     }
 

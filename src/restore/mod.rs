@@ -2,7 +2,8 @@
 //! reads every object back and compares it with the backup.
 //!
 //! This controller must not overwrite or delete existing objects. The exceptions are a confirmed
-//! [`rollback`], which replaces PVCs and keeps their volumes, and a [`site::revert`] of named objects.
+//! [`rollback`], which replaces PVCs and keeps their volumes, a [`site::revert`] of named objects,
+//! and an undo that is asked to remove [`site::added`] objects.
 
 mod accident;
 mod archive;
@@ -24,6 +25,7 @@ mod observe;
 mod orphans;
 mod policies;
 mod registry;
+mod removal;
 mod rollback;
 mod scheduler;
 pub mod serving;
@@ -110,6 +112,13 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
             (facts.restore.has_ended(), reconciler.context(&uid, &facts.restore));
         // These poll every second, so they must not list all volumes each time.
         (context.cluster, context.volumes) = (ctx.clone(), reconciler.volumes.clone());
+
+        // A rollback that another Restore has started is a part of that one.
+        let site =
+            facts.restore.status.as_ref().and_then(|it| Some(it.rollback.as_ref()?.site.clone()));
+        let whole = facts.restore.owner_references().first().map_or(&name, |it| &it.name);
+        let _attribution =
+            site.as_ref().filter(|_| !has_ended).map(|it| ctx.journal.attribute(it, whole));
         let action = match facts.restore.spec.volume {
             Some(_) => new_claim::reconcile(&context, facts).await?,
             None => rollback::reconcile(&context, facts, &reconciler.restores).await?,

@@ -24,8 +24,8 @@ pub fn set_condition(facts: &Facts, status: &mut SiteStatus, now: Time) -> Optio
 
     let message = |since: Time| {
         format!(
-            "its namespaces were deleted, so the Site retires at {}; to get them back, run `kubectl \
-             reprieve undo --site site/{}`, with --until if that was over a day ago",
+            "its namespaces were deleted, so the Site retires at {}; to get them back, find the \
+             command with `kubectl reprieve timeline site/{}`",
             since.plus_seconds(window),
             facts.site.name_any(),
         )

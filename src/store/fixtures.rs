@@ -45,6 +45,7 @@ pub fn entry_of(object: &Value) -> Entry {
         owners: None,
         live: None,
         derived: false,
+        event: None,
     }
 }
 

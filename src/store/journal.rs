@@ -14,6 +14,8 @@ use crate::kinds::Time;
 pub const UNDO: &str = "undo";
 /// Objects that were deleted within one second, in their last state.
 pub const JOURNAL: &str = "journal";
+/// Objects that were created within one second. Those that a Restore has created have no content.
+pub const CREATIONS: &str = "creations";
 /// Objects that were changed within one second, in their previous state.
 pub const CHANGES: &str = "changes";
 /// Like [`CHANGES`], for objects that Reprieve itself has overwritten.

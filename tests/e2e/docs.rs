@@ -97,6 +97,7 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/break-glass.md", "kubectl get namespaces ", BY_ROLE),
     ("docs/adopt.md", "", BY_ROLE),
     ("docs/repair.md", "", BY_ROLE),
+    ("docs/timeline.md", "", BY_ROLE),
     ("docs/undo.md", "", BY_ROLE),
     ("docs/undo-changes.md", "", BY_ROLE),
     ("docs/breaker.md", "", BY_ROLE),

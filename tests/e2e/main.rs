@@ -31,6 +31,7 @@ mod restore;
 mod site;
 mod support;
 mod surroundings;
+mod timeline_page;
 mod writes;
 // Go tools that other test binaries also use.
 #[path = "../tools/mod.rs"]

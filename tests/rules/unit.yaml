@@ -466,7 +466,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: Something is deleting objects in many Sites
-              description: The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl reprieve undo`. It lists the deletions since about 2026-11-20T07:00:00Z, and the command that reverses them.
+              description: The circuit breaker has tripped. Stop whatever is deleting, then run `kubectl reprieve timeline`. It lists the deletions since about 2026-11-20T07:00:00Z, and the command that reverses them.
               runbook: docs/runbooks/breaker.md
               runbook_url: docs/runbooks/breaker.md
 

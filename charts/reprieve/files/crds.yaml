@@ -5171,9 +5171,10 @@ spec:
         description: >-
           A Restore recreates deleted Sites and Apps, lost namespaces or individual
           objects from backups. It restores several Sites in parallel and verifies every object
-          by reading it back. It overwrites an object only if `spec.revert`, `spec.replace`
-          or `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the
-          volumes of an existing Site instead, and keeps the previous ones.
+          by reading it back. It overwrites an object only if `spec.revert`,
+          `spec.replace`, `source.recycleBin.entries` or `source.recycleBin.changes` is set. With
+          `spec.rollback`, it replaces the volumes of an existing Site instead, and keeps the
+          previous ones.
         properties:
           spec:
             description: The source and options of a restore.
@@ -5608,17 +5609,38 @@ spec:
                     type: object
                   recycleBin:
                     description: |-
-                      Undoes deletions inside existing Sites. PVCs get their volumes from the recycle bin. Example:
+                      Undoes deletions, changes and additions inside existing Sites. PVCs get their volumes from the recycle bin. Example:
                       `{"sinceTime": "2026-11-20T07:00:00Z"}`.
                     nullable: true
                     properties:
                       changes:
                         description: |-
-                          Also returns changed objects to their state at `sinceTime`, after a safety backup. Objects that
+                          Also returns changed objects to their state at `sinceTime`, after a safety backup. Fields that
                           were changed after `untilTime` are left alone. Needs `recycleBin.changes` in the DeletionPolicy.
                           Defaults to false.
                         nullable: true
                         type: boolean
+                      confirm:
+                        description: |-
+                          The value of `status.undo.confirm` from a dry run. The undo then covers only the events of that plan,
+                          even if the entries have grown. Example: `48211-5d41402abc4b`.
+                        maxLength: 64
+                        nullable: true
+                        type: string
+                      entries:
+                        description: |-
+                          The IDs of 1 to 100 entries from `kubectl reprieve timeline`. Their deleted objects come back, and
+                          the fields that still have their values are reverted. Example: `["7f3a9c2k"]`.
+                        items:
+                          maxLength: 8
+                          minLength: 8
+                          pattern: ^[0-9a-z]+$
+                          type: string
+                        maxItems: 100
+                        minItems: 1
+                        nullable: true
+                        type: array
+                        x-kubernetes-list-type: set
                       ids:
                         description: |-
                           The IDs of the Sites, 1 to 1000. If unset, every Site that has lost something is restored.
@@ -5635,8 +5657,14 @@ spec:
                         x-kubernetes-list-type: set
                       listBursts:
                         description: |-
-                          Lists the bursts of deletions and of changes in `status.undo` instead of a plan. Requires `dryRun`. Defaults
-                          to false.
+                          Like `timeline`, but only for the entries that delete or change something. It also fills
+                          `status.undo.bursts`. Requires `dryRun`. Defaults to false.
+                        nullable: true
+                        type: boolean
+                      removeAdded:
+                        description: |-
+                          Deletes the objects that these events have added, after a safety backup. It never deletes
+                          anything that can hold data. Defaults to false.
                         nullable: true
                         type: boolean
                       repairs:
@@ -5650,6 +5678,15 @@ spec:
                           Undoes the deletions from this time on. If a name was deleted several times, its first
                           deletion counts. Example: `2026-11-20T07:00:00Z`.
                         format: date-time
+                        nullable: true
+                        type: string
+                      timeline:
+                        anyOf:
+                        - enum:
+                          - All
+                          - Outages
+                        description: The Sites that a timeline covers.
+                        nullable: true
                         type: string
                       untilTime:
                         description: |-
@@ -5659,9 +5696,12 @@ spec:
                         format: date-time
                         nullable: true
                         type: string
-                    required:
-                    - sinceTime
                     type: object
+                    x-kubernetes-validations:
+                    - message: set either entries, with an optional confirm, or a period with sinceTime
+                      rule: "has(self.entries) ? !has(self.sinceTime) && !has(self.untilTime) && !has(self.timeline) : (has(self.sinceTime) || has(self.timeline)) && !has(self.confirm)"
+                    - message: removeAdded requires entries or changes
+                      rule: "!(has(self.removeAdded) && self.removeAdded) || has(self.entries) || has(self.changes) && self.changes"
                   sites:
                     description: |-
                       Restores the Sites with these IDs, each from its newest verified backup. The backups are
@@ -5720,13 +5760,20 @@ spec:
                     == oldSelf.atTime) && has(self.store) == has(oldSelf.store) && (!has(self.store)
                     || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) &&
                     (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) ==
-                    has(oldSelf.recycleBin) && (!has(self.recycleBin) || self.recycleBin.sinceTime ==
-                    oldSelf.recycleBin.sinceTime && (has(self.recycleBin.changes) && self.recycleBin.changes)
-                    == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) &&
+                    has(oldSelf.recycleBin) && (!has(self.recycleBin) || has(self.recycleBin.sinceTime) ==
+                    has(oldSelf.recycleBin.sinceTime) && (!has(self.recycleBin.sinceTime) ||
+                    self.recycleBin.sinceTime == oldSelf.recycleBin.sinceTime) && has(self.recycleBin.entries) ==
+                    has(oldSelf.recycleBin.entries) && (!has(self.recycleBin.entries) ||
+                    self.recycleBin.entries == oldSelf.recycleBin.entries) && has(self.recycleBin.confirm) ==
+                    has(oldSelf.recycleBin.confirm) && (!has(self.recycleBin.confirm) ||
+                    self.recycleBin.confirm == oldSelf.recycleBin.confirm) && (has(self.recycleBin.removeAdded) &&
+                    self.recycleBin.removeAdded) == (has(oldSelf.recycleBin.removeAdded) &&
+                    oldSelf.recycleBin.removeAdded) && (has(self.recycleBin.changes) &&
+                    self.recycleBin.changes) == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) &&
                     has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) &&
                     (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) &&
-                    has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids)
-                    || self.recycleBin.ids == oldSelf.recycleBin.ids))
+                    has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) &&
+                    (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))
               volume:
                 description: |-
                   Restores the data of one PVC, or some of its paths, into a new PVC beside it. Nothing else is
@@ -5811,6 +5858,8 @@ spec:
               rule: "has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))"
             - message: "source.recycleBin.listBursts requires dryRun: true"
               rule: "!self.source.?recycleBin.?listBursts.orValue(false) || has(self.dryRun) && self.dryRun"
+            - message: "source.recycleBin.timeline requires dryRun: true"
+              rule: "!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun"
           status:
             description: The observed state of a Restore.
             nullable: true
@@ -6643,16 +6692,16 @@ spec:
                 type: string
               undo:
                 description: >-
-                  The grouped plan or the bursts of deletions, for the dry run of an undo or of
+                  The grouped plan or the timeline, for the dry run of an undo or of
                   `source.store`.
                 nullable: true
                 properties:
                   bursts:
-                    description: The five newest bursts and the five largest others, oldest first.
+                    description: >-
+                      For `listBursts`, the five newest entries with deletions and the five largest
+                      others, oldest first.
                     items:
-                      description: >-
-                        Deletions or changes that are not routine, and that followed each other in one
-                        Site or for one kind.
+                      description: The summary of an entry of the timeline.
                       properties:
                         command:
                           description: The command that reverses the burst.
@@ -6668,9 +6717,7 @@ spec:
                           description: The number of deletions or changes by kind.
                           type: object
                         ongoing:
-                          description: >-
-                            True if more may follow. The command then has no end, and covers the Sites so
-                            far.
+                          description: True if more may follow.
                           type: boolean
                         siteCount:
                           description: The number of Sites.
@@ -6696,11 +6743,9 @@ spec:
                       type: object
                     type: array
                   changeBursts:
-                    description: The same for changes.
+                    description: The same for the entries with changes and no deletion.
                     items:
-                      description: >-
-                        Deletions or changes that are not routine, and that followed each other in one
-                        Site or for one kind.
+                      description: The summary of an entry of the timeline.
                       properties:
                         command:
                           description: The command that reverses the burst.
@@ -6716,9 +6761,7 @@ spec:
                           description: The number of deletions or changes by kind.
                           type: object
                         ongoing:
-                          description: >-
-                            True if more may follow. The command then has no end, and covers the Sites so
-                            far.
+                          description: True if more may follow.
                           type: boolean
                         siteCount:
                           description: The number of Sites.
@@ -6743,6 +6786,10 @@ spec:
                       - startTime
                       type: object
                     type: array
+                  confirm:
+                    description: For a plan of entries, the value for `source.recycleBin.confirm`.
+                    nullable: true
+                    type: string
                   groups:
                     description: The objects of the plan, up to 600 kB. Unchanged objects are not listed.
                     items:
@@ -6763,7 +6810,9 @@ spec:
                             type: string
                           type: array
                         outcome:
-                          description: What the undo would do.
+                          description: >-
+                            What the undo would do. It removes an object that is `New`, and restarts one
+                            with `Run`.
                           enum:
                           - Refuse
                           - Create
@@ -6792,6 +6841,222 @@ spec:
                     description: The number of Sites in the plan.
                     format: int64
                     type: integer
+                  timeline:
+                    description: The timeline, if the source asks for one.
+                    nullable: true
+                    properties:
+                      backups:
+                        description: The last 200 backups of the period, if one Site is selected.
+                        items:
+                          description: A backup of the selected Site.
+                          properties:
+                            hasFiles:
+                              description: True if it has a copy or a snapshot of a volume.
+                              type: boolean
+                            name:
+                              description: Its name.
+                              type: string
+                            time:
+                              description: When it read the objects.
+                              format: date-time
+                              type: string
+                          required:
+                          - hasFiles
+                          - name
+                          - time
+                          type: object
+                        type: array
+                      down:
+                        description: The first 500 Sites that are down.
+                        items:
+                          description: A Site that is down.
+                          properties:
+                            advice:
+                              description: The next step. Only the first ten Sites have one.
+                              nullable: true
+                              type: string
+                            lastEntry:
+                              description: The ID of its last entry that is not undone, apart from Reprieve's own.
+                              nullable: true
+                              type: string
+                            message:
+                              description: The first workload or Service that does not serve.
+                              type: string
+                            site:
+                              description: The name of the Site.
+                              type: string
+                          required:
+                          - message
+                          - site
+                          type: object
+                        type: array
+                      downCount:
+                        description: The number of Sites that are down.
+                        format: int64
+                        type: integer
+                      entries:
+                        description: The newest entries, up to 600 kB, oldest first.
+                        items:
+                          description: What one writer has done at one time to alike objects.
+                          properties:
+                            command:
+                              description: The command that reverses it.
+                              type: string
+                            downCount:
+                              description: How many of the Sites are down now.
+                              format: int64
+                              type: integer
+                            endTime:
+                              description: The time of the last event.
+                              format: date-time
+                              type: string
+                            id:
+                              description: The ID for `source.recycleBin.entries`.
+                              type: string
+                            manager:
+                              description: The field manager. Unset if Kubernetes has recorded none, as for a deletion.
+                              nullable: true
+                              type: string
+                            objects:
+                              description: The objects, by action and kind.
+                              items:
+                                description: The objects of one kind to which the same has happened.
+                                properties:
+                                  action:
+                                    description: What has happened.
+                                    enum:
+                                    - Deleted
+                                    - Changed
+                                    - Added
+                                    type: string
+                                  count:
+                                    description: The number of events in all Sites.
+                                    format: int64
+                                    type: integer
+                                  fields:
+                                    description: The paths of the first ten changed fields.
+                                    items:
+                                      type: string
+                                    type: array
+                                  kind:
+                                    description: The kind, with its API group.
+                                    type: string
+                                  names:
+                                    description: The first ten names.
+                                    items:
+                                      type: string
+                                    type: array
+                                  truncated:
+                                    description: True if there are more names or fields.
+                                    type: boolean
+                                required:
+                                - action
+                                - count
+                                - kind
+                                - names
+                                type: object
+                              type: array
+                            ongoing:
+                              description: True if more Sites may follow.
+                              type: boolean
+                            replayed:
+                              description: >-
+                                True if the operator saw the events late, and knows only that they lie between
+                                those times.
+                              type: boolean
+                            restore:
+                              description: The name of the Restore whose work this is.
+                              nullable: true
+                              type: string
+                            servingCount:
+                              description: >-
+                                How many of the Sites serve now. Those that are neither down nor serving have
+                                no running workload.
+                              format: int64
+                              type: integer
+                            siteCount:
+                              description: The number of Sites.
+                              format: int64
+                              type: integer
+                            sites:
+                              description: The names of the first 1000 Sites.
+                              items:
+                                type: string
+                              type: array
+                            startTime:
+                              description: The time of the first event.
+                              format: date-time
+                              type: string
+                            undone:
+                              description: Whether later events have reversed it.
+                              enum:
+                              - None
+                              - Partly
+                              - Fully
+                              type: string
+                          required:
+                          - command
+                          - downCount
+                          - endTime
+                          - id
+                          - objects
+                          - servingCount
+                          - siteCount
+                          - sites
+                          - startTime
+                          - undone
+                          type: object
+                        type: array
+                      gaps:
+                        description: The last 50 periods that were not recorded or not read.
+                        items:
+                          description: A period for which the timeline may lack events.
+                          properties:
+                            cause:
+                              description: Its cause.
+                              type: string
+                            endTime:
+                              description: Its end.
+                              format: date-time
+                              type: string
+                            siteCount:
+                              description: The number of Sites that it concerns.
+                              format: int64
+                              type: integer
+                            sites:
+                              description: The names of the first ten.
+                              items:
+                                type: string
+                              type: array
+                            startTime:
+                              description: Its start.
+                              format: date-time
+                              type: string
+                          required:
+                          - cause
+                          - endTime
+                          - siteCount
+                          - sites
+                          - startTime
+                          type: object
+                        type: array
+                      omitted:
+                        description: The number of earlier entries that are not listed.
+                        format: int64
+                        type: integer
+                      sinceTime:
+                        description: The start of the period. Unset if no journal was read.
+                        format: date-time
+                        nullable: true
+                        type: string
+                    required:
+                    - backups
+                    - down
+                    - downCount
+                    - entries
+                    - gaps
+                    - omitted
+                    type: object
                 required:
                 - omitted
                 - sites

@@ -6,6 +6,7 @@ use http::{HeaderValue, Method, Request};
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::Client;
 use kube::core::Status;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::error::{During, Error, Result, is_not_found};
@@ -49,15 +50,38 @@ pub async fn delete_as_site(
     object: &ObjectVersion,
     dry_run: bool,
 ) -> Result<()> {
+    let api = if plural == "jobs" { "/apis/batch/v1" } else { "/api/v1" };
+    let collection = &format!("{api}/namespaces/{namespace}/{plural}");
+    delete_in_site(
+        client,
+        Deletion { namespace, collection, object, propagation: "Background", dry_run },
+    )
+    .await
+}
+
+pub struct Deletion<'a> {
+    pub namespace: &'a str,
+    /// The URL path of the object's kind in its namespace.
+    pub collection: &'a str,
+    pub object: &'a ObjectVersion,
+    pub propagation: &'static str,
+    pub dry_run: bool,
+}
+
+/// Like [`delete_as_site`], for any kind.
+pub async fn delete_in_site(client: &Client, deletion: Deletion<'_>) -> Result<()> {
+    let Deletion { namespace, collection, object, propagation, dry_run } = deletion;
+    let plural = collection.rsplit('/').next().unwrap_or_default();
     let operation = format!("delete {plural} {namespace}/{}", object.name);
     let builder = request_as(namespace, names::APP_ACCOUNT)
         .ok_or_else(|| Error::other(&operation, "invalid namespace"))?;
-    let api = if plural == "jobs" { "/apis/batch/v1" } else { "/api/v1" };
+    // The name of a Role can have almost any character.
+    let escaped = &const { NON_ALPHANUMERIC.remove(b'-').remove(b'.') };
     let delete = builder
         .method(Method::DELETE)
-        .uri(format!("{api}/namespaces/{namespace}/{plural}/{}", object.name));
+        .uri(format!("{collection}/{}", utf8_percent_encode(&object.name, escaped)));
     let options = json!({
-        "apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background",
+        "apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": propagation,
         "preconditions": object.metadata(),
         "dryRun": dry_run.then_some(["All"]),
     });

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::untyped;
 use crate::cluster::client::error::Result;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{Burst, Time, names};
+use crate::kinds::{Time, Timeline, names, undo_command};
 
 const ANNOTATION: &str = "reprieve.dev/breaker";
 /// A longer command would not fit into a chat message.
@@ -54,21 +54,22 @@ pub struct Trip {
 #[derive(Clone, Debug)]
 pub struct Accident {
     pub hits: (Time, Time),
-    pub burst: Option<Burst>,
+    /// The ID and the start of each entry that has a hit.
+    pub entries: Vec<(String, Time)>,
 }
 
 impl Trip {
     /// Takes the command from a lookup, unless that was for an earlier trip.
     pub fn explain(&mut self, accident: &Accident) {
-        let Some((_, last)) = self.hits.filter(|(first, _)| *first == accident.hits.0) else {
+        if self.hits.is_none_or(|(first, _)| first != accident.hits.0) {
             return;
-        };
-        self.since = accident.burst.iter().map(|it| it.start_time).fold(self.since, Time::min);
-        self.command = Some(match &accident.burst {
-            Some(burst) if last > accident.hits.1 => Burst::open_command(burst.start_time),
-            Some(burst) if burst.command.len() <= MAX_COMMAND_BYTES => burst.command.clone(),
-            _ => Burst::LIST_COMMAND.to_owned(),
-        });
+        }
+        let (ids, starts): (Vec<_>, Vec<_>) = accident.entries.iter().cloned().unzip();
+        self.since = starts.into_iter().fold(self.since, Time::min);
+
+        let command = Some(undo_command(&ids, &[], false))
+            .filter(|it| !ids.is_empty() && it.len() <= MAX_COMMAND_BYTES);
+        self.command = Some(command.unwrap_or_else(|| Timeline::COMMAND.to_owned()));
     }
 
     pub fn is_ready_to_send(&self, now: Time) -> bool {
@@ -77,7 +78,7 @@ impl Trip {
 
     pub fn describe(&self) -> String {
         let time = self.time;
-        let command = self.command.as_deref().unwrap_or(Burst::LIST_COMMAND);
+        let command = self.command.as_deref().unwrap_or(Timeline::COMMAND);
         let frozen = if self.frozen {
             ". Deletions are frozen until you run `kubectl reprieve unfreeze --reason TEXT`"
         } else {
@@ -86,7 +87,8 @@ impl Trip {
         let (count, sites) = (counted(self.count, "Site"), listed(&self.sites, self.sites.len()));
         format!(
             "the circuit breaker tripped at {time}. So far, {count} lost workloads, PVCs or \
-             Secrets, starting with {sites}. To reverse that, run `{command}`{frozen}"
+             Secrets, starting with {sites}. To reverse that, run `{command}`. The timeline \
+             shows any further damage{frozen}"
         )
     }
 }

@@ -16,6 +16,8 @@ const MAX_SITE_GAPS: usize = 20;
 const MERGE_SECONDS: i64 = 60;
 /// The cause of a gap that is no fault, because the API's objects are deleted before it.
 pub const API_REMOVED: &str = "an API was removed";
+/// The cause of a gap that hides no change.
+pub const CREATION_LOST: &str = "the creation of an object could not be stored";
 /// The cause of a gap that is no fault, because a new kind is watched within seconds.
 const NEW_KIND: &str = "some kinds were not watched yet";
 
@@ -211,6 +213,11 @@ impl Coverage {
             }
             self.excluded.insert(name.clone(), excluded);
         }
+    }
+
+    /// Returns the start of the window of a policy's recycle bin.
+    pub fn start_of(&self, policy: &str, now: Time) -> Time {
+        self.policies.get(policy).map_or(now, |it| it.since.max(now.plus_seconds(-it.seconds)))
     }
 
     pub fn excluded_by(&self, policy: &str) -> &[String] {

@@ -64,6 +64,10 @@ impl ObjectKey {
         format!("{}.{}", self.kind, self.group).trim_end_matches('.').to_owned()
     }
 
+    pub fn is_rbac(&self) -> bool {
+        self.group == "rbac.authorization.k8s.io"
+    }
+
     pub fn is_pvc(&self) -> bool {
         self.is("", "PersistentVolumeClaim")
     }

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::kinds::names;
+use super::canonical::differing_fields;
+use crate::kinds::{Time, names};
 
 pub fn entries(object: &Value) -> impl Iterator<Item = &Value> {
     object["metadata"]["managedFields"].as_array().into_iter().flatten()
@@ -20,6 +21,10 @@ pub fn syncing(entry: &Value) -> Option<&str> {
 
 /// Returns the manager of an entry, unless that is a known command, a deployment tool or Kubernetes.
 pub fn program(entry: &Value) -> Option<&str> {
+    entry["manager"].as_str().filter(|it| entry["subresource"].is_null() && is_program(it))
+}
+
+pub fn is_program(manager: &str) -> bool {
     const KNOWN: [&str; 8] = [
         "kube-",
         "kubectl",
@@ -30,8 +35,7 @@ pub fn program(entry: &Value) -> Option<&str> {
         "before-first-apply",
         names::FIELD_MANAGER,
     ];
-    let manager = entry["manager"].as_str().filter(|_| entry["subresource"].is_null())?;
-    (!KNOWN.iter().any(|it| manager.starts_with(it))).then_some(manager)
+    !KNOWN.iter().any(|it| manager.starts_with(it))
 }
 
 /// Returns the entry of the operator's own writes.
@@ -79,6 +83,39 @@ pub fn is_controlled(live: &Value) -> bool {
             || metadata["annotations"]["cert-manager.io/certificate-name"].is_string())
 }
 
+fn time_of(entry: &Value) -> Option<Time> {
+    serde_json::from_value(entry["time"].clone()).ok()
+}
+
+pub fn last_write(object: &Value) -> Option<Time> {
+    entries(object).filter(|entry| entry["subresource"] != "status").filter_map(time_of).max()
+}
+
+/// Whether the manager of this entry has written since an earlier version.
+pub fn has_written_since(entry: &Value, before: &Value) -> bool {
+    !entries(before)
+        .any(|old| ["manager", "subresource", "time"].iter().all(|it| old[it] == entry[it]))
+}
+
+/// Returns the manager of a single write, which was made at `since` or later.
+pub fn writer_of<'a>(before: &Value, after: &'a Value, since: Time) -> Option<&'a str> {
+    let candidates = || {
+        entries(after)
+            .filter(|it| it["subresource"] != "status" && it["manager"] != "before-first-apply")
+    };
+    let renewed =
+        candidates().filter(|it| has_written_since(it, before)).max_by_key(|it| time_of(it));
+
+    // The times have whole seconds, and scaling leaves none.
+    let repeated = || {
+        let fields = differing_fields(before, after);
+        let mut recent =
+            candidates().filter(|it| it["subresource"] == "scale" || time_of(it) >= Some(since));
+        recent.find(|entry| fields.iter().any(|path| owns(entry, path)))
+    };
+    renewed.or_else(repeated)?["manager"].as_str()
+}
+
 /// Returns the managers that have changed these fields since `before`. Kubernetes does not record
 /// who has removed a field.
 pub fn writers<'a>(before: &Value, live: &'a Value, fields: &[Vec<String>]) -> Vec<&'a str> {
@@ -86,10 +123,7 @@ pub fn writers<'a>(before: &Value, live: &'a Value, fields: &[Vec<String>]) -> V
         entries(live).filter(|entry| fields.iter().any(|path| owns(entry, path))).collect();
 
     // A list counts as one field, so it can have owners that have changed nothing.
-    let has_written = |entry: &&Value| {
-        !entries(before)
-            .any(|old| ["manager", "subresource", "time"].iter().all(|it| old[it] == entry[it]))
-    };
+    let has_written = |entry: &&Value| has_written_since(entry, before);
     if owners.iter().any(has_written) {
         owners.retain(has_written);
     }

@@ -1,6 +1,6 @@
 //! Lets an undo wait until the journal of deletions is in the store.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -17,6 +17,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The journal has long since read the older ones.
 const MAX_REPAIRED: usize = 10_000;
+/// The watches deliver the writes of a Restore within this time.
+const DELIVERY: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct JournalProgress {
@@ -28,6 +30,25 @@ pub struct JournalProgress {
     pub catch_up: watch::Sender<()>,
     /// The versions that a Restore has overwritten. The removal of a field leaves no field manager.
     repaired: parking_lot::Mutex<VecDeque<String>>,
+    /// For each Site, the last Restore that has worked on it, and when that stopped.
+    restores: parking_lot::Mutex<HashMap<String, (String, Option<Instant>)>>,
+}
+
+/// While it exists, the operator's writes to a Site count as those of one Restore.
+pub(crate) struct Attribution<'a>(&'a JournalProgress, &'a str);
+
+impl Drop for Attribution<'_> {
+    fn drop(&mut self) {
+        let mut all = self.0.restores.lock();
+        all.retain(|_, (_, stopped)| is_recent(*stopped));
+        if let Some((_, stopped)) = all.get_mut(self.1) {
+            *stopped = Some(Instant::now());
+        }
+    }
+}
+
+fn is_recent(stopped: Option<Instant>) -> bool {
+    stopped.is_none_or(|it| it.elapsed() < DELIVERY)
 }
 
 fn version_name(object: &Value) -> String {
@@ -42,7 +63,42 @@ impl JournalProgress {
         write: impl Future<Output = T>,
         has_written: impl FnOnce(&T) -> bool,
     ) -> T {
-        let name = version_name(live);
+        self.marked(version_name(live), write, has_written).await
+    }
+
+    /// Like [`Self::repair`], for a deletion.
+    pub(crate) async fn remove<T, E>(
+        &self,
+        uid: &str,
+        deletion: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        self.marked(uid.to_owned(), deletion, Result::is_ok).await
+    }
+
+    pub(crate) fn was_removed(&self, live: &Value) -> bool {
+        let uid = &live["metadata"]["uid"];
+        self.repaired.lock().iter().any(|it| uid == it)
+    }
+
+    pub(crate) fn attribute<'a>(&'a self, site: &'a str, restore: &str) -> Attribution<'a> {
+        self.restores.lock().insert(site.to_owned(), (restore.to_owned(), None));
+        Attribution(self, site)
+    }
+
+    pub(crate) fn restore_of(&self, site: &str) -> Option<String> {
+        self.restores
+            .lock()
+            .get(site)
+            .filter(|(_, stopped)| is_recent(*stopped))
+            .map(|(name, _)| name.clone())
+    }
+
+    async fn marked<T>(
+        &self,
+        name: String,
+        write: impl Future<Output = T>,
+        has_written: impl FnOnce(&T) -> bool,
+    ) -> T {
         self.repaired.lock().push_front(name.clone());
         let result = write.await;
 

@@ -4,12 +4,14 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::cluster::client::depth::TOO_DEEP;
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
+use crate::journal::details::Details;
 use crate::kinds::Time;
 use crate::store::Identity;
 use crate::store::journal::BinFile;
@@ -50,13 +52,25 @@ impl Record {
     }
 }
 
+/// An object with the details of its event.
+pub struct Item {
+    pub object: JsonText,
+    pub details: Option<JsonText>,
+}
+
+impl Item {
+    pub fn new(object: &Value, details: &Details) -> Self {
+        let details = (*details != Details::default()).then(|| JsonText::of(&json!(details)));
+        Self { object: JsonText::of(object), details }
+    }
+
+    fn size(&self) -> usize {
+        self.object.get().len() + self.details.as_ref().map_or(0, |it| it.get().len())
+    }
+}
+
 /// Queues an object. Returns false if there is no room even after an early `flush`.
-pub async fn offer(
-    queue: &Mutex<Queue>,
-    flush: &Notify,
-    record: &Record,
-    object: JsonText,
-) -> bool {
+pub async fn offer(queue: &Mutex<Queue>, flush: &Notify, record: &Record, object: Item) -> bool {
     let started = Instant::now();
     loop {
         {
@@ -81,7 +95,7 @@ pub struct Batch {
     pub location: String,
     pub site: Identity,
     pub time: Time,
-    pub objects: HashMap<ObjectKey, JsonText>,
+    pub objects: HashMap<ObjectKey, Item>,
 }
 
 #[derive(Default)]
@@ -95,20 +109,21 @@ pub struct Queue {
 }
 
 impl Queue {
-    fn has_room(&self, site: &Identity, object: &JsonText) -> bool {
-        let size = object.get().len();
+    fn has_room(&self, site: &Identity, object: &Item) -> bool {
+        let size = object.size();
         self.bytes + size <= MAX_BYTES
             && self.shares.get(&site.uid).unwrap_or(&0) + size <= MAX_SITE_BYTES
     }
 
-    fn push(&mut self, record: Record, object: JsonText) {
+    fn push(&mut self, record: Record, object: Item) {
         let Record { site, keep_seconds, time, content, key } = record;
-        self.bytes += object.get().len();
-        *self.shares.entry(site.uid.clone()).or_default() += object.get().len();
+        self.bytes += object.size();
+        *self.shares.entry(site.uid.clone()).or_default() += object.size();
         let batches = self.waiting.entry(site.uid.clone()).or_default();
         match batches
-            .last_mut()
-            .filter(|it| it.time == time && it.content == content && !it.objects.contains_key(&key))
+            .iter_mut()
+            .rfind(|it| it.content == content)
+            .filter(|it| it.time == time && !it.objects.contains_key(&key))
         {
             Some(batch) => _ = batch.objects.insert(key, object),
             None => batches.push(Batch {
@@ -126,7 +141,7 @@ impl Queue {
     }
 
     pub fn release(&mut self, batch: &Batch) {
-        let size: usize = batch.objects.values().map(|it| it.get().len()).sum();
+        let size: usize = batch.objects.values().map(Item::size).sum();
         self.bytes -= size;
         if let Some(share) = self.shares.remove(&batch.site.uid).filter(|it| *it > size) {
             self.shares.insert(batch.site.uid.clone(), share - size);
@@ -144,12 +159,12 @@ mod tests {
         Identity { name: name.into(), uid: name.into(), id: name.into() }
     }
 
-    fn push(queue: &mut Queue, (name, second, secret): (&str, i64, &str), object: &JsonText) {
+    fn push(queue: &mut Queue, (name, second, secret): (&str, i64, &str), item: &Item) {
         let time = Time::from(chrono::DateTime::UNIX_EPOCH).plus_seconds(second);
         let key = ObjectKey::new("", "Secret", Some(name), secret);
         queue.push(
             Record { site: site(name), keep_seconds: 60, time, content: "journal", key },
-            object.clone(),
+            Item { object: item.object.clone(), details: None },
         );
     }
 
@@ -163,7 +178,7 @@ mod tests {
         ] {
             let mut queue = Queue::default();
             for deletion in [("acme", 0, "a"), next] {
-                push(&mut queue, deletion, &JsonText::of(&json!({})));
+                push(&mut queue, deletion, &Item::new(&json!({}), &Details::default()));
             }
             assert_eq!(queue.take().count(), batches, "{next:?}");
         }
@@ -171,8 +186,8 @@ mod tests {
 
     #[test]
     fn a_site_fills_only_its_share_until_that_is_stored() {
-        let whole_share = JsonText::of(&json!("a".repeat(MAX_SITE_BYTES - 2)));
-        let small = JsonText::of(&json!({}));
+        let whole_share = Item::new(&json!("a".repeat(MAX_SITE_BYTES - 2)), &Details::default());
+        let small = Item::new(&json!({}), &Details::default());
         let mut queue = Queue::default();
         for name in ["acme", "bolt", "cork", "dune"] {
             assert!(queue.has_room(&site(name), &whole_share));

@@ -9,16 +9,17 @@ use tokio::sync::{OnceCell, watch};
 
 use super::changes::state::Changes;
 use super::metrics::JournalMetrics;
-use super::queue::{FULL, Queue, Record, offer};
+use super::queue::{FULL, Item, Queue, Record, offer};
 use crate::breaker::Suspects;
 use crate::cluster::client::depth::is_too_deep;
 use crate::cluster::objects::gaps::{Coverage, Gap};
-use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::{Context, Result};
 use crate::fleet::Fleet;
-use crate::kinds::{DeletionPhase, Site, names};
+use crate::journal::details::{Details, Writer, earliest};
+use crate::kinds::{DeletionPhase, Site, Time, names};
 use crate::store::{Identity, journal};
 
 pub struct Recorder {
@@ -51,15 +52,29 @@ impl Recorder {
             .is_some_and(|key| is_undoable(&key, live) && self.site_of(&key, live).is_some())
     }
 
-    pub async fn record(&self, live: &Value) {
+    pub async fn record(&self, live: &Value, replays_since: Option<Time>) {
         let Some(key) = ObjectKey::of(live).filter(|key| is_undoable(key, live)) else { return };
         let site = self.site_of(&key, live);
         let Some(Ok(site)) = site.as_ref().map(|it| &it.0) else { return };
-        self.suspects.add(site, live);
+        let is_own = self.ctx.journal.was_removed(live);
+        if !is_own {
+            self.suspects.add(site, live);
+        }
         let Some(record) = self.record_for(site, key, journal::JOURNAL) else { return };
+
+        let mut details =
+            Details { earliest: earliest(live, replays_since, record.time), ..Details::default() };
+        // The timeline compares a successor with this. Secrets can be large, and only a Restore brings one back.
+        details.result =
+            (!record.key.is("", "Secret") && !is_too_deep(live)).then(|| Content::of(live));
+        if is_own {
+            details.writer = Writer::Reprieve(self.ctx.journal.restore_of(&record.site.name));
+        }
         if is_too_deep(live) {
             self.add_gap(record.too_deep());
-        } else if !offer(&self.queue, &self.ctx.journal.flush, &record, JsonText::of(live)).await {
+        } else if !offer(&self.queue, &self.ctx.journal.flush, &record, Item::new(live, &details))
+            .await
+        {
             self.add_gap(record.gap(FULL));
         }
     }

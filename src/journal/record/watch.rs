@@ -35,6 +35,8 @@ struct Watch {
     kind: Arc<Kind>,
     /// Set until the watch has caught up. Its events have then happened at any time since this one.
     replays_since: Option<Time>,
+    /// When the API server ended the last request of a watch that had caught up.
+    closed: Option<Time>,
     /// The UIDs of the terminating objects that are recorded. Their finalizers may still change them.
     recorded: HashSet<String>,
 }
@@ -45,6 +47,7 @@ pub async fn run(recorder: Arc<Recorder>, name: String, kind: Kind) {
         name,
         kind: Arc::new(kind),
         replays_since: None,
+        closed: None,
         recorded: HashSet::new(),
     };
     let mut pause = RETRY.0;
@@ -107,7 +110,7 @@ impl Watch {
             .watch(&params, &version)
             .map_err(kube::Error::BuildRequest)?;
         let mut events = self.recorder.ctx.client.request_events::<Value>(request).await?.boxed();
-        self.replays_since = self.position(|it| it.time);
+        self.replays_since = self.position(|it| it.time).max(self.closed);
         let mut asked = self.recorder.ctx.journal.catch_up.subscribe();
         let (mut started, mut target, mut is_current) = (Instant::now(), None, false);
         loop {
@@ -122,6 +125,10 @@ impl Watch {
             let version = match next {
                 Ok(Some(event)) => self.handle(event?).await?,
                 Err(_) if !is_current => None,
+                Ok(None) if is_current => {
+                    self.closed = Some(self.recorder.ctx.now());
+                    return Ok(());
+                }
                 Ok(None) | Err(_) => return Ok(()),
             };
             if !is_current && version.is_some() && target.is_none() {
@@ -166,7 +173,7 @@ impl Watch {
             }
         };
         if is_first {
-            self.recorder.record(&live).await;
+            self.recorder.record(&live, self.replays_since).await;
         }
         Ok(metadata["resourceVersion"].as_str().map(str::to_owned))
     }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::metrics::JournalMetrics;
 use super::queue::{Batch, Queue};
 use crate::cluster::{Context, Error, Result};
-use crate::store::{Store, StoreError, journal};
+use crate::store::{Entry, Store, StoreError, journal};
 
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_IN_FLIGHT: usize = 16;
@@ -77,12 +77,12 @@ impl Writer {
             // An earlier attempt may have lost only its response.
             if written.is_ok() || store.size_of(&batch.location).await.is_some() {
                 let metrics = self.ctx.metrics.of::<JournalMetrics>();
-                let stored = if batch.content == journal::JOURNAL {
-                    &metrics.objects
-                } else {
-                    &metrics.changes
-                };
-                stored.inc_by(batch.objects.len() as u64);
+                let count = batch.objects.len() as u64;
+                match batch.content {
+                    journal::JOURNAL => _ = metrics.objects.inc_by(count),
+                    journal::CREATIONS => {}
+                    _ => _ = metrics.changes.inc_by(count),
+                }
                 queue.lock().release(&batch);
                 self.batches.remove(&batch.location);
             } else {
@@ -96,9 +96,9 @@ impl Writer {
 async fn write(store: &Store, batch: &Batch) -> Result<(), StoreError> {
     let mut writer =
         store.write(&batch.location, &journal::header(&batch.site, batch.content, batch.time))?;
-    for object in batch.objects.values() {
-        if let Some(entry) = object.read().and_then(journal::entry_of)
-            && let Err(error) = writer.add(&entry).await
+    for item in batch.objects.values() {
+        if let Some(entry) = item.object.read().and_then(journal::entry_of)
+            && let Err(error) = writer.add(&Entry { event: item.details.clone(), ..entry }).await
         {
             writer.abort().await;
             return Err(error);

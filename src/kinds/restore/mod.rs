@@ -5,7 +5,9 @@ pub(crate) mod command;
 pub mod data;
 pub mod drill;
 pub mod dry_run;
+pub(crate) mod entry_id;
 pub mod report;
+pub mod timeline;
 pub mod undo;
 
 use std::collections::BTreeMap;
@@ -42,7 +44,7 @@ use crate::kinds::time::Time;
     validation = Rule::new("!(has(oldSelf.spec.cancel) && oldSelf.spec.cancel) || (has(self.spec.cancel) ? self.spec.cancel : has(self.status) && has(self.status.completionTime))").message("cancel cannot be undone; create a new Restore"),
     doc = "A Restore recreates deleted Sites and Apps, lost namespaces or individual objects from \
          backups. It restores several Sites in parallel and verifies every object by reading it \
-         back. It overwrites an object only if `spec.revert`, `spec.replace` or `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the volumes of \
+         back. It overwrites an object only if `spec.revert`, `spec.replace`, `source.recycleBin.entries` or `source.recycleBin.changes` is set. With `spec.rollback`, it replaces the volumes of \
          an existing Site instead, and keeps the previous ones.",
     printcolumn(
         name = "Sites",
@@ -115,9 +117,10 @@ use crate::kinds::time::Time;
 #[x_kube(validation = Rule::new("!has(self.volume) || !has(self.rollback) && !has(self.include) && !has(self.exclude) && !has(self.report) && self.source.?sites.?ids.orValue([]).size() + self.source.?backupRefs.orValue([]).size() == 1").message("volume requires exactly one Site ID or Backup as the source, and no rollback, include, exclude or report"))]
 #[x_kube(validation = Rule::new("has(self.volume) == has(oldSelf.volume) && (!has(self.volume) || self.volume.claim == oldSelf.volume.claim && self.volume.into == oldSelf.volume.into && (has(self.volume.paths) ? self.volume.paths : []) == (has(oldSelf.volume.paths) ? oldSelf.volume.paths : []))").message("volume is immutable; create a new Restore"))]
 #[x_kube(validation = Rule::new("!self.source.?recycleBin.?listBursts.orValue(false) || has(self.dryRun) && self.dryRun").message("source.recycleBin.listBursts requires dryRun: true"))]
+#[x_kube(validation = Rule::new("!has(self.source.recycleBin) || !has(self.source.recycleBin.timeline) || has(self.dryRun) && self.dryRun").message("source.recycleBin.timeline requires dryRun: true"))]
 pub struct RestoreSpec {
     /// What to restore. Set exactly one source. Immutable.
-    #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.atTime) == has(oldSelf.atTime) && (!has(self.atTime) || self.atTime == oldSelf.atTime) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) && (!has(self.recycleBin) || self.recycleBin.sinceTime == oldSelf.recycleBin.sinceTime && (has(self.recycleBin.changes) && self.recycleBin.changes) == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) && has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) && (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))").message("source is immutable; create a new Restore"))]
+    #[x_kube(validation = Rule::new("has(self.deletionRequestRef) == has(oldSelf.deletionRequestRef) && (!has(self.deletionRequestRef) || self.deletionRequestRef == oldSelf.deletionRequestRef) && has(self.backupRefs) == has(oldSelf.backupRefs) && (!has(self.backupRefs) || self.backupRefs == oldSelf.backupRefs) && has(self.sites) == has(oldSelf.sites) && (!has(self.sites) || self.sites.ids == oldSelf.sites.ids && has(self.sites.atTime) == has(oldSelf.sites.atTime) && (!has(self.sites.atTime) || self.sites.atTime == oldSelf.sites.atTime)) && has(self.apps) == has(oldSelf.apps) && (!has(self.apps) || self.apps.ids == oldSelf.apps.ids && has(self.apps.atTime) == has(oldSelf.apps.atTime) && (!has(self.apps.atTime) || self.apps.atTime == oldSelf.apps.atTime)) && has(self.atTime) == has(oldSelf.atTime) && (!has(self.atTime) || self.atTime == oldSelf.atTime) && has(self.store) == has(oldSelf.store) && (!has(self.store) || self.store == oldSelf.store) && has(self.drill) == has(oldSelf.drill) && (!has(self.drill) || self.drill == oldSelf.drill) && has(self.recycleBin) == has(oldSelf.recycleBin) && (!has(self.recycleBin) || has(self.recycleBin.sinceTime) == has(oldSelf.recycleBin.sinceTime) && (!has(self.recycleBin.sinceTime) || self.recycleBin.sinceTime == oldSelf.recycleBin.sinceTime) && has(self.recycleBin.entries) == has(oldSelf.recycleBin.entries) && (!has(self.recycleBin.entries) || self.recycleBin.entries == oldSelf.recycleBin.entries) && has(self.recycleBin.confirm) == has(oldSelf.recycleBin.confirm) && (!has(self.recycleBin.confirm) || self.recycleBin.confirm == oldSelf.recycleBin.confirm) && (has(self.recycleBin.removeAdded) && self.recycleBin.removeAdded) == (has(oldSelf.recycleBin.removeAdded) && oldSelf.recycleBin.removeAdded) && (has(self.recycleBin.changes) && self.recycleBin.changes) == (has(oldSelf.recycleBin.changes) && oldSelf.recycleBin.changes) && has(self.recycleBin.untilTime) == has(oldSelf.recycleBin.untilTime) && (!has(self.recycleBin.untilTime) || self.recycleBin.untilTime == oldSelf.recycleBin.untilTime) && has(self.recycleBin.ids) == has(oldSelf.recycleBin.ids) && (!has(self.recycleBin.ids) || self.recycleBin.ids == oldSelf.recycleBin.ids))").message("source is immutable; create a new Restore"))]
     pub source: RestoreSource,
     /// The number of Sites to restore in parallel, 1 to 64. The number of concurrent API requests
     /// adapts to the latency of the API server and is shared by all Restores. Defaults to 16.
@@ -354,7 +357,7 @@ pub struct RestoreSource {
     /// With `store`, uses each Site's newest backup at or before this time. Example: `2026-11-20T06:00:00Z`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_time: Option<Time>,
-    /// Undoes deletions inside existing Sites. PVCs get their volumes from the recycle bin. Example:
+    /// Undoes deletions, changes and additions inside existing Sites. PVCs get their volumes from the recycle bin. Example:
     /// `{"sinceTime": "2026-11-20T07:00:00Z"}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recycle_bin: Option<undo::UndoSource>,
@@ -498,7 +501,7 @@ pub struct RestoreStatus {
     /// The result of a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<DryRunReport>,
-    /// The grouped plan or the bursts of deletions, for the dry run of an undo or of `source.store`.
+    /// The grouped plan or the timeline, for the dry run of an undo or of `source.store`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<undo::UndoReport>,
     /// The plan and the progress of a rollback.

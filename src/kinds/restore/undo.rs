@@ -2,26 +2,57 @@
 
 use std::collections::BTreeMap;
 
+use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::dry_run::ObjectOutcome;
+use super::timeline::{Timeline, TimelineScope};
 use crate::kinds::nullable;
 use crate::kinds::time::Time;
 
-/// The deletions to undo.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// The events to undo, which are entries of the timeline or a period.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.entries) ? !has(self.sinceTime) && !has(self.untilTime) && !has(self.timeline) : (has(self.sinceTime) || has(self.timeline)) && !has(self.confirm)").message("set either entries, with an optional confirm, or a period with sinceTime"))]
+#[x_kube(validation = Rule::new("!(has(self.removeAdded) && self.removeAdded) || has(self.entries) || has(self.changes) && self.changes").message("removeAdded requires entries or changes"))]
 pub struct UndoSource {
+    /// The IDs of 1 to 100 entries from `kubectl reprieve timeline`. Their deleted objects come back, and
+    /// the fields that still have their values are reverted. Example: `["7f3a9c2k"]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 100),
+        inner(length(min = 8, max = 8), regex(pattern = r"^[0-9a-z]+$")),
+        extend("x-kubernetes-list-type" = "set")
+    )]
+    pub entries: Option<Vec<String>>,
+    /// The value of `status.undo.confirm` from a dry run. The undo then covers only the events of that plan,
+    /// even if the entries have grown. Example: `48211-5d41402abc4b`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub confirm: Option<String>,
+    /// Deletes the objects that these events have added, after a safety backup. It never deletes
+    /// anything that can hold data. Defaults to false.
+    #[serde(
+        default,
+        deserialize_with = "nullable::or_default",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub remove_added: bool,
+    /// Lists the entries in `status.undo.timeline` instead of a plan. Without `sinceTime`, that covers the
+    /// whole window of the recycle bin. Requires `dryRun`. Example: `All`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<TimelineScope>,
     /// Undoes the deletions from this time on. If a name was deleted several times, its first
     /// deletion counts. Example: `2026-11-20T07:00:00Z`.
-    pub since_time: Time,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_time: Option<Time>,
     /// Leaves the deletions after this time alone, apart from lost namespaces and the dependents
     /// of what comes back.
     /// Example: `2026-11-20T07:05:00Z`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_time: Option<Time>,
-    /// Also returns changed objects to their state at `sinceTime`, after a safety backup. Objects that
+    /// Also returns changed objects to their state at `sinceTime`, after a safety backup. Fields that
     /// were changed after `untilTime` are left alone. Needs `recycleBin.changes` in the DeletionPolicy.
     /// Defaults to false.
     #[serde(
@@ -38,8 +69,8 @@ pub struct UndoSource {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub repairs: bool,
-    /// Lists the bursts of deletions and of changes in `status.undo` instead of a plan. Requires `dryRun`. Defaults
-    /// to false.
+    /// Like `timeline`, but only for the entries that delete or change something. It also fills
+    /// `status.undo.bursts`. Requires `dryRun`. Defaults to false.
     #[serde(
         default,
         deserialize_with = "nullable::or_default",
@@ -57,6 +88,13 @@ pub struct UndoSource {
     pub ids: Option<Vec<String>>,
 }
 
+impl UndoSource {
+    /// Whether it asks for a list of entries instead of a plan.
+    pub fn is_listing(&self) -> bool {
+        self.list_bursts || self.timeline.is_some()
+    }
+}
+
 /// What the dry run of an undo has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -66,10 +104,16 @@ pub struct UndoReport {
     /// The objects of the plan, up to 600 kB. Unchanged objects are not listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<ObjectGroup>,
-    /// The five newest bursts and the five largest others, oldest first.
+    /// For a plan of entries, the value for `source.recycleBin.confirm`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm: Option<String>,
+    /// The timeline, if the source asks for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
+    /// For `listBursts`, the five newest entries with deletions and the five largest others, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bursts: Vec<Burst>,
-    /// The same for changes.
+    /// The same for the entries with changes and no deletion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub change_bursts: Vec<Burst>,
     /// The number of objects or bursts that are not listed.
@@ -80,7 +124,7 @@ pub struct UndoReport {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ObjectGroup {
-    /// What the undo would do.
+    /// What the undo would do. It removes an object that is `New`, and restarts one with `Run`.
     pub outcome: ObjectOutcome,
     /// The kind, with its API group. Example: `Deployment.apps`.
     pub kind: String,
@@ -97,7 +141,7 @@ pub struct ObjectGroup {
     pub namespaces: Vec<String>,
 }
 
-/// Deletions or changes that are not routine, and that followed each other in one Site or for one kind.
+/// The summary of an entry of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Burst {
@@ -105,7 +149,7 @@ pub struct Burst {
     pub start_time: Time,
     /// The time of the last one.
     pub end_time: Time,
-    /// True if more may follow. The command then has no end, and covers the Sites so far.
+    /// True if more may follow.
     pub ongoing: bool,
     /// The number of Sites.
     pub site_count: i64,
@@ -118,13 +162,11 @@ pub struct Burst {
 }
 
 impl Burst {
-    /// A longer pause ends a burst.
+    /// A longer pause between two Sites ends an entry.
     pub const PAUSE_SECONDS: i64 = 30;
-    /// The command that lists the bursts.
-    pub const LIST_COMMAND: &str = "kubectl reprieve undo";
 
-    /// Returns the command for a burst that has not ended.
+    /// Returns the command for a period that has no end.
     pub fn open_command(start: Time) -> String {
-        format!("{} --since {start}", Self::LIST_COMMAND)
+        format!("kubectl reprieve undo --since {start}")
     }
 }

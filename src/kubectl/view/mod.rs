@@ -17,5 +17,6 @@ pub mod reasons;
 pub mod report;
 pub mod store_owner;
 pub mod terms;
+pub mod timeline;
 pub mod undo;
 pub mod volumes;

@@ -36,6 +36,15 @@ impl Reader {
 
     /// Formats a time as `16:20 (15:20 UTC)`, with the date if it is not today.
     pub fn time(&self, time: Time) -> String {
+        self.formatted(time, "%H:%M")
+    }
+
+    /// Like [`Self::time`], with seconds.
+    pub fn exact_time(&self, time: Time) -> String {
+        self.formatted(time, "%H:%M:%S")
+    }
+
+    fn formatted(&self, time: Time, clock: &str) -> String {
         let (local, now) = ((self.zone)(time.utc()), (self.zone)(self.now.utc()));
         let day = if local.date_naive() == now.date_naive() {
             ""
@@ -45,9 +54,9 @@ impl Reader {
             "%-d %b %Y "
         };
         if local.offset().local_minus_utc() == 0 {
-            return local.format(&format!("{day}%H:%M UTC")).to_string();
+            return local.format(&format!("{day}{clock} UTC")).to_string();
         }
-        format!("{} ({} UTC)", local.format(&format!("{day}%H:%M")), time.utc().format("%H:%M"))
+        format!("{} ({} UTC)", local.format(&format!("{day}{clock}")), time.utc().format(clock))
     }
 
     /// Formats the current time as `16:20:07`.

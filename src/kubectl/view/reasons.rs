@@ -14,7 +14,7 @@ pub fn is_healthy(condition: &Condition) -> bool {
     (condition.status == ConditionStatus::True) != ABNORMAL.contains(&condition.type_.as_str())
 }
 
-pub fn reasons(kind: &str, name: &str, object: &Value, reader: &Reader) -> String {
+pub fn reasons(kind: &str, name: &str, object: &Value, is_down: bool, reader: &Reader) -> String {
     let status = &object["status"];
     let state = status["state"].as_str().map_or_else(String::new, |state| format!(": {state}"));
     let mut text = format!("{kind} {name}{state}\n");
@@ -53,7 +53,7 @@ pub fn reasons(kind: &str, name: &str, object: &Value, reader: &Reader) -> Strin
         let subject = object.as_ref().unwrap_or(site);
         text += &format!("\nNotice for {subject}: {reason}\n{}\n", with_flags(message));
     }
-    if shown.is_empty() && notices.is_empty() {
+    if shown.is_empty() && notices.is_empty() && !is_down {
         text += "No problems found.\n";
     }
     text
@@ -73,14 +73,14 @@ mod tests {
             condition("BackupScheduled", "True", "Ready", "@daily"),
         ]}});
         let reader = Reader::for_test("2026-12-21T12:00:00Z", None);
-        let text = reasons("Site", "acme", &object, &reader);
+        let text = reasons("Site", "acme", &object, false, &reader);
         let fix = Reason::NamespaceLost.remedy().unwrap();
         for fact in ["acme: Degraded", "09:00 UTC", "NamespaceLost", "namespace acme", fix] {
             assert_eq!(text.matches(fact).count(), 1, "{fact}: {text}");
         }
         assert!(!text.contains("BackupScheduled"), "{text}");
         let healthy = json!({"status": {"conditions": [condition("Ready", "True", "Ready", "")]}});
-        let text = reasons("Site", "acme", &healthy, &reader);
+        let text = reasons("Site", "acme", &healthy, false, &reader);
         assert!(text.lines().count() == 2 && !text.contains("Ready"), "{text}");
     }
 
@@ -93,13 +93,13 @@ mod tests {
             condition("RetentionElapsed", "False", "WindowRunning"),
             condition("Succeeded", "False", "CancelledByUser"),
         ]}});
-        let text = reasons("DeletionRequest", "one", &request, &reader);
+        let text = reasons("DeletionRequest", "one", &request, false, &reader);
         assert!(text.contains("CancelledByUser") && !text.contains("WindowRunning"), "{text}");
         let restore = json!({"status": {
             "conditions": [condition("Succeeded", "True", "Verified")],
             "notices": [{"site": "acme", "reason": "PolicyNotRestored", "message": "weaker"}],
         }});
-        let text = reasons("Restore", "fleet", &restore, &reader);
+        let text = reasons("Restore", "fleet", &restore, false, &reader);
         assert!(text.contains("acme: PolicyNotRestored") && text.ends_with("weaker\n"), "{text}");
     }
 
@@ -110,7 +110,7 @@ mod tests {
             "message": "set spec.maxEntities", "lastTransitionTime": "2026-12-21T09:00:00Z",
         }]}});
         let reader = Reader::for_test("2026-12-21T12:00:00Z", None);
-        let text = reasons("DeletionRequest", "one", &object, &reader);
+        let text = reasons("DeletionRequest", "one", &object, false, &reader);
         assert!(text.contains("--max-entities") && text.contains("--override"), "{text}");
         assert!(!text.contains("spec."), "{text}");
     }

@@ -1,4 +1,4 @@
-//! Renders the bursts of deletions, and the plan of an undo for any number of Sites.
+//! Renders the plan of an undo for any number of Sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,8 @@ use super::report;
 use crate::cli::text::printable;
 use crate::kinds::format::{counted, listed, shell_word, site_argument};
 use crate::kinds::{
-    Burst, ObjectGroup, ObjectSelector, Restore, RestoreStatus, Time, UndoReport, UndoSource,
+    Burst, ObjectGroup, ObjectOutcome, ObjectSelector, Restore, RestoreStatus, Time, Timeline,
+    UndoReport, UndoSource,
 };
 
 /// A longer table gets one row for each kind.
@@ -20,62 +21,27 @@ const MAX_NAMED: usize = 3;
 const WATCH_DELAY_SECONDS: i64 = 2;
 
 /// Echoes the resolved times.
-pub fn period(source: &UndoSource, reader: &Reader) -> String {
+pub fn period(source: &UndoSource, since: Time, reader: &Reader) -> String {
     let time = |time: Time| match time > reader.now {
         true => format!("{time} (in the future)"),
         false => format!("{time} ({})", reader.ago(time)),
     };
     let until = source.until_time.map_or("now".to_owned(), time);
     let what = if source.changes { "Deletions and changes" } else { "Deletions" };
-    format!("{what} from {} until {until}:", time(source.since_time))
-}
-
-pub fn bursts(report: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {
-    let mut text = notices(status);
-    if report.bursts.is_empty() && status.failures.is_empty() {
-        text += "The journal has none, apart from routine deletions.\n";
-    }
-    if report.omitted > 0 {
-        let omitted = counted(report.omitted, "smaller burst");
-        text += &format!("Not listed: {omitted}. To see more, add --until or --site.\n");
-    }
-
-    text += &burst_list(&report.bursts, reader);
-    if !report.change_bursts.is_empty() {
-        text += "\nChanges in the same period, which include ordinary rollouts:\n";
-        text += &burst_list(&report.change_bursts, reader);
-    }
-    text + "\nNothing was changed.\n"
-}
-
-fn burst_list(bursts: &[Burst], reader: &Reader) -> String {
-    let mut text = String::new();
-    for burst in bursts {
-        let kinds = burst.kinds.iter().map(|(kind, count)| format!("{count} {kind}"));
-        text += &format!(
-            "\n{} to {}, in {}: {}\n  {}\n  {}\n",
-            reader.time(burst.start_time),
-            reader.time(burst.end_time),
-            counted(burst.site_count, "Site"),
-            listed(&burst.sites, MAX_NAMED),
-            listed(&Vec::from_iter(kinds), MAX_ROWS),
-            burst.command,
-        );
-        if burst.ongoing {
-            text += &format!(
-                "  This may not be over. The command covers only these Sites, so list again {} \
-                 seconds after its end.\n",
-                Burst::PAUSE_SECONDS
-            );
-        }
-    }
-    text
+    format!("{what} from {} until {until}:", time(since))
 }
 
 /// Returns the command that reverses an undo of changes, whose writes are in the journal too.
 pub fn reversal(restore: &Restore) -> Option<String> {
-    let source = restore.spec.source.recycle_bin.as_ref().filter(|it| it.changes)?;
+    let source =
+        restore.spec.source.recycle_bin.as_ref().filter(|it| it.changes || it.entries.is_some())?;
     let status = restore.status.as_ref().filter(|it| it.objects.iter().any(|all| all.total > 0))?;
+    if source.entries.is_some() {
+        return Some(format!(
+            "What this undo has written is an entry of `{}` too.\n",
+            Timeline::COMMAND
+        ));
+    }
     let until = status.completion_time?.plus_seconds(WATCH_DELAY_SECONDS);
     let mut command =
         format!("{} --until {until} --changes --repairs", Burst::open_command(status.start_time?));
@@ -109,20 +75,38 @@ fn as_argument(selector: &ObjectSelector) -> Option<String> {
     Some(text)
 }
 
+/// The outcomes are a released list, so two of them have a second meaning in a plan.
+fn action(outcome: ObjectOutcome, kind: &str) -> String {
+    match outcome {
+        ObjectOutcome::New => "Remove".to_owned(),
+        ObjectOutcome::Run if kind.ends_with(".apps") => "Restart".to_owned(),
+        _ => format!("{outcome:?}"),
+    }
+}
+
+/// The changes of different writers or fields never share a row, so that none hides behind another.
+fn change_of(group: &ObjectGroup) -> Option<&String> {
+    (group.outcome == ObjectOutcome::Revert && !group.warning).then_some(&group.message)
+}
+
 /// Returns the totals, and a row for each group.
 pub(super) fn table(plan: &UndoReport, status: &RestoreStatus, reader: &Reader) -> String {
-    let totals = status.report.as_ref().map(report::totals).unwrap_or_default();
+    let totals = status
+        .report
+        .as_ref()
+        .map(|it| report::totals_as(it, |outcome| action(outcome, "")))
+        .unwrap_or_default();
     let mut text =
         format!("{}. {totals}", counted(plan.sites, "Site")).trim_end().to_owned() + "\n";
 
-    let mut rows = merged(&plan.groups, |it| (it.outcome, &it.kind, &it.name));
+    let mut rows = merged(&plan.groups, |it| (it.outcome, &it.kind, &it.name, change_of(it)));
     if rows.len() > MAX_ROWS {
-        rows = merged(&plan.groups, |it| (it.outcome, &it.kind));
+        rows = merged(&plan.groups, |it| (it.outcome, &it.kind, change_of(it)));
     }
     let cells = |row: &Row<'_>| {
         let note =
             if row.0.iter().all(|it| it.warning) { "see below".to_owned() } else { row.note() };
-        vec![format!("{:?}", row.0[0].outcome), row.count().to_string(), row.objects(), note]
+        vec![action(row.0[0].outcome, &row.0[0].kind), row.count().to_string(), row.objects(), note]
     };
     if !rows.is_empty() {
         text +=
@@ -218,7 +202,7 @@ fn rarest_first(title: &str, mut rows: Vec<Row<'_>>, limit: usize) -> String {
     }
 }
 
-fn notices(status: &RestoreStatus) -> String {
+pub(super) fn notices(status: &RestoreStatus) -> String {
     let mut text = String::new();
     for entries in [&status.failures, &status.notices] {
         let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();

@@ -213,6 +213,7 @@ impl DrillTransform {
             object: object_text,
             live: None,
             derived: false,
+            event: None,
         })
     }
 

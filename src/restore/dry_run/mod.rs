@@ -43,7 +43,7 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
     let is_fleet = context.whole_store && restore.spec.report.is_none();
     tally.groups = (context.options.is_undo || is_fleet).then(Groups::default);
     let (mut failures, mut notices) = match &restore.spec.source.recycle_bin {
-        Some(source) if source.list_bursts => list_bursts(&context, source, &mut tally).await,
+        Some(source) if source.is_listing() => list_entries(&context, source, &mut tally).await,
         _ => (run(&context, &facts, &mut tally).await, source::notices(&facts)),
     };
 
@@ -73,15 +73,14 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
 }
 
 /// Returns the failures and the notices.
-async fn list_bursts(
+async fn list_entries(
     context: &RestoreContext,
     source: &UndoSource,
     tally: &mut Tally,
 ) -> (Vec<RestoreFailure>, Vec<RestoreFailure>) {
-    let source = &UndoSource { changes: true, ..source.clone() };
-    match Box::pin(source::undo::find_bursts(&context.cluster, &context.store, source)).await {
-        Ok((bursts, choice)) => {
-            tally.groups.get_or_insert_default().report = bursts.report();
+    match Box::pin(source::undo::timeline::report(&context.cluster, &context.store, source)).await {
+        Ok((report, choice)) => {
+            tally.groups.get_or_insert_default().report = report;
             (choice.failures, choice.notices)
         }
         Err(error) => (vec![source_failure("", error)], vec![]),
@@ -121,6 +120,7 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
     };
     if let Some(groups) = &mut tally.groups {
         groups.report.sites = scope.jobs.len() as i64;
+        groups.report.confirm = facts.choice.iter().flatten().find_map(|it| it.confirm.clone());
     }
     let refused = scope.failed.into_iter().flat_map(|site| match site.phase {
         SitePhase::Failed(failures) => failures,

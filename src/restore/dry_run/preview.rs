@@ -30,7 +30,7 @@ use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::redeployed::outdated_history;
 use crate::restore::site::revert::NO_PVC;
 use crate::restore::site::undo::{REGENERATED, is_regenerated};
-use crate::restore::site::{namespaces, replacements, results, verify, volumes};
+use crate::restore::site::{added, namespaces, replacements, results, verify, volumes};
 use crate::restore::verdict::{self, verdict};
 use crate::restore::volume::decide::predict;
 use crate::restore::volume::facts::Stop;
@@ -127,6 +127,7 @@ pub async fn site(
         swapped =
             Box::pin(replacements::preview(writer.provider(), &plan, &mut preview.volumes)).await?;
     }
+    let mut reverted = vec![];
     let mut reader = context.open(job, &plan).await?;
     while let Some(entry) = reader.next().await? {
         let key = entry.key.clone();
@@ -181,9 +182,14 @@ pub async fn site(
             }
             None => tally.add(&key, outcome, &message),
         }
-        if outcome == Create {
-            preview.created.insert(key);
+        match outcome {
+            Create => _ = preview.created.insert(key),
+            Revert => reverted.push(key),
+            _ => {}
         }
+    }
+    if context.options.is_undo {
+        Box::pin(report_follow_up(context, job, &plan, &reverted, tally)).await?;
     }
     for notice in results::mixed_notices(job, &plan, &preview.volumes) {
         let is_its = |it: &&mut ClaimResult| {
@@ -216,6 +222,44 @@ pub async fn site(
         Err(refused @ Interrupted::Failed(_)) => prepared.and(Err(refused)),
         _ => prepared,
     }
+}
+
+/// Names what an undo would remove and restart.
+async fn report_follow_up(
+    context: &RestoreContext,
+    job: &Job,
+    plan: &Plan,
+    reverted: &[ObjectKey],
+    tally: &mut Tally,
+) -> Result<(), Interrupted> {
+    let mut removed = vec![];
+    for (key, verdict) in context.judge_additions(job).await? {
+        match verdict {
+            added::Verdict::Remove => {
+                tally.add(&key, ObjectOutcome::New, "was added, and is saved first");
+                removed.push(key);
+            }
+            added::Verdict::Keep(why) => {
+                tally.add(&key, Skip, &format!("not removed, because {why}"))
+            }
+            added::Verdict::Refuse(_, why) => {
+                tally.add(&key, Refuse, &format!("not removed, because {why}"))
+            }
+            added::Verdict::Gone => {}
+        }
+    }
+
+    for (key, cause) in context.planned_restarts(job, plan, reverted).await? {
+        if !removed.contains(&key) {
+            tally.mention(
+                &key,
+                Run,
+                &format!("its Pods hold an outdated {} {}", cause.kind, cause.name),
+                false,
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Names the namespaces that exist although their Site is lost.

@@ -79,6 +79,8 @@ fn of_service(expected: &Expected, facts: &Facts, service: &Service) -> Option<P
         let pods: Vec<_> = pods.filter(|it| shared(service, &it.labels) > 0).collect();
         let is_missed =
             pods.is_empty() && (expected.covers_everything || service.selector.is_empty());
+        let problem =
+            Problem { may_pass: !(is_missed && expected.has_removed_workloads), ..problem };
         return (is_missed || pods.iter().any(|it| !it.is_finished)).then_some(problem);
     }
     if workloads.iter().any(|it| !it.is_scaled_down) {

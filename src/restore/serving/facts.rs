@@ -30,6 +30,8 @@ pub struct Expected {
     /// Whether the recovery answers for all that has happened since then. Otherwise, a Service
     /// whose workloads are stopped or gone counts as switched off.
     pub covers_everything: bool,
+    /// If set, a Service that selects nothing will get no Pod by waiting.
+    pub has_removed_workloads: bool,
 }
 
 impl Expected {

@@ -4,6 +4,7 @@ mod decide;
 mod facts;
 pub mod history;
 mod observe;
+mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +12,7 @@ use crate::cluster::{Context, Result};
 
 pub use facts::{Expected, Need, Problem, path_of};
 pub use observe::services;
+pub use survey::{State, survey};
 
 pub async fn check(ctx: &Context, expected: &Expected) -> Result<Vec<Problem>> {
     let facts = Box::pin(observe::observe(ctx, expected)).await?;

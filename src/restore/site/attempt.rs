@@ -154,6 +154,8 @@ pub struct Created {
     pub unswapped: Vec<ObjectKey>,
     /// The workloads that were restarted for a restored value, as `Kind/namespace/name`.
     pub restarted: Vec<String>,
+    /// The added objects that an undo has deleted.
+    pub removed: Vec<ObjectKey>,
     /// Objects that already existed in a namespace that was not lost.
     pub existed: HashSet<ObjectKey>,
     /// Objects that are waiting for their second phase.

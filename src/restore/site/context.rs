@@ -168,7 +168,14 @@ impl RestoreContext {
     pub fn plan_of(&self, job: &Job, index: Arc<Index>) -> Result<Plan, Interrupted> {
         let mut plan = Plan::new(&job.site.name, index);
         let selected = plan.select(&self.selection);
-        selected.map_err(|why| Interrupted::failed(job, Reason::NothingToRestore, why))?;
+        match selected {
+            Ok(()) => {}
+            // An undo may have only objects to remove, or Pods to restart.
+            Err(_) if !job.follow_up.is_empty() => {
+                plan.index.clone().items.keys().for_each(|key| plan.leave_out(key))
+            }
+            Err(why) => return Err(Interrupted::failed(job, Reason::NothingToRestore, why)),
+        }
         if self.options.is_undo {
             plan.leave_out(&plan.index.site_key.clone());
         }

@@ -54,6 +54,8 @@ impl Creation<'_> {
             }
         };
 
+        let saved = Box::pin(context.save_additions(job, plan, site)).await?;
+
         // The Secrets come first, because a swap starts the workloads that read them.
         let mut notices = vec![];
         let mut reverted = context.revert_named(writer, job, site, plan).await?;
@@ -119,7 +121,10 @@ impl Creation<'_> {
             created.notices.retain(|it| it.object != object);
             created.kept.insert(key.clone());
         }
-        context.restart_readers(plan, &reverted, &progress.swaps, &mut created).await?;
+        let refusals = created.refused.len();
+        Box::pin(context.remove_additions(job, &saved, &mut created)).await?;
+        progress.wait_expired |= created.refused.len() > refusals;
+        context.restart_readers(job, plan, &reverted, &progress.swaps, &mut created).await?;
 
         // The workloads may not start until these are resolved.
         progress.wait_expired |=

@@ -1,5 +1,6 @@
 //! Restores one site: creates its missing objects, then reads all of them back and verifies them.
 
+pub mod added;
 pub mod app;
 pub mod attempt;
 pub mod changes;
@@ -70,6 +71,12 @@ impl RestoreContext {
         progress: &mut AttemptProgress,
         done: &AtomicI64,
     ) -> (Attempt, Vec<RestoreFailure>) {
+        // The timeline leaves out the return of a lost Site, which would double the writes to the store.
+        let is_repair =
+            !self.whole_store && !prepared.fresh && !matches!(job.scope, JobScope::Drill { .. });
+        let _attribution =
+            is_repair.then(|| self.cluster.journal.attribute(&job.site.name, &self.restore));
+
         progress.fills.set_rank(prepared.priority, prepared.place.map_or(0, |(place, _)| place));
         if let Some(movers) = &self.movers
             && let Ok(Some(why)) = progress.fills.unchanged(movers).await

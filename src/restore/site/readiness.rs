@@ -59,7 +59,8 @@ pub async fn finish_two_phase(
             let mut desired = DesiredObject::new(item, entry, &plan.name);
             desired.primary = created.primaries.get(&key).cloned();
             let Ok(kind) = writer.kind(&item.api_version, &key) else { continue };
-            match writer.finish(kind, &desired, &live).await {
+            let write = Box::pin(writer.finish(kind, &desired, &live));
+            match context.cluster.journal.repair(&live, write, Result::is_ok).await {
                 Ok(WriteOutcome::Differs(_, reason, why)) => {
                     created.notices.push(plan.notice(&key, reason, why));
                 }

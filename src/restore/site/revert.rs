@@ -148,6 +148,22 @@ impl RestoreContext {
         Ok(find_existing(writer, plan).await?.values().any(|seen| seen.is_ours))
     }
 
+    /// Takes the safety backup, and returns what it has of the objects that an undo overwrites or removes.
+    pub(super) async fn saved_contents(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        site: &Site,
+    ) -> Result<HashMap<ObjectKey, Content>, Interrupted> {
+        let api: Api<Backup> = Api::all(self.cluster.client.clone());
+        let mut backup = backups::of_objects(site, "before", &self.uid, self.created);
+        match api.get_opt(&backup.name_any()).await? {
+            Some(live) => backup = live,
+            None => _ = create_if_absent(&api, &backup).await?,
+        }
+        Ok(self.saved(job, plan, site, &backup).await?.changed)
+    }
+
     async fn saved(
         &self,
         job: &Job,
@@ -180,7 +196,9 @@ impl RestoreContext {
             self.store.read(location, Expected { site, digest: status.digest.clone() }).await;
         let (mut reader, mut saved) = (reader.map_err(unreadable)?, Saved::default());
         while let Some(entry) = reader.next_raw().await.map_err(unreadable)? {
-            if job.overwrites.contains_key(&entry.key) {
+            if job.overwrites.contains_key(&entry.key)
+                || job.follow_up.removals.contains_key(&entry.key)
+            {
                 saved.changed.insert(entry.key.clone(), Content::of(&entry.object()));
             } else if self.reverts(plan, &entry.key) {
                 saved.digests.insert(entry.key, entry.digest);

@@ -21,6 +21,7 @@ impl RestoreContext {
         created: &Created,
         progress: &AttemptProgress,
     ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let remaining = self.check_removed(&plan.name, created, progress.wait_expired).await?;
         let mut expected = self.expected(plan, created);
         expected.namespaces.extend(namespaces);
         expected.workloads.extend(created.restarted.iter().map(|path| (path.clone(), Need::Ready)));
@@ -38,7 +39,7 @@ impl RestoreContext {
             }
             _ => failure(&plan.name, None, Reason::WaitingForReady, problem.to_string()),
         };
-        Ok(problems.into_iter().map(describe).collect())
+        Ok(problems.into_iter().map(describe).chain(remaining).collect())
     }
 
     fn expected(&self, plan: &Plan, created: &Created) -> Expected {
@@ -61,6 +62,7 @@ impl RestoreContext {
                 .map(|time| if is_whole { time } else { self.created })
                 .filter(|_| is_undo),
             covers_everything: is_undo && is_whole,
+            has_removed_workloads: created.removed.iter().any(|key| key.group == "apps"),
             ..Expected::default()
         };
 

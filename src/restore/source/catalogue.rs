@@ -34,7 +34,7 @@ pub async fn load_choice(
 ) -> Option<Result<Choice, SourceError>> {
     // A report chooses its own backups.
     if restore.spec.report.is_some()
-        || restore.spec.source.recycle_bin.iter().any(|it| it.list_bursts)
+        || restore.spec.source.recycle_bin.iter().any(|it| it.is_listing())
     {
         return None;
     }
@@ -86,7 +86,7 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     let stopped = |error| store_error(&error);
     let source = &restore.spec.source;
     let named = source.sites.as_ref().or(source.apps.as_ref());
-    let since = source.recycle_bin.as_ref().map(|it| ("sinceTime", it.since_time));
+    let since = source.recycle_bin.as_ref().and_then(|it| Some(("sinceTime", it.since_time?)));
     let time =
         since.or(named.and_then(|it| it.at_time).or(source.at_time).map(|at| ("atTime", at)));
     if let Some(why) = time.and_then(|(field, at)| future_time_error(field, at, restore)) {
@@ -288,6 +288,7 @@ async fn choose_for_request(store: &Store, apps: &[&PlanEntity]) -> Result<Choic
             Ok(Some(entry)) => choice.chosen.push(Chosen {
                 recreates_namespace: false,
                 overwrites: Overwrites::new(),
+                follow_up: Default::default(),
                 earlier: Earlier::of_hold(entity, &entry.site),
                 site: entry.site,
                 backup: backup.clone(),

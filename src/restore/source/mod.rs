@@ -104,6 +104,7 @@ fn scope_of_choice(choice: &Result<Choice, SourceError>) -> Result<RestoreScope,
             earlier: chosen.earlier.clone(),
             recreates_namespace: chosen.recreates_namespace,
             overwrites: chosen.overwrites.clone(),
+            follow_up: chosen.follow_up.clone(),
             ..job
         }
     });

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::kinds::format::listed;
 use crate::kinds::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
-use crate::restore::job::Overwrites;
 use crate::restore::job::{Earlier, failure};
+use crate::restore::job::{FollowUp, Overwrites};
 use crate::store::Safety;
 use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Purge, StoreError, layout};
 
@@ -20,6 +20,9 @@ pub struct Choice {
     pub chosen: Vec<Chosen>,
     pub failures: Vec<RestoreFailure>,
     pub notices: Vec<RestoreFailure>,
+    /// For an undo of entries, the token that limits another one to the same events.
+    #[serde(skip)]
+    pub confirm: Option<String>,
 }
 
 /// A site, or one App of a site, and the backup to restore it from.
@@ -39,6 +42,8 @@ pub struct Chosen {
     pub recreates_namespace: bool,
     #[serde(default, skip_serializing_if = "Overwrites::is_empty")]
     pub overwrites: Overwrites,
+    #[serde(default, skip_serializing_if = "FollowUp::is_empty")]
+    pub follow_up: FollowUp,
 }
 
 impl Chosen {
@@ -51,6 +56,7 @@ impl Chosen {
             app: app.cloned(),
             recreates_namespace: false,
             overwrites: Overwrites::new(),
+            follow_up: FollowUp::default(),
         }
     }
 

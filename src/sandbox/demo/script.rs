@@ -1,4 +1,4 @@
-//! Demo step 7: a script deletes objects inside Sites, the circuit breaker stops it, and one command reverses that.
+//! Demo step 7: a script deletes objects inside Sites, the circuit breaker stops it, and the timeline has the command that reverses that.
 
 use std::process::Output;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::cluster::objects::readiness::readiness;
 use crate::cluster::objects::untyped;
 use crate::guard::is_denied_by;
 use crate::guard::policy::FREEZE;
-use crate::kinds::{Breaker, DeletionPolicy, Time, names};
+use crate::kinds::{Breaker, DeletionPolicy, Time, Timeline, TimelineAction, names};
 use crate::sandbox::manifests::documents;
 
 const SCRIPT: &str = "delete sts,secret,pvc --all";
@@ -55,9 +55,7 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
     stage.show.quote(&refusals[0]);
 
     let started = Instant::now();
-    for line in stage.run_plugin("carol", &["undo", &since, "--yes"]).await?.lines() {
-        stage.show.line(format!("     {line}"));
-    }
+    undo_entries(stage, &since, TimelineAction::Deleted).await?;
     let after = when_ready(stage, &objects).await?;
     let is_back = |(old, new): &(&Value, &Value)| match old["kind"] == "PersistentVolume" {
         true => old["metadata"]["uid"] == new["metadata"]["uid"],
@@ -76,7 +74,7 @@ pub(super) async fn undo(stage: &mut Scenario<'_>) -> Result<()> {
 
 async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Result<()> {
     secrets.retain(|it| it["kind"] == "Secret");
-    // The period of an undo begins at a whole second.
+    // The timeline begins at a whole second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let since = format!("--since={}", Time::from(chrono::Utc::now()));
 
@@ -89,7 +87,7 @@ async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Re
         let output = kubectl(stage, patch, site).await?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
-    stage.run_plugin("carol", &["undo", &since, "--changes", "--yes"]).await?;
+    undo_entries(stage, &since, TimelineAction::Changed).await?;
 
     let after = when_ready(stage, &secrets).await?;
     let back = secrets.iter().zip(&after).filter(|(old, new)| old["data"] == new["data"]).count();
@@ -99,6 +97,27 @@ async fn undo_overwrite(stage: &mut Scenario<'_>, mut secrets: Vec<Value>) -> Re
         secrets.len(),
         back,
     )
+}
+
+/// Shows the timeline, and undoes its entries with this action. A script that was stopped halfway has several.
+async fn undo_entries(stage: &mut Scenario<'_>, since: &str, action: TimelineAction) -> Result<()> {
+    for line in stage.run_plugin("carol", &["timeline", since]).await?.lines() {
+        stage.show.line(format!("     {line}"));
+    }
+
+    let timeline: Timeline =
+        serde_json::from_str(&stage.ask_plugin("carol", &["timeline", since, "-ojson"]).await?)?;
+    let entries = timeline
+        .entries
+        .iter()
+        .filter(|it| it.restore.is_none() && it.objects.iter().any(|of| of.action == action));
+    let args = Vec::from_iter(
+        ["undo"].into_iter().chain(entries.map(|it| it.id.as_str())).chain(["--yes"]),
+    );
+    for line in stage.run_plugin("carol", &args).await?.lines() {
+        stage.show.line(format!("     {line}"));
+    }
+    Ok(())
 }
 
 async fn kubectl(stage: &Scenario<'_>, args: &str, namespace: &str) -> Result<Output> {

@@ -125,6 +125,11 @@ impl Scenario<'_> {
     /// Prints and runs `kubectl reprieve …` as this user, and returns its stdout.
     pub async fn run_plugin(&self, user: &str, args: &[&str]) -> Result<String> {
         self.show.command(user, &display_command(args));
+        self.ask_plugin(user, args).await
+    }
+
+    /// Like [`Self::run_plugin`], without showing the command.
+    pub async fn ask_plugin(&self, user: &str, args: &[&str]) -> Result<String> {
         let program = std::env::current_exe().context("cannot find the path of this binary")?;
         let mut command = self.sandbox.command(program, &self.sandbox.user(user, &[])?);
         // The binary acts as the plugin when it is invoked under the plugin's name.

@@ -88,7 +88,7 @@ impl Target<'_> {
                 let site = self.facts.site.as_ref().map(ResourceExt::name_any).unwrap_or_default();
                 let message = format!(
                     "{} {} is not created empty, because its volumes are in the recycle bin; run \
-                     `kubectl reprieve undo --site site/{site} --since TIME` with a time before its \
+                     `kubectl reprieve timeline site/{site}` for the command that undoes its \
                      deletion, or free the volumes with `bin empty`",
                     self.wanted.kind, self.wanted.name
                 );

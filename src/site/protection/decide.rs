@@ -126,9 +126,10 @@ fn describe_binned(id: &str, volumes: &[&Volume]) -> Option<String> {
         }
     }
     Some(format!(
-        "PVC {} was deleted, and the recycle bin keeps the data at least until {until}; to get it back, run `{}`{later}; \
-         if other objects were deleted too, run `kubectl reprieve undo` instead",
+        "PVC {} was deleted, and the recycle bin keeps the data at least until {until}; kubectl reprieve timeline {} \
+         shows the command that also restores what was deleted with it; for the PVC alone, run `{}`{later}",
         listed(&claims, 5),
+        crate::kinds::format::site_argument(id),
         Command::FromBin { id, volumes: first }
     ))
 }

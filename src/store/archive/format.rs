@@ -102,6 +102,9 @@ pub struct Entry {
     /// Whether a controller derives it from other objects.
     #[serde(default, skip_serializing_if = "is_false")]
     pub derived: bool,
+    /// In the journal, what has happened to the object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<JsonText>,
 }
 
 impl From<FullObject> for Entry {
@@ -114,6 +117,7 @@ impl From<FullObject> for Entry {
             owners: object.owners,
             live: Some(live),
             derived,
+            event: None,
         }
     }
 }
@@ -143,6 +147,8 @@ pub struct RawEntry {
     /// Whether a controller derives it from other objects.
     #[serde(default)]
     pub derived: bool,
+    #[serde(default)]
+    pub event: Option<JsonText>,
 }
 
 impl RawEntry {

@@ -231,10 +231,10 @@ impl ArchiveReader {
     pub async fn next(&mut self) -> Result<Option<Entry>, StoreError> {
         let Some(raw) = self.next_raw().await? else { return Ok(None) };
         let object = raw.object();
-        let RawEntry { key, digest, state, owners, live, derived, object: _ } = raw;
+        let RawEntry { key, digest, state, owners, live, derived, event, object: _ } = raw;
         let owners = owners.map(|owners| serde_json::from_str(owners.get())).transpose();
         let owners = owners.map_err(|error| self.corrupt(error))?;
-        Ok(Some(Entry { key, digest, state, object, owners, live, derived }))
+        Ok(Some(Entry { key, digest, state, object, owners, live, derived, event }))
     }
 
     /// Like [`ArchiveReader::next`], but leaves the object as raw JSON.

@@ -108,7 +108,7 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
 
     let (archives, others) = (office.stored("sites/site-4711"), office.stored("sites/site-2"));
     assert_eq!(
-        office.stored("sites/site-4711/bin").len(),
+        office.journal_files("site-4711").len(),
         2,
         "the journal has the change and the deletion of the Secret, and nothing of the purge"
     );

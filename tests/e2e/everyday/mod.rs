@@ -143,6 +143,13 @@ impl Office {
         shell.run(&blocks);
     }
 
+    /// The files of a Site's journal, apart from those of creations.
+    fn journal_files(&self, id: &str) -> Vec<String> {
+        let mut files = self.stored(&format!("sites/{id}/bin"));
+        files.retain(|it| !it.contains(".creations."));
+        files
+    }
+
     /// The files of the store below a directory, apart from the owner's heartbeat.
     fn stored(&self, directory: &str) -> Vec<String> {
         let found = std::process::Command::new("find")

@@ -33,6 +33,7 @@ async fn write_and_read_back(store: &Store, number: usize) -> Result<(), StoreEr
         owners: None,
         live: None,
         derived: false,
+        event: None,
     };
     let mut writer = store.write(&format!("b{number}.jsonl.zst"), &header)?;
     writer.add(&entry).await?;

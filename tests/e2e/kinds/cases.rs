@@ -164,7 +164,8 @@ pub fn full(kind: &str) -> Value {
             "apps": {"ids": ["app-1"], "atTime": time},
             "store": "All",
             "atTime": time,
-            "recycleBin": {"sinceTime": time, "untilTime": time, "repairs": true, "changes": true, "listBursts": true, "ids": ["site-1"]},
+            "recycleBin": {"sinceTime": time, "untilTime": time, "repairs": true, "changes": true, "listBursts": true, "ids": ["site-1"],
+                "entries": ["7f3a9c2k"], "confirm": "1-a", "removeAdded": true, "timeline": "All"},
             "drill": drill(),
         });
         object["spec"]["include"] = json!([selector()]);
@@ -389,6 +390,27 @@ pub fn rules() -> Vec<Case> {
             &["report requires"],
             json!({"/spec/dryRun": true, "/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/report": {"type": "Diff"}}),
             json!({"/spec/source": {"sites": {"ids": ["site-1"]}}, "/spec/report": {"type": "Diff"}}),
+        ),
+        create(
+            "Restore",
+            ".spec",
+            &["timeline requires"],
+            json!({"/spec/dryRun": true, "/spec/source": {"recycleBin": {"timeline": "All"}}}),
+            json!({"/spec/source": {"recycleBin": {"timeline": "All"}}}),
+        ),
+        create(
+            "Restore",
+            ".spec.source.recycleBin",
+            &["set either entries"],
+            json!({"/spec/source": {"recycleBin": {"entries": ["7f3a9c2k"]}}}),
+            json!({"/spec/source": {"recycleBin": {"changes": true}}}),
+        ),
+        create(
+            "Restore",
+            ".spec.source.recycleBin",
+            &["removeAdded requires"],
+            json!({"/spec/source": {"recycleBin": {"entries": ["7f3a9c2k"], "removeAdded": true}}}),
+            json!({"/spec/source": {"recycleBin": {"sinceTime": "2030-01-02T00:00:00Z", "removeAdded": true}}}),
         ),
         create(
             "Restore",

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -10,7 +11,7 @@ use super::Lifetime;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::defaults::normalized;
 use crate::cluster::objects::digest::object_digest;
-use crate::cluster::objects::key::group_of;
+use crate::cluster::objects::key::{ObjectKey, group_of};
 
 /// An object with more changes than this within [`BUSY_SECONDS`] is not recorded for that long.
 pub const MAX_CHANGES: u8 = 12;
@@ -25,6 +26,11 @@ const BOOKKEEPING: [&str; 4] = [
     "reprieve.dev/",
 ];
 
+/// Whether an undo reverts the changes of such an object.
+pub fn can_overwrite(key: &ObjectKey) -> bool {
+    !key.is_pvc() && !key.is("", "Namespace")
+}
+
 pub fn is_bookkeeping(annotation: &str) -> bool {
     BOOKKEEPING.iter().any(|part| annotation.contains(part))
 }
@@ -35,7 +41,7 @@ pub fn is_always_routine(lifetime: Lifetime) -> bool {
 }
 
 /// A short summary of an object without its routine fields.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
     pub digest: [u8; 8],
     pub replicas: Option<i64>,
@@ -44,13 +50,11 @@ pub struct Content {
 impl Content {
     /// Takes a live object or its archived form.
     pub fn of(object: &Value) -> Self {
-        let mut form = normalized(canonical_form(object.clone()));
+        let mut form = comparable(object);
         let replicas = form["spec"]["replicas"].as_i64();
-
-        let mut ignored = routine_fields(object);
-        ignored.extend([vec!["apiVersion"], vec!["metadata", "ownerReferences"]]);
-        ignored.extend(replicas.map(|_| REPLICAS.to_vec()));
-        ignored.iter().for_each(|path| remove(&mut form, path));
+        if replicas.is_some() {
+            remove(&mut form, &REPLICAS);
+        }
 
         let hash = Sha256::digest(form.to_string());
         let digest = std::array::from_fn(|index| hash[index]);
@@ -66,6 +70,15 @@ impl Content {
     pub fn is_scaled_from(&self, earlier: &Self) -> bool {
         self.digest == earlier.digest && self.replicas != earlier.replicas
     }
+}
+
+/// Returns the archived form without the fields whose changes are routine.
+pub(super) fn comparable(object: &Value) -> Value {
+    let mut form = normalized(canonical_form(object.clone()));
+    let mut ignored = routine_fields(object);
+    ignored.extend([vec!["apiVersion"], vec!["metadata", "ownerReferences"]]);
+    ignored.iter().for_each(|path| remove(&mut form, path));
+    form
 }
 
 /// Identifies a live object and its content. The UID also keeps a reader from guessing a password.

@@ -2,6 +2,7 @@
 //! detection. The freeze is tested against the same examples, in `examples.yaml`. Pure.
 
 pub mod changes;
+pub mod fields;
 
 use serde_json::Value;
 
@@ -9,6 +10,9 @@ use super::key::group_of;
 
 /// The type of the Secrets that hold the credentials of an image registry.
 pub const PULL_SECRET: &str = "kubernetes.io/dockerconfigjson";
+
+/// An object that is created later than this after a deletion is a repair, not a renewal.
+pub const RENEWAL_SECONDS: i64 = 60;
 
 /// Why a deletion belongs to ordinary work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::gaps::Arrival;
+use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::routine::changes::Content;
 use crate::journal::record::queue::Record;
 use crate::kinds::Time;
@@ -12,7 +13,10 @@ use crate::kinds::Time;
 const MAX_UNREAD: usize = 20_000;
 const MAX_UNREAD_OF_SITE: usize = 1000;
 
-/// An event whose previous version has to be read.
+/// Beyond this total, the versions that the watches have delivered are read again.
+const MAX_BYTES: usize = 8 << 20;
+
+/// A creation, or a change whose previous version has to be read.
 pub struct Change {
     pub arrival: Arrival,
     pub record: Record,
@@ -23,8 +27,18 @@ pub struct Change {
     pub after: Content,
     /// See `read::own_write`.
     pub own_write: Option<crate::kinds::Time>,
-    /// For an event that has arrived late, the API server's time of the object's last write.
-    pub written: Option<Time>,
+    /// The object that the watch has delivered, if there was room for it.
+    pub live: Option<JsonText>,
+    /// The Restore that was working on the Site.
+    pub restore: Option<String>,
+    /// For an event that has arrived late, when its watch was last current.
+    pub replays_since: Option<Time>,
+}
+
+impl Change {
+    fn size(&self) -> usize {
+        self.live.as_ref().map_or(0, |it| it.get().len())
+    }
 }
 
 #[derive(Default)]
@@ -32,18 +46,21 @@ pub struct Backlog {
     unread: VecDeque<Arc<Change>>,
     /// The number of unread changes, by the UID of their Site.
     shares: HashMap<String, usize>,
+    bytes: usize,
     oldest_queued: Option<Arrival>,
     oldest_flushing: Option<Arrival>,
 }
 
 impl Backlog {
     /// Returns false if there is no room.
-    pub fn add(&mut self, change: Arc<Change>) -> bool {
+    pub fn add(&mut self, mut change: Change) -> bool {
+        change.live.take_if(|it| self.bytes + it.get().len() > MAX_BYTES);
         let share = self.shares.entry(change.record.site.uid.clone()).or_default();
         let has_room = *share < MAX_UNREAD_OF_SITE && self.unread.len() < MAX_UNREAD;
         if has_room {
             *share += 1;
-            self.unread.push_back(change);
+            self.bytes += change.size();
+            self.unread.push_back(Arc::new(change));
         }
         has_room
     }
@@ -56,6 +73,7 @@ impl Backlog {
     /// Says that the oldest unread change is in the queue or in a gap, or was routine.
     pub fn mark_read(&mut self) {
         let Some(change) = self.unread.pop_front() else { return };
+        self.bytes -= change.size();
         self.oldest_queued.get_or_insert(change.arrival);
         self.shares.entry(change.record.site.uid.clone()).and_modify(|share| *share -= 1);
         if self.unread.is_empty() {

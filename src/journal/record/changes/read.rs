@@ -12,13 +12,13 @@ use super::backlog::Change;
 use crate::cluster::client::depth::is_too_deep;
 use crate::cluster::objects::autoscalers::is_autoscaled;
 use crate::cluster::objects::discovery::Kind;
-use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::managers::own_entry;
+use crate::cluster::objects::managers::{created_by_us, last_write, own_entry};
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Error, Loop, Result, describe};
-use crate::journal::record::queue::{FULL, Record, offer};
+use crate::journal::details::{Details, Writer, earliest, revision_of};
+use crate::journal::record::queue::{FULL, Item, Record, offer};
 use crate::journal::record::recorder::Recorder;
 use crate::kinds::{Time, names};
 use crate::store::journal;
@@ -62,6 +62,18 @@ impl Missing {
     }
 }
 
+/// The versions around an event. `before` is null for a creation, and `after` if it cannot be read.
+struct Write {
+    before: Value,
+    after: Value,
+}
+
+impl Write {
+    fn stored(&self) -> &Value {
+        if self.before.is_null() { &self.after } else { &self.before }
+    }
+}
+
 pub struct Reader {
     recorder: Arc<Recorder>,
     probe_due: Instant,
@@ -86,10 +98,10 @@ impl Loop for Reader {
             ctx.failures().record(Self::NAME, &change.record.key.qualified_kind(), error.as_ref());
             match previous {
                 Ok(None) => {}
-                Ok(Some(previous)) if is_too_deep(&previous) => {
+                Ok(Some(write)) if is_too_deep(write.stored()) => {
                     self.recorder.add_change_gap(&change.record, change.record.too_deep())
                 }
-                Ok(Some(previous)) => self.queue(&change, &previous).await,
+                Ok(Some(write)) => self.queue(&change, &write).await,
                 Err(missing) => self.recorder.lose_change(&change.record, missing.cause()),
             }
             changes.backlog.lock().mark_read();
@@ -115,27 +127,58 @@ impl Reader {
         Self { recorder, probe_due: Instant::now() }
     }
 
-    async fn queue(&self, change: &Change, previous: &Value) {
-        let is_busy = change.record.content == journal::BUSY;
-        // Scaling and the removal of a field leave no time in the object.
-        let written = change.written.filter(|time| !is_busy && Some(*time) > last_write(previous));
-        let time = written.into_iter().fold(change.record.time, Time::min);
-        let is_repair = !is_busy
-            && (change.own_write > own_write(previous)
-                || self.recorder.ctx.journal.was_repaired(previous));
-        let content = if is_repair { journal::REPAIRS } else { change.record.content };
-        let record = Record { time, content, ..change.record.clone() };
+    async fn queue(&self, change: &Change, write: &Write) {
+        let Recorder { ctx, changes, coverage, .. } = &*self.recorder;
+        let Write { before, after } = write;
+        let arrival = change.record.time;
 
-        let Recorder { changes, coverage, .. } = &*self.recorder;
-        match offer(&changes.queue, &changes.flush, &record, JsonText::of(previous)).await {
+        // Scaling and the removal of a field leave no time in the object.
+        let is_busy = change.record.content == journal::BUSY;
+        let is_exact = |time: &Time| {
+            !is_busy
+                && change.replays_since.is_some_and(|since| *time >= since)
+                && Some(*time) > last_write(before)
+        };
+        let written = last_write(after).filter(is_exact);
+        let mut record =
+            Record { time: written.into_iter().fold(arrival, Time::min), ..change.record.clone() };
+
+        let mut details = Details::default();
+        if !after.is_null() && !is_too_deep(after) {
+            details = Details::of_write(before, after, record.time);
+        }
+        details.earliest =
+            earliest(before, change.replays_since, arrival).filter(|_| written.is_none());
+
+        let is_own = match before {
+            Value::Null => created_by_us(after, ""),
+            _ => change.own_write > own_write(before) || ctx.journal.was_repaired(before),
+        };
+        if is_own {
+            details.writer = Writer::Reprieve(change.restore.clone());
+        }
+        if is_own && record.content == journal::CHANGES {
+            record.content = journal::REPAIRS;
+        }
+
+        let item = match is_own && before.is_null() {
+            true => Item::new(&without_content(after), &details),
+            false => Item::new(write.stored(), &details),
+        };
+        match offer(&changes.queue, &changes.flush, &record, item).await {
             true => coverage.lock().changes.count += 1,
             false => self.recorder.lose_change(&record, FULL),
         }
     }
 }
 
-pub fn version_of(object: &Value) -> Option<u64> {
-    object["metadata"]["resourceVersion"].as_str()?.parse().ok()
+/// The store already has the content of what a Restore creates.
+fn without_content(live: &Value) -> Value {
+    let kept =
+        ["name", "namespace", "uid", "resourceVersion", "creationTimestamp", "ownerReferences"];
+    let metadata: Value =
+        kept.into_iter().filter_map(|it| Some((it, live["metadata"].get(it)?.clone()))).collect();
+    json!({ "apiVersion": live["apiVersion"], "kind": live["kind"], "metadata": metadata })
 }
 
 /// Returns when the operator itself last wrote an object.
@@ -143,28 +186,43 @@ pub fn own_write(object: &Value) -> Option<Time> {
     serde_json::from_value(own_entry(object)?["time"].clone()).ok()
 }
 
-pub fn last_write(live: &Value) -> Option<Time> {
-    let entries = live["metadata"]["managedFields"].as_array()?.iter();
-    let writes = entries.filter(|entry| entry["subresource"] != "status");
-    writes.filter_map(|entry| serde_json::from_value(entry["time"].clone()).ok()).max()
-}
-
-/// Returns the previous version, unless the change was routine.
-async fn read_if_needed(client: &Client, change: &Change) -> Result<Option<Value>, Missing> {
+/// Returns nothing for a routine change.
+async fn read_if_needed(client: &Client, change: &Change) -> Result<Option<Write>, Missing> {
     let Change { record, after, .. } = change;
-    let previous = read_patiently(client, change).await?;
+    if record.content == journal::CREATIONS {
+        return Ok(Some(Write { before: Value::Null, after: read_result(client, change).await? }));
+    }
+
+    let previous =
+        read_patiently(client, change, change.version.and_then(|it| it.checked_sub(1))).await?;
     let before = Content::of(&previous);
 
     // After an error, the change is recorded. An undo asks again.
     let asked =
         tokio::time::timeout(READ_TIMEOUT, is_autoscaled(client, &record.key, after.replicas));
     let is_autoscaled = after.is_scaled_from(&before) && matches!(asked.await, Ok(Ok(true)));
-    Ok((record.content == journal::BUSY || after.differs_from(&before, is_autoscaled))
-        .then_some(previous))
+    if record.content != journal::BUSY && !after.differs_from(&before, is_autoscaled) {
+        return Ok(None);
+    }
+    Ok(Some(Write {
+        before: previous,
+        after: read_result(client, change).await.unwrap_or_default(),
+    }))
 }
 
-async fn read_patiently(client: &Client, change: &Change) -> Result<Value, Missing> {
-    let version = change.version.and_then(|it| it.checked_sub(1)).ok_or(Missing::Unsupported)?;
+async fn read_result(client: &Client, change: &Change) -> Result<Value, Missing> {
+    match change.live.as_ref().and_then(|it| it.read()) {
+        Some(live) => Ok(live),
+        None => read_patiently(client, change, change.version).await,
+    }
+}
+
+async fn read_patiently(
+    client: &Client,
+    change: &Change,
+    version: Option<u64>,
+) -> Result<Value, Missing> {
+    let version = version.ok_or(Missing::Unsupported)?;
     let age = || change.arrival.instant.elapsed();
     while age() < MAX_HISTORY {
         match list(client, &change.kind, &change.record.key, Some(version)).await {
@@ -178,7 +236,7 @@ async fn read_patiently(client: &Client, change: &Change) -> Result<Value, Missi
 /// A server that ignores the requested version answers with the changed object, or with none.
 fn only_object(mut list: Value, kind: &Kind, uid: &str, version: u64) -> Result<Value, Missing> {
     let is_previous = |it: &Value| {
-        it["metadata"]["uid"] == uid && version_of(it).is_some_and(|its| its <= version)
+        it["metadata"]["uid"] == uid && revision_of(it).is_some_and(|its| its <= version)
     };
     let mut object = list
         .pointer_mut("/items/0")
@@ -194,10 +252,10 @@ fn only_object(mut list: Value, kind: &Kind, uid: &str, version: u64) -> Result<
 async fn probe(client: &Client) -> Result<(), Missing> {
     let kind = api_kind("v1", "Namespace", "namespaces", false);
     let key = ObjectKey::new("", "Namespace", None, names::OPERATOR_NAMESPACE);
-    let latest = version_of(&list(client, &kind, &key, None).await?);
+    let latest = revision_of(&list(client, &kind, &key, None).await?);
     let earlier = latest.and_then(|it| it.checked_sub(1)).ok_or(Missing::Unsupported)?;
 
-    let answered = version_of(&list(client, &kind, &key, Some(earlier)).await?);
+    let answered = revision_of(&list(client, &kind, &key, Some(earlier)).await?);
     if answered == Some(earlier) { Ok(()) } else { Err(Missing::Unsupported) }
 }
 

@@ -76,7 +76,16 @@ async fn release_apps(
             let object = canonical_form(app);
             let digest = object_digest(&object);
             let state = ObjectState::NotReady;
-            newer.push(Entry { key, digest, state, object, owners, live: None, derived: false });
+            newer.push(Entry {
+                key,
+                digest,
+                state,
+                object,
+                owners,
+                live: None,
+                derived: false,
+                event: None,
+            });
         } else {
             let why = "its namespace is being deleted, and the backup has no identical copy; the App \
                  was kept, because this is its only copy";

@@ -43,6 +43,10 @@ impl Reader {
         })
     }
 
+    pub fn has_started_within(&self, (start, end): (Time, Time)) -> bool {
+        self.started.is_some_and(|it| (start..end).contains(&it))
+    }
+
     /// Whether it holds an outdated value of a reverted object or a ServiceAccount, which was `created` at this time.
     pub fn is_outdated_by(&self, key: &ObjectKey, created: Time) -> bool {
         self.reads.contains(key)

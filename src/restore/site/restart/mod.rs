@@ -17,10 +17,10 @@ use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::{self, api_kind};
-use crate::kinds::{Reason, Restore};
+use crate::kinds::{Reason, Restore, Time};
 use crate::restore::archive::Plan;
 use crate::restore::archive::derived::owner_of;
-use crate::restore::job::failure;
+use crate::restore::job::{Job, failure};
 use crate::restore::objects::outcome::is_transient;
 
 /// Flux removes the fields of kubectl's managers, which would restart the Pods a second time.
@@ -34,23 +34,60 @@ struct Outdated {
     cause: ObjectKey,
 }
 
+/// An object that Pods may hold in an outdated form. With a period, only those that have started in it do.
+type Cause<'a> = (&'a ObjectKey, Option<(Time, Time)>);
+
 impl RestoreContext {
-    /// Adds its results to `created`. The workloads that `swaps` have restarted have read the reverted values.
-    pub async fn restart_readers(
+    fn causes<'a>(
         &self,
-        plan: &Plan,
-        reverted: &[ObjectKey],
-        swaps: &[Restore],
-        created: &mut Created,
-    ) -> Result<(), Interrupted> {
+        job: &'a Job,
+        plan: &'a Plan,
+        reverted: &'a [ObjectKey],
+        created: &Created,
+    ) -> Vec<Cause<'a>> {
         // In an undo, a controller may have been quicker to recreate a ServiceAccount.
         let accounts = plan.items().map(|(key, _)| key).filter(|key| {
             key.is("", "ServiceAccount")
                 && plan.is_in_running_part(key)
                 && (self.options.is_undo || created.is_new(key))
         });
-        let values = reverted.iter().filter(|key| key.is("", "Secret") || key.is("", "ConfigMap"));
-        let causes: Vec<_> = accounts.chain(values).collect();
+        let values = reverted.iter().filter(|key| {
+            (key.is("", "Secret") || key.is("", "ConfigMap"))
+                && job.overwrites.get(key).is_none_or(|it| !it.keeps_values)
+        });
+        let repaired = job.follow_up.repaired.iter().map(|(key, period)| (key, Some(*period)));
+        accounts.chain(values).map(|key| (key, None)).chain(repaired).collect()
+    }
+
+    /// For a dry run, returns the workloads that would be restarted, each with its cause.
+    pub async fn planned_restarts(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        reverted: &[ObjectKey],
+    ) -> Result<Vec<(ObjectKey, ObjectKey)>, Interrupted> {
+        let causes = self.causes(job, plan, reverted, &Created::default());
+        if !self.restart || causes.is_empty() {
+            return Ok(vec![]);
+        }
+        let outdated = self.find_outdated(&causes).await?;
+        Ok(outdated
+            .into_iter()
+            .filter(|(_, it)| can_roll(&it.live))
+            .map(|(key, it)| (key, it.cause))
+            .collect())
+    }
+
+    /// Adds its results to `created`. The workloads that `swaps` have restarted have read the reverted values.
+    pub async fn restart_readers(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        reverted: &[ObjectKey],
+        swaps: &[Restore],
+        created: &mut Created,
+    ) -> Result<(), Interrupted> {
+        let causes = self.causes(job, plan, reverted, created);
         if causes.is_empty() {
             return Ok(());
         }
@@ -61,7 +98,8 @@ impl RestoreContext {
             let is_fresh = swapped.contains(&path)
                 || swapped.contains(&key.to_string())
                 || plan.item(&key).is_some() && created.is_new(&key);
-            if is_fresh && outdated.cause.kind != "ServiceAccount" {
+            if is_fresh && outdated.cause.kind != "ServiceAccount" || created.removed.contains(&key)
+            {
                 continue;
             }
 
@@ -97,30 +135,34 @@ impl RestoreContext {
 
     async fn find_outdated(
         &self,
-        causes: &[&ObjectKey],
+        causes: &[Cause<'_>],
     ) -> Result<BTreeMap<ObjectKey, Outdated>, Interrupted> {
         let client = &self.cluster.client;
         let namespaces: BTreeSet<_> =
-            causes.iter().filter_map(|key| key.namespace.clone()).collect();
+            causes.iter().filter_map(|(key, _)| key.namespace.clone()).collect();
         let pods = api_kind("v1", "Pod", "pods", true);
         let readers = in_namespaces(client, &pods, &namespaces, |pod| Reader::of(&pod)).await?;
         let mut readers: Vec<_> = readers.into_iter().flatten().collect();
 
         let mut all = BTreeMap::new();
-        for &cause in causes {
+        for &(cause, period) in causes {
             if !readers.iter().any(|reader| reader.reads.contains(cause)) {
                 continue;
             }
             let live =
                 untyped::get(client, &cause.kind, cause.namespace.as_deref(), &cause.name).await?;
-            let Some(created) =
-                live.and_then(|live| time_of(&live["metadata"]["creationTimestamp"]))
-            else {
+            // A dry run has not created its ServiceAccounts.
+            let created = live.and_then(|live| time_of(&live["metadata"]["creationTimestamp"]));
+            let Some(created) = created.or(self.is_dry_run.then_some(self.created)) else {
                 continue;
             };
 
-            let outdated: Vec<_> =
-                readers.extract_if(.., |it| it.is_outdated_by(cause, created)).collect();
+            let outdated: Vec<_> = readers
+                .extract_if(.., |it| {
+                    it.is_outdated_by(cause, created)
+                        && period.is_none_or(|period| it.has_started_within(period))
+                })
+                .collect();
             for reader in outdated {
                 let (key, live) = self.workload_of(&reader).await?;
                 let workload =

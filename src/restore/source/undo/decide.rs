@@ -8,6 +8,7 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Lifetime, Routine};
 use crate::journal::facts::{Instance, Origin, Version};
+use crate::journal::timeline::event::event_hash;
 use crate::kinds::{ObjectSelector, Time};
 use crate::store::{CatalogueEntry, Safety};
 
@@ -17,6 +18,8 @@ const MAX_LATER_BACKUPS: usize = 3;
 pub struct Facts<'a> {
     pub since: Time,
     pub until: Option<Time>,
+    /// The hashes of the selected events. Any other deletion is treated like one after `until`.
+    pub events: Option<&'a HashSet<u64>>,
     /// Those of each origin are in the order of time.
     pub versions: &'a [Version],
     /// The deletions between the backups and `since`.
@@ -84,6 +87,10 @@ pub fn select<'a>(facts: &Facts<'a>) -> Selected<'a> {
             all.retain(|it| !is_late(it));
         }
         selected.suspect.extend(suspect);
+        if facts.events.is_some() {
+            let first = all.iter().filter(|it| !is_late(it)).map(|it| it.seen).min();
+            all.retain(|it| !is_late(it) || Some(it.seen) > first);
+        }
 
         let is_routine = all.iter().all(|it| class_of(it).is_some());
         if is_routine && !is_named(facts.include, key) && !facts.needed.contains(key) {
@@ -159,8 +166,19 @@ impl<'a> Facts<'a> {
     fn late_uids(&self) -> HashSet<&'a str> {
         let Some(until) = self.until else { return HashSet::new() };
         let deletions = || self.versions.iter().filter(|it| it.origin != Origin::Backup);
-        let namespaces: HashSet<_> =
-            deletions().filter(|it| it.key.is("", "Namespace")).map(|it| &it.key.name).collect();
+        let is_selected = |it: &Version| {
+            self.events.map_or(it.seen <= until, |all| all.contains(&event_hash(it)))
+        };
+        let is_lost = |it: &&Version| {
+            it.key.is("", "Namespace") && (self.events.is_none() || is_selected(it))
+        };
+        let namespaces: HashMap<_, _> =
+            deletions().rev().filter(is_lost).map(|it| (&it.key.name, it.seen)).collect();
+        // Helm's older revisions are no events of the timeline.
+        let releases: HashSet<_> = deletions()
+            .filter(|it| self.events.is_some() && it.release.is_some() && is_selected(it))
+            .map(|it| (&it.key.namespace, &it.release))
+            .collect();
 
         let sets: Vec<_> = deletions().filter(|it| !it.claim_templates.is_empty()).collect();
 
@@ -169,13 +187,18 @@ impl<'a> Facts<'a> {
             let count = timely.len();
             for it in deletions() {
                 let has_followed = it.owners.iter().any(|owner| timely.contains(&*owner.uid))
-                    || it.key.is("", "Namespace")
-                    || it.key.namespace.iter().any(|name| namespaces.contains(name))
+                    || it
+                        .key
+                        .home()
+                        .and_then(|name| namespaces.get(name))
+                        .is_some_and(|lost| self.events.is_none() || it.seen >= *lost)
+                    || it.is_prunable && releases.contains(&(&it.key.namespace, &it.release))
                     || it.origin == Origin::Deletion
+                        && it.seen >= self.since
                         && sets
                             .iter()
                             .any(|set| set.had_claim(it) && timely.contains(&*set.instance.uid));
-                if it.seen <= until || has_followed || self.needed.contains(&it.key) {
+                if is_selected(it) || has_followed || self.needed.contains(&it.key) {
                     timely.insert(it.instance.uid.as_str());
                 }
             }
@@ -286,6 +309,7 @@ mod tests {
         let live = &live.iter().map(|it| (it.key.clone(), it.instance.clone())).collect();
         let facts = Facts {
             needed: Default::default(),
+            events: None,
             since: at(100),
             until: Some(at(200)),
             members: &[],

@@ -7,15 +7,16 @@ use kube::{Api, ResourceExt};
 
 use super::namespaces::{Namespaces, State};
 use super::observe::{self, Disks};
+use super::request::Request;
 use super::{failures, notices};
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::{Context, Error, list_where};
+use crate::cluster::{Context, During, Error, find_by_id, list_where};
 use crate::hold::operated::{Described, list_described};
 use crate::journal::facts::Version;
 use crate::journal::read::{Events, Journal, STALLED, settle};
 use crate::kinds::check::is_scratch;
-use crate::kinds::{DeletionPolicy, ObjectSelector, Reason, Site, Time, UndoSource};
+use crate::kinds::{DeletionPolicy, ObjectSelector, Reason, Site, TargetKind, Time};
 use crate::restore::archive::plan::matches;
 use crate::restore::source::selection::{Choice, SourceError, id_failure, store_error};
 use crate::store::{CatalogueEntry, Identity, Store};
@@ -27,7 +28,9 @@ const EMPTYING_SECONDS: i64 = 300;
 pub struct Undo<'a> {
     pub ctx: &'a Context,
     pub store: &'a Store,
-    pub source: &'a UndoSource,
+    pub source: &'a Request,
+    /// When the journal was known to be complete.
+    pub now: Time,
     /// Empty for all objects.
     pub include: &'a [ObjectSelector],
     pub exclude: &'a [ObjectSelector],
@@ -43,72 +46,125 @@ pub fn unavailable(error: Error) -> SourceError {
     SourceError::Waiting(Reason::Progressing, error.to_string())
 }
 
+pub fn check_period(since: Time, until: Option<Time>) -> Result<(), SourceError> {
+    let Some(until) = until.filter(|until| *until < since) else { return Ok(()) };
+    Err(SourceError::Refused(
+        Reason::NothingToRestore,
+        format!("untilTime {until} is earlier than sinceTime {since}"),
+    ))
+}
+
+/// Returns the Sites with these IDs, or all. A single one is found without a list of the fleet.
+pub async fn find_sites(ctx: &Context, ids: Option<&[String]>) -> Result<Vec<Site>, SourceError> {
+    let api = Api::<Site>::all(ctx.client.clone());
+    let Some([id]) = ids else {
+        let ids: Option<HashSet<_>> = ids.map(HashSet::from_iter);
+        let is_wanted =
+            |site: &Site| ids.as_ref().map_or(!is_scratch(site), |ids| ids.contains(&site.spec.id));
+        return list_where(&api, "list Sites", is_wanted).await.map_err(unavailable);
+    };
+
+    let mut sites = vec![];
+    for holder in find_by_id(&ctx.client, id).await.map_err(unavailable)? {
+        if holder.kind == TargetKind::Site {
+            sites.extend(
+                api.get_opt(&holder.name).await.during("read a Site").map_err(unavailable)?,
+            );
+        }
+    }
+    sites.retain(|it| it.spec.id == *id);
+    Ok(sites)
+}
+
 impl<'a> Undo<'a> {
     /// Also returns the Sites that the source asks for.
     pub async fn observe(
         ctx: &'a Context,
         store: &'a Store,
-        source: &'a UndoSource,
+        source: &'a Request,
     ) -> Result<(Self, Vec<Site>), SourceError> {
-        if let Some(until) = source.until_time.filter(|until| *until < source.since_time) {
-            let why = format!("untilTime {until} is earlier than sinceTime {}", source.since_time);
-            return Err(SourceError::Refused(Reason::NothingToRestore, why));
+        check_period(source.since_time, source.until_time)?;
+
+        // In this order, a new namespace does not look lost, and an emptied one is in the journal.
+        let sites = find_sites(ctx, source.ids.as_deref()).await?;
+        let mut namespaces = Namespaces::read(ctx).await.map_err(unavailable)?;
+        for site in &sites {
+            namespaces.find_emptied(ctx, site).await.map_err(unavailable)?;
         }
+        let undo = Self::for_timeline(ctx, store, source).await?;
+        let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
+        Ok((Self { disks, namespaces, ..undo }, sites))
+    }
+
+    /// Reads nothing that grows with the fleet. Every namespace counts as lost, so that its deletion
+    /// is still listed after an undo.
+    pub async fn for_timeline(
+        ctx: &'a Context,
+        store: &'a Store,
+        source: &'a Request,
+    ) -> Result<Self, SourceError> {
         if let Err(error) = store.check_available().await.and(store.check_writable()) {
             let why = format!("{error}; `kubectl reprieve bin restore` needs no store");
             return Err(SourceError::Waiting(Reason::StoreUnavailable, why));
         }
 
-        // In this order, a new namespace does not look lost, and an emptied one is in the journal.
-        let is_wanted = |site: &Site| {
-            source.ids.as_ref().map_or(!is_scratch(site), |ids| ids.contains(&site.spec.id))
-        };
-        let sites = list_where(&Api::all(ctx.client.clone()), "list Sites", is_wanted)
-            .await
-            .map_err(unavailable)?;
-        let mut namespaces = Namespaces::read(ctx).await.map_err(unavailable)?;
-        if !source.list_bursts {
-            for site in &sites {
-                namespaces.find_emptied(ctx, site).await.map_err(unavailable)?;
-            }
-        }
         let events = if source.changes { Events::Changes } else { Events::Deletions };
         let Some(coverage) = settle(ctx, store, events).await.map_err(unavailable)? else {
             let why = format!("{STALLED}; see the operator's log");
             return Err(SourceError::Waiting(Reason::StoreUnavailable, why));
         };
 
-        let disks = Disks::read(ctx, source.since_time).await.map_err(unavailable)?;
         let broken_kinds = observe::broken_kinds(ctx, &coverage).await.map_err(unavailable)?;
         let declares = |policy: &DeletionPolicy| !policy.spec.stateful_kinds.is_empty();
         let policies = list_where(&Api::all(ctx.client.clone()), "list DeletionPolicies", declares)
             .await
             .map_err(unavailable)?;
-        let undo = Self {
+        Ok(Self {
             policies,
             ctx,
             store,
             source,
+            now: ctx.now(),
             include: &[],
             exclude: &[],
-            disks,
-            namespaces,
+            disks: Disks::default(),
+            namespaces: Namespaces::default(),
             coverage,
             broken_kinds,
-        };
-        Ok((undo, sites))
+        })
     }
 
-    /// Returns the Sites to check, and what there is to say about the others.
-    pub fn scope(&self, mut sites: Vec<Site>) -> (Vec<Site>, Choice) {
+    /// Returns a copy of [`Self::for_timeline`] that knows the volumes of one Site.
+    pub fn with_disks(&self, disks: Disks) -> Self {
+        Self {
+            disks,
+            namespaces: Namespaces::default(),
+            coverage: self.coverage.clone(),
+            broken_kinds: self.broken_kinds.clone(),
+            policies: self.policies.clone(),
+            ..*self
+        }
+    }
+
+    /// Names the unknown IDs, and the kinds that the journal leaves out.
+    pub fn limits(&self, sites: &[Site]) -> Choice {
         let mut choice = Choice::default();
-        if let Some(ids) = &self.source.ids {
-            for id in ids.iter().filter(|id| sites.iter().all(|it| it.spec.id != **id)) {
-                let why =
-                    "no existing Site has this ID. For a Site that is gone, use source.sites.ids";
-                choice.failures.push(id_failure("", id, Reason::UnknownId, why.to_owned()));
-            }
-        } else {
+        let known: HashSet<_> = sites.iter().map(|it| &it.spec.id).collect();
+        for id in self.source.ids.iter().flatten().filter(|id| !known.contains(id)) {
+            let why = "no existing Site has this ID. For a Site that is gone, use source.sites.ids";
+            choice.failures.push(id_failure("", id, Reason::UnknownId, why.to_owned()));
+        }
+
+        let excluded =
+            sites.iter().flat_map(|it| self.coverage.excluded_by(&it.spec.policy_ref.name));
+        choice.notices.extend(notices::excluded_kinds(excluded));
+        choice.notices.extend(notices::unwatchable(&self.coverage.unwatchable));
+        choice
+    }
+
+    /// Returns the Sites to check, and adds what there is to say about the others.
+    pub fn scope(&self, mut sites: Vec<Site>, choice: &mut Choice) -> Vec<Site> {
+        if self.source.ids.is_none() {
             let leaving =
                 sites.extract_if(.., |site| site.status.iter().any(|it| it.deletion.is_some()));
             choice
@@ -119,15 +175,14 @@ impl<'a> Undo<'a> {
                 sites.extract_if(.., |it| !self.has_bin(it) && self.claims_of(it).is_empty());
             choice.failures.extend(unrecorded.map(|it| failures::bin_off(&it)));
         }
-
-        let excluded =
-            sites.iter().flat_map(|it| self.coverage.excluded_by(&it.spec.policy_ref.name));
-        choice.notices.extend(notices::excluded_kinds(excluded));
-        choice.notices.extend(notices::unwatchable(&self.coverage.unwatchable));
-
-        let newer = sites.iter().filter(|it| self.since(it) > self.source.since_time);
+        let limits = self.limits(&sites);
+        choice.failures.extend(limits.failures);
+        choice.notices.extend(limits.notices);
+        let newer = sites
+            .iter()
+            .filter(|it| !self.source.has_entries() && self.since(it) > self.source.since_time);
         choice.notices.extend(notices::newer(newer.map(|it| (it.name_any(), self.since(it)))));
-        (sites, choice)
+        sites
     }
 
     pub fn check_emptied(&self, site: &Site) -> Result<(), SourceError> {
@@ -148,7 +203,7 @@ impl<'a> Undo<'a> {
         let identity = Identity::of(site);
         let policy = &site.spec.policy_ref.name;
         let coverage = Some(self.coverage.clone());
-        let opened = Journal::open(self.store, &identity, policy, coverage, self.ctx.now()).await;
+        let opened = Journal::open(self.store, &identity, policy, coverage, self.now).await;
         Ok(opened.map_err(|it| store_error(&it))?.of_history(site.history()).split_by_uid())
     }
 
@@ -163,18 +218,26 @@ impl<'a> Undo<'a> {
         Box::pin(list_described(self.ctx, &policy.spec.stateful_kinds, &namespaces)).await
     }
 
+    pub fn records_changes(&self, site: &Site) -> bool {
+        self.coverage.changes.since.contains_key(&site.spec.policy_ref.name)
+    }
+
     pub fn has_bin(&self, site: &Site) -> bool {
         self.coverage.policies.contains_key(&site.spec.policy_ref.name)
     }
 
     /// What was deleted before the Site existed or started empty may have been another tenant's.
     pub fn since(&self, site: &Site) -> Time {
+        Self::own_since(site, self.source.since_time)
+    }
+
+    pub fn own_since(site: &Site, since: Time) -> Time {
         site.metadata
             .creation_timestamp
             .iter()
             .map(Time::from)
             .chain(site.history().own_since())
-            .fold(self.source.since_time, Time::max)
+            .fold(since, Time::max)
     }
 
     pub fn claims_of(&self, site: &Site) -> Vec<Version> {

@@ -24,6 +24,7 @@ pub enum State {
     Replaced,
 }
 
+#[derive(Default)]
 pub struct Namespaces {
     /// The state of each existing namespace, by its UID.
     states: HashMap<String, State>,

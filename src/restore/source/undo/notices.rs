@@ -92,22 +92,17 @@ pub fn changed(sites: &[String]) -> Option<RestoreFailure> {
 }
 
 /// Sums up what an undo of changes leaves, because a status has room for the notices of only some Sites.
-pub fn remaining(of_sites: &[RestoreFailure]) -> RestoreFailure {
+pub fn remaining(of_sites: &[RestoreFailure]) -> Option<RestoreFailure> {
     let left = of_sites.iter().filter(|it| it.reason == Reason::ChangesNotUndone.as_str());
     let sites = Vec::from_iter(BTreeSet::from_iter(left.map(|it| it.site.clone())));
 
-    let mut why =
-        "an undo deletes nothing, so any objects that were added in this period stay".to_owned();
-    if !sites.is_empty() {
-        why += &format!(". Some changes also stay, in {}", listed(&sites, MAX_NAMED));
-    }
-    failure("", None, Reason::ChangesNotUndone, why)
+    let why = format!("some changes or added objects stay, in {}", listed(&sites, MAX_NAMED));
+    (sites.len() > 1).then(|| failure("", None, Reason::ChangesNotUndone, why))
 }
 
 pub fn unlisted_changes(sites: &[String]) -> Option<RestoreFailure> {
     let why = format!(
-        "the list may lack changes in {}, because the journal has a gap or too many of them. A dry \
-         run for a period has the details",
+        "only deletions are recorded in {}, because spec.recycleBin.changes is off in the DeletionPolicy",
         listed(sites, MAX_NAMED)
     );
     (!sites.is_empty()).then(|| failure("", None, Reason::JournalGap, why))
@@ -214,8 +209,6 @@ pub struct SiteGaps {
 pub enum Remedy {
     OnlyVolumes,
     Backups,
-    /// The list of bursts reads no backups.
-    NotListed,
 }
 
 /// Reports each cause once, because most gaps concern the whole fleet.
@@ -233,7 +226,6 @@ pub fn of_gaps(all: &[SiteGaps]) -> Vec<RestoreFailure> {
         let effect = match remedy {
             Remedy::OnlyVolumes => "Without a backup, only the PVCs among them can be restored",
             Remedy::Backups => "Backups are used instead",
-            Remedy::NotListed => "The list may lack them",
         };
         let why = format!(
             "deletions between {from} and {to} may be unrecorded, because {cause}. {effect}, \

@@ -13,7 +13,7 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
-use crate::cluster::objects::pages::{Freshness, for_each};
+use crate::cluster::objects::pages::{Freshness, for_each, in_namespaces};
 use crate::cluster::objects::routine::Lifetime;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::untyped::{self, api_kind};
@@ -71,6 +71,40 @@ impl Disks {
         };
         let kind = api_kind("v1", "PersistentVolume", "persistentvolumes", false);
         for_each(&ctx.client, &kind, None, Freshness::Live, &mut take).await.map_err(failed)?;
+        Ok(disks)
+    }
+
+    /// Reads only what is needed to classify these deletions, however large the cluster is.
+    pub async fn read_beside(ctx: &Context, deleted: &[Version]) -> Result<Self> {
+        let mut disks = Self::default();
+        let namespaces = deleted
+            .iter()
+            .filter(|it| it.key.is_pvc())
+            .filter_map(|it| it.key.namespace.clone())
+            .collect();
+        let kind = api_kind("v1", "PersistentVolumeClaim", "persistentvolumeclaims", true);
+        let summary = |claim: Value| {
+            (LiveMember::of(&claim), claim["spec"]["volumeName"].as_str().map(str::to_owned))
+        };
+        let claims = in_namespaces(&ctx.bulk, &kind, &namespaces, summary)
+            .await
+            .map_err(|error| Error::other("list PVCs", error))?;
+
+        let mut names: BTreeSet<_> = deleted.iter().filter_map(|it| it.volume.clone()).collect();
+        for (member, volume) in claims {
+            names.extend(volume);
+            if let Some(member) = member {
+                disks
+                    .members
+                    .entry(member.key.namespace.clone().unwrap_or_default())
+                    .or_default()
+                    .push(member);
+            }
+        }
+        for name in names {
+            let live = untyped::get(&ctx.bulk, "PersistentVolume", None, &name).await?;
+            disks.volumes.extend(live.map(|it| (name, Volume::of(&it))));
+        }
         Ok(disks)
     }
 

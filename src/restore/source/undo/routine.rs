@@ -4,11 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use super::databases::Databases;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::{Evidence, Lifetime, Routine, classify};
+use crate::cluster::objects::routine::{Evidence, Lifetime, RENEWAL_SECONDS, Routine, classify};
 use crate::journal::facts::{Instance, Origin, Version};
-
-/// An object that is created later than this after a deletion is a repair, not a renewal.
-const RENEWAL_SECONDS: i64 = 60;
 
 pub type ByKey<'a> = HashMap<&'a ObjectKey, Vec<&'a Version>>;
 
@@ -100,6 +97,7 @@ mod tests {
     fn restored(journal: &[Value]) -> String {
         let facts = Facts {
             needed: Default::default(),
+            events: None,
             since: at(0),
             until: None,
             versions: &deleted(journal),

@@ -1,34 +1,31 @@
 //! Gathers the deletions of one Site, and writes the archive that reverses them.
 
-use tokio::time::Instant;
-
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::Arc;
 
-use super::bursts::Deletion;
 use super::changes::recorded::{self, Recorded};
 use super::changes::{self, Planned};
 use super::databases::{self, LiveMember};
-use super::decide::{Facts, Selected, backups_for, select};
+use super::decide::{Facts, Selected, backups_for, is_named, select};
 use super::deletions::Deletions;
 use super::fleet::{Undo, unavailable};
 use super::namespaces::State;
 use super::notices::{self, Remedy, SiteGaps};
+use super::replayed::Uncertain;
 use super::{failures, observe};
-use crate::cluster::objects::gaps::{Fault, Gap};
+use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::{Evidence, Routine, classify};
 use crate::journal::archives::Archives;
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::journal::read::{Journal, Query};
 use crate::kinds::{Reason, RestoreFailure, Site, Time, names};
-use crate::restore::job::{Earlier, Overwrites, failure};
+use crate::restore::job::{Earlier, FollowUp, Overwrites, failure};
 use crate::restore::serving::{self, Expected};
 use crate::restore::source::selection::{Choice, Chosen, SourceError, store_error};
 use crate::store::{CatalogueEntry, Identity};
 
-/// The list of bursts reads only so many of a Site's newest files.
-const MAX_LISTED_FILES: usize = 1000;
+/// What an entry's objects need may have been deleted this long before them.
+const NEED_SECONDS: i64 = 30;
 /// A deletion this long before the period may be the real start of the accident.
 const LEAD_SECONDS: i64 = 300;
 /// So many files or objects are read to name some of the deletions that an undo does not cover.
@@ -52,6 +49,7 @@ pub struct SiteUndo<'a> {
     backed_up: Option<Time>,
     /// The deletions between the backups and `since`.
     earlier: Vec<Version>,
+    uncertain: Uncertain,
 }
 
 /// What the cluster says about the deleted objects. See [`Facts`].
@@ -73,14 +71,6 @@ pub struct Part {
     pub outside: Vec<(ObjectKey, Time)>,
     /// Whether the period has changes.
     pub has_changes: bool,
-}
-
-/// What may be an accident in one Site.
-pub struct Suspects {
-    pub deletions: Vec<Deletion>,
-    pub gaps: SiteGaps,
-    pub changes: Vec<Deletion>,
-    pub has_all_changes: bool,
 }
 
 fn is_app(key: &ObjectKey) -> bool {
@@ -107,13 +97,18 @@ async fn sample(
 
 impl<'a> SiteUndo<'a> {
     pub async fn open(undo: &'a Undo<'a>, site: Site) -> Result<Self, SourceError> {
-        let (journal, foreign) = undo.journals_of(&site).await?;
-        Ok(Self {
+        let journals = undo.journals_of(&site).await?;
+        Ok(Self::new(undo, site, journals))
+    }
+
+    pub fn new(undo: &'a Undo<'a>, site: Site, (journal, foreign): (Journal, Journal)) -> Self {
+        Self {
+            uncertain: Uncertain::default(),
             identity: Identity::of(&site),
             since: undo.since(&site),
             now: undo.ctx.now(),
             lost_namespaces: undo.namespaces.lost_by(&site),
-            archives: Archives::new(undo.source.changes && !undo.source.list_bursts),
+            archives: Archives::new(undo.source.changes),
             deletions: Deletions::default(),
             backups: vec![],
             backed_up: None,
@@ -122,15 +117,15 @@ impl<'a> SiteUndo<'a> {
             foreign,
             undo,
             site,
-        })
+        }
     }
 
     pub async fn choose(mut self) -> Result<Part, SourceError> {
         let undo = self.undo;
-        self.read_deletions(Query::deletions(self.since)).await?;
+        self.read_deletions().await?;
         self.read_backups().await?;
-        // An undo of named objects asks for no others.
-        if undo.include.is_empty() {
+        // An undo of named objects or entries asks for no others.
+        if undo.include.is_empty() && !undo.source.has_entries() {
             self.check_coverage().await?;
         }
 
@@ -143,13 +138,9 @@ impl<'a> SiteUndo<'a> {
             return Err(SourceError::Waiting(Reason::Progressing, why));
         }
 
-        let mut recorded = Recorded::default();
-        if undo.source.changes {
-            let is_wanted = recorded::wanted_by(undo, &self.site);
-            let query = Query::changes(self.since);
-            let entries = self.journal.read(&mut self.archives, query, is_wanted).await;
-            recorded = Recorded::of(entries.map_err(|it| store_error(&it))?, self.since);
-        }
+        let recorded =
+            if undo.source.changes { self.read_changes().await? } else { Recorded::default() };
+        let mut uncertain = std::mem::take(&mut self.uncertain);
 
         let mut choice =
             Choice { failures: std::mem::take(&mut self.deletions.failures), ..Choice::default() };
@@ -166,17 +157,25 @@ impl<'a> SiteUndo<'a> {
             planned.add_needed(&mut selected, wider);
         }
         choice.notices = planned.notices(&self.identity.name);
-        choice.failures.extend(planned.failures);
+        choice.failures.extend(planned.failures(&self.identity.name));
+        uncertain.left.retain(|key| {
+            undo.is_selected(key)
+                && selected.restored.iter().all(|it| it.key != *key || it.is_change())
+        });
+        uncertain.undone.retain(|key| undo.is_selected(key));
+        choice.failures.extend(uncertain.failure(&self.identity.name));
+        choice.notices.extend(uncertain.notice(&self.identity.name));
 
         self.leave_lost_namespaces(&mut selected, &mut choice);
 
         // The archive has unselected objects too, because a selected workload brings its PVCs.
-        let has_work = selected.restored.iter().any(|it| undo.is_selected(&it.key));
+        let has_work = !planned.follow_up.is_empty()
+            || selected.restored.iter().any(|it| undo.is_selected(&it.key));
         if has_work {
             let restored =
                 selected.restored.iter().map(|it| planned.adjusted.get(&it.key).unwrap_or(it));
             let restored = Vec::from_iter(restored);
-            choice.chosen.push(self.write(&restored, planned.overwrites).await?);
+            choice.chosen.push(self.write(&restored, planned.overwrites, planned.follow_up).await?);
         }
 
         if !has_work
@@ -187,7 +186,7 @@ impl<'a> SiteUndo<'a> {
             choice.failures.extend(self.outages().await?);
         }
         let mut outside = vec![];
-        if has_work || undo.source.ids.is_some() {
+        if !undo.source.has_entries() && (has_work || undo.source.ids.is_some()) {
             outside = self.outside(&selected).await?;
         }
 
@@ -204,48 +203,45 @@ impl<'a> SiteUndo<'a> {
             routine: selected.routine.iter().map(|(key, class)| ((*key).clone(), *class)).collect(),
             gaps: SiteGaps {
                 site: self.identity,
-                gaps: self.deletions.gaps,
+                // The gaps that are near an entry were named when it was looked up.
+                gaps: if undo.source.has_entries() { vec![] } else { self.deletions.gaps },
                 remedy: self.backed_up.map_or(Remedy::OnlyVolumes, |_| Remedy::Backups),
             },
         })
     }
 
-    /// Writes nothing, and reads no changes after the deadline.
-    pub async fn suspects(mut self, deadline: Instant) -> Result<Suspects, SourceError> {
-        let until = self.undo.source.until_time.unwrap_or(self.now);
-        let last_files = Some((MAX_LISTED_FILES, until));
-        self.read_deletions(Query { last_files, ..Query::deletions(self.since) }).await?;
+    /// Returns the UIDs of those deleted objects that may have been lost by accident.
+    pub async fn suspects(
+        mut self,
+        deleted: Vec<Version>,
+    ) -> crate::cluster::Result<HashSet<String>> {
+        self.deletions.versions = deleted;
+        let observed = self.observe().await?;
+        Ok(self
+            .select(&observed, BTreeSet::new())
+            .suspect
+            .iter()
+            .map(|it| it.instance.uid.clone())
+            .collect())
+    }
 
-        let Deletions { gaps, unread_since, versions, .. } = &mut self.deletions;
-        if let Some(gap) = gaps.iter_mut().find(|gap| gap.fault == Fault::TooManyFiles) {
-            gap.cause = "the Site has too many; to list earlier ones, set untilTime".to_owned();
-            self.since = gap.to;
-            versions.retain(|it| it.seen >= gap.to);
-        }
-        if let Some(first) = unread_since.filter(|time| *time <= until) {
-            let cause = "the Site has too many; to list later ones, raise sinceTime";
-            gaps.push(Gap::new(first, until, cause));
-        }
+    async fn read_changes(&mut self) -> Result<Recorded, SourceError> {
+        let Undo { source, include, .. } = self.undo;
+        let is_wanted = recorded::wanted_by(self.undo, &self.site);
+        let changes =
+            self.journal.read(&mut self.archives, Query::changes(self.since), &is_wanted).await;
+        let mut changes = changes.map_err(|it| store_error(&it))?;
+        self.uncertain.sort_out(source, include, &mut changes.versions);
 
-        let observed = self.observe().await.map_err(unavailable)?;
-        let site = Arc::new(self.identity.clone());
-        let deletion = |it: &Version| Deletion {
-            site: site.clone(),
-            time: it.seen,
-            kind: it.key.qualified_kind(),
-            object: it.key.displayed(),
-        };
-        let deletions =
-            self.select(&observed, BTreeSet::new()).suspect.into_iter().map(deletion).collect();
-
-        self.deletions.gaps.retain(Gap::needs_backup);
-        let (changes, has_all_changes) = match self.undo.source.changes {
-            true => recorded::suspects(self.undo, &self.site, &self.journal, deadline).await,
-            false => (vec![], true),
-        };
-        let gaps =
-            SiteGaps { site: self.identity, gaps: self.deletions.gaps, remedy: Remedy::NotListed };
-        Ok(Suspects { deletions, gaps, changes, has_all_changes })
+        let query = Query { until: source.until_time, ..Query::creations(self.since) };
+        let creations = self
+            .journal
+            .read(&mut self.archives, query, &is_wanted)
+            .await
+            .map_err(|it| store_error(&it))?;
+        changes.versions.extend(creations.versions);
+        changes.gaps.extend(creations.gaps.into_iter().filter(|_| source.remove_added));
+        Ok(Recorded::of(changes, self.since))
     }
 
     /// Checks a Site that has nothing to undo. It is not waited for, because nothing has been repaired.
@@ -287,12 +283,20 @@ impl<'a> SiteUndo<'a> {
             .collect())
     }
 
-    async fn read_deletions(&mut self, query: Query) -> Result<(), SourceError> {
+    async fn read_deletions(&mut self) -> Result<(), SourceError> {
+        let Undo { source, include, .. } = self.undo;
+        let lead = if source.has_entries() { NEED_SECONDS } else { 0 };
+        let query = Query::deletions(Undo::own_since(&self.site, self.since.plus_seconds(-lead)));
         let namespaces = self.site.namespace_names();
         let is_own = |key: &ObjectKey| is_inside(&namespaces, key);
         let entries = self.journal.read(&mut self.archives, query, is_own).await;
-        let entries = entries.map_err(|it| store_error(&it))?;
+        let mut entries = entries.map_err(|it| store_error(&it))?;
 
+        let spared =
+            entries.versions.iter().filter(|it| source.spares(it) && !is_named(include, &it.key));
+        let spared: HashSet<_> = spared.map(|it| it.instance.uid.clone()).collect();
+        entries.versions.retain(|it| !spared.contains(&it.instance.uid));
+        self.uncertain.sort_out(source, include, &mut entries.versions);
         self.deletions = Deletions::of(&self.identity, entries, self.undo.source.until_time);
         self.deletions.versions.extend(self.undo.claims_of(&self.site));
         Ok(())
@@ -307,7 +311,8 @@ impl<'a> SiteUndo<'a> {
             .iter()
             .map(|it| it.from)
             .min()
-            .zip(self.deletions.gaps.iter().map(|it| it.to).max());
+            .zip(self.deletions.gaps.iter().map(|it| it.to).max())
+            .filter(|_| !self.undo.source.has_entries());
         if period.is_some()
             || self.deletions.versions.iter().any(|it| self.undo.has_lost_volume(it))
         {
@@ -435,6 +440,7 @@ impl<'a> SiteUndo<'a> {
     fn select<'b>(&'b self, observed: &'b Observed, needed: BTreeSet<ObjectKey>) -> Selected<'b> {
         let Observed { live, apps, members, retired, gone_owners } = observed;
         select(&Facts {
+            events: self.undo.source.events.as_ref(),
             retired,
             since: self.since,
             until: self.undo.source.until_time,
@@ -495,6 +501,7 @@ impl<'a> SiteUndo<'a> {
         &self,
         restored: &[&Version],
         overwrites: Overwrites,
+        follow_up: FollowUp,
     ) -> Result<Chosen, SourceError> {
         let written =
             self.archives.write(self.undo.store, &self.site, restored, self.since, self.now);
@@ -515,6 +522,7 @@ impl<'a> SiteUndo<'a> {
                 .map(|it| Earlier { site: it.site.clone(), backup: it.as_backup() })
                 .collect(),
             overwrites,
+            follow_up,
             recreates_namespace: restored.iter().any(|it| is_namespace(&it.key)),
         })
     }

@@ -12,6 +12,7 @@ use crate::restore::database_fixtures::{at, claim, cluster, deleted, labelled_pr
 fn restored(journal: &[Value], live: &[Value]) -> String {
     let facts = Facts {
         needed: Default::default(),
+        events: None,
         since: at(0),
         until: None,
         versions: &deleted(journal),

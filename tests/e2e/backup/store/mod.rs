@@ -65,6 +65,7 @@ fn entry(i: usize, size: usize) -> Entry {
         owners: None,
         live: None,
         derived: false,
+        event: None,
     }
 }
 

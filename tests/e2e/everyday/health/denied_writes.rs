@@ -156,6 +156,7 @@ async fn failures_of_the_store_and_of_housekeeping_are_reported() {
     step("files are in the place of two directories of the store");
     let obstacles =
         ["sites/site-1/bin", "ledger/scheduled"].map(|it| office.sandbox.store_dir().join(it));
+    fs::remove_dir_all(&obstacles[0]).expect("remove the recorded creations");
     obstacles.iter().for_each(|path| fs::write(path, "").expect("block a directory"));
     office.kubectl("delete secret db -n acme");
     office.run("alice", "request site/acme --reason=x --not-before=90d --name=later --yes", 0, &[]);
@@ -167,7 +168,7 @@ async fn failures_of_the_store_and_of_housekeeping_are_reported() {
     obstacles.iter().for_each(|path| fs::remove_file(path).expect("free a directory"));
     office.expect_working(&["journal", "scheduled-requests"]);
     office.wait_for_metric(stalled, false);
-    assert_eq!(office.stored("sites/site-1/bin").len(), 1, "the Secret must reach the journal");
+    assert_eq!(office.journal_files("site-1").len(), 1, "the Secret must reach the journal");
 
     step("no Backup can be created, marked as damaged or deleted");
     office.deny(&["backups", "backups/status"]);

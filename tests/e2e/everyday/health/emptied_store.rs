@@ -36,7 +36,7 @@ async fn an_emptied_store_raises_an_alert_and_stops_expiry_until_it_is_resolved(
     let undo = undo_from_now();
     office.kubectl("delete secret db -n acme");
     eventually("the journal", || {
-        office.stored("sites/site-1/bin").iter().any(|it| it.ends_with(".zst"))
+        office.journal_files("site-1").iter().any(|it| it.ends_with(".zst"))
     });
 
     step("the loss is an alert and a gap");

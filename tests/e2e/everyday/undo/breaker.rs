@@ -24,7 +24,8 @@ async fn a_trip_sends_a_command_that_undoes_the_script() {
     office.kubectl("delete secret --all -n bolt");
     office.admin.wait_until("notifier ops", "a message", |_| !hooks.at("/chat").is_empty());
     let message = hooks.at("/chat")[0].text.clone();
-    let undo = &message[message.find("undo --since").expect(&message)..][..33];
+    let undo =
+        message.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).expect(&message);
     office.run("auditor", "status", 0, &["acme, bolt", undo]);
     office.run("oncall", &format!("{undo} --yes"), 0, &["2 of 2 sites"]);
     assert_eq!(office.database("acme"), before);

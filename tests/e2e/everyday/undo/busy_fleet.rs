@@ -1,37 +1,21 @@
-//! Tenants do their ordinary work, an accident hits some of them, and on-call runs the command that
-//! Reprieve prints. `REPRIEVE_TEST_SEED` chooses another sequence.
+//! Tenants do their ordinary work, and then a game day hits some of them. `REPRIEVE_TEST_SEED` chooses
+//! another seed, or a range such as `1..21` for one day after the other in the same fleet.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
 
-use chrono::{DateTime, Utc};
 use fastrand::Rng;
-use reprieve::api::names::OPERATOR_USER;
-use reprieve::kinds::Burst;
 use reprieve::sandbox::Program;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Office;
-use super::changes::last_command;
 use super::churn::Tenant;
+use super::game_day::GameDay;
 use super::routine::{scale_in, scale_out};
 use crate::support::alert_rules::Scraper;
-use crate::support::checks::{elements, text};
-use crate::support::user::steps;
+use crate::support::user::{seeds, steps};
 
-const SITES: [&str; 8] = ["acme", "bolt", "cork", "dune", "echo", "fern", "gale", "hill"];
-/// The recommended circuit breaker trips at this number of Sites.
-const DAMAGED: usize = 5;
-/// What the script may delete.
-const ACCIDENTS: [&str; 4] =
-    ["sts,secret,pvc", "all,secret,pvc", "secret,deploy,sts", "pvc,secret"];
-/// What the bad apply may do, besides replacing a password.
-const OVERWRITES: [&str; 4] = [
-    "set image sts/db postgres=postgres:18",
-    "scale sts/db --replicas=0",
-    r#"patch secret key -p {"data":null}"#,
-    "label secret,sts --all stage=test",
-];
+pub(super) const SITES: [&str; 8] =
+    ["acme", "bolt", "cork", "dune", "echo", "fern", "gale", "hill"];
 const POLICY: &str = include_str!("../../../../deploy/samples/policy.yaml");
 
 type Action = fn(&Tenant<'_>);
@@ -65,155 +49,90 @@ fn scale_in_and_out(tenant: &Tenant<'_>) {
 
 /// Each tenant has its own order of all actions, and goes through a part of it in each phase.
 struct Schedule {
-    site: &'static str,
     intended: [Action; 4],
     routine: [Action; 6],
-    is_damaged: bool,
 }
 
-fn schedules(random: &mut Rng) -> Vec<Schedule> {
-    let damaged = random.choose_multiple(SITES, DAMAGED);
-    let schedule = |site| {
-        let mut it = Schedule {
-            site,
-            intended: INTENDED,
-            routine: ROUTINE,
-            is_damaged: damaged.contains(&site),
-        };
+fn schedules(random: &mut Rng) -> BTreeMap<String, Schedule> {
+    let schedule = |site: &str| {
+        let mut it = Schedule { intended: INTENDED, routine: ROUTINE };
         random.shuffle(&mut it.intended);
         random.shuffle(&mut it.routine);
-        it
+        (site.to_owned(), it)
     };
     SITES.map(schedule).into()
 }
 
-fn in_parallel(office: &Office, all: &[Schedule], work: impl Fn(&Tenant<'_>, &Schedule) + Sync) {
-    let runtime = tokio::runtime::Handle::current();
+pub(super) fn in_parallel(office: &Office, work: impl Fn(&Tenant<'_>) + Sync) {
+    let (runtime, work) = (&tokio::runtime::Handle::current(), &work);
     std::thread::scope(|scope| {
-        for schedule in all {
-            scope.spawn(|| {
+        for site in SITES {
+            scope.spawn(move || {
                 let _runtime = runtime.enter();
-                work(&Tenant(office, schedule.site.to_owned()), schedule);
+                work(&Tenant(office, site.to_owned()));
             });
         }
     });
 }
 
-/// Returns the objects of these Sites, once their workloads are ready.
-fn state(office: &Office, sites: &BTreeSet<&str>) -> BTreeMap<String, Value> {
-    let is_wanted = |it: &&Value| sites.contains(text(&it["metadata"]["namespace"]));
-    let kinds = "sts,deploy,secret,pvc,cm,sa,rolebinding -A";
-    let all = office.admin.wait_until(kinds, "ready workloads", |all| {
-        let mut objects = elements(&all["items"]).iter().filter(is_wanted);
-        objects.all(|it| it["spec"]["replicas"] == it["status"]["readyReplicas"])
+/// The circuit breaker names the script's entries, and none of a healthy tenant.
+fn expect_alarm(office: &Office, accident: &[Value]) {
+    let scripts = accident.iter().filter(|it| it["manager"].is_null());
+    let largest = scripts.max_by_key(|it| it["siteCount"].as_i64()).cloned();
+    office.admin.wait_until("dpol default", "only the accident's entries", |_| {
+        office
+            .breaker_command(largest.as_slice())
+            .split(' ')
+            .skip(1)
+            .all(|id| accident.iter().any(|it| it["id"] == id))
     });
 
-    let describe = |it: &Value| {
-        let metadata = &it["metadata"];
-        let name = [&it["kind"], &metadata["namespace"], &metadata["name"]].map(text).join("/");
-        let fields = ["spec", "data", "subjects", "roleRef"].map(|field| &it[field]);
-        (name, json!([metadata["labels"], metadata["deletionTimestamp"], fields]))
-    };
-    elements(&all["items"]).iter().filter(is_wanted).map(describe).collect()
-}
-
-/// Returns the Sites in whose namespace, or to whose volumes, the operator has written.
-fn written_since(office: &Office, start: DateTime<Utc>) -> BTreeSet<&'static str> {
-    let mut writes = office.sandbox.audit().read().expect("the audit log");
-    writes.retain(|it| {
-        let is_read = it.dry_run || ["get", "list", "watch"].contains(&it.verb.as_str());
-        it.time >= start && it.user.name == OPERATOR_USER && !is_read
-    });
-    let is_written = |site: &&str| {
-        writes.iter().any(|it| {
-            it.namespace == *site || it.resource == "persistentvolumes" && it.name.starts_with(site)
-        })
-    };
-    SITES.into_iter().filter(is_written).collect()
+    let fired = Scraper::start(office.operator.listen()).fired().unwrap_or_default();
+    assert!(fired.contains("ReprieveBreakerTripped"), "{fired}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn the_printed_command_reverses_the_accident_and_nothing_else() {
-    let seed =
-        std::env::var("REPRIEVE_TEST_SEED").ok().and_then(|it| it.parse().ok()).unwrap_or(78);
-    let random = &mut Rng::with_seed(seed);
-    let all = &schedules(random);
-    let accident = ACCIDENTS[random.usize(..ACCIDENTS.len())];
-    let damaged = all.iter().filter(|it| it.is_damaged).map(|it| it.site).collect();
+    let seeds = seeds("78");
+    let all = &schedules(&mut Rng::with_seed(seeds.start));
     let step = steps();
 
     let Some(mut office) = Office::with_databases(&SITES).await else { return };
     // The environment is immutable, and matters only for DeletionRequests.
     let policy = POLICY.replace("environment: Production", "environment: Development");
     office.admin.with_input("apply --server-side --force-conflicts -f -", &policy).expect_ok();
-    in_parallel(&office, all, |tenant, Schedule { site, .. }| {
+    in_parallel(&office, |tenant @ Tenant(_, site)| {
         let patch = r#"{"spec":{"backup":{"schedule":"@yearly"}}}"#;
         tenant.kubectl(&format!("patch site {site} --type=merge -p {patch}"));
         tenant.kubectl("create secret generic key --from-literal=a=old");
         tenant.kubectl("create rolebinding contractor --clusterrole=admin --user=contractor");
     });
     office.run("oncall", "backup --all", 0, &[]);
-    step(&format!("seed {seed}: {accident} in {damaged:?}"));
 
     let alerts = Scraper::start(office.operator.listen());
-    in_parallel(&office, all, |tenant, it| it.intended[..2].iter().for_each(|work| work(tenant)));
-    // An intended deletion right before the accident would be a part of its burst.
-    let burst_end = Instant::now() + Duration::from_secs(Burst::PAUSE_SECONDS as u64 + 10);
+    in_parallel(&office, |it| all[&it.1].intended[..2].iter().for_each(|work| work(it)));
     let api_server = office.0.sandbox.process(Program::ApiServer).expect("an API server");
     api_server.restart().expect("it restarts");
     office.0.sandbox.wait_until_ready().await.expect("the cluster is ready");
-    let office = &office;
-    in_parallel(office, all, |tenant, it| it.routine[..2].iter().for_each(|work| work(tenant)));
+    in_parallel(&office, |it| all[&it.1].routine[..2].iter().for_each(|work| work(it)));
     let backups = office.run("oncall", "backup --all", 0, &[]);
     assert!(!backups.contains("Warning"), "{backups}");
-    tokio::time::sleep_until(burst_end.into()).await;
-    let before = state(office, &damaged);
     assert_eq!(alerts.fired(), None);
     step("ordinary work");
 
-    in_parallel(office, all, |tenant, it| {
-        if it.is_damaged {
-            return tenant.kubectl(&format!("delete {accident} --all --wait=false"));
-        }
+    let work = |tenant: &Tenant<'_>| {
         revoke_access(tenant);
-        it.routine[2..4].iter().for_each(|work| work(tenant));
-    });
-    let undo = office.exact_command();
-    eprintln!("{}", office.run("oncall", "undo", 0, &[&format!("{undo}\n")]));
-    let fired = Scraper::start(office.operator.listen()).fired().unwrap_or_default();
-    assert!(fired.contains("ReprieveBreakerTripped"), "{fired}");
-    step("the accident");
+        all[&tenant.1].routine[2..4].iter().for_each(|work| work(tenant));
+    };
+    let mut day = GameDay::new(seeds.start);
+    day.play(&mut office, work, expect_alarm).await;
+    step(&format!("{day:?}"));
 
-    let start = Utc::now();
-    let output = office.run("oncall", &format!("{undo} --yes"), 0, &[]);
-    assert_eq!(written_since(office, start), damaged, "{output}");
-    let after = state(office, &damaged);
-    for name in before.keys().chain(after.keys()) {
-        assert_eq!(after.get(name), before.get(name), "{name}: {output}");
+    for seed in seeds.skip(1) {
+        day.clean_up(&office);
+        day = GameDay::new(seed);
+        day.play(&mut office, rotate_key, |_, _| {}).await;
+        step(&format!("{day:?}"));
     }
-    step("the undo");
-
-    undo_a_bad_apply(office, all, &damaged, random);
-    step("the bad apply");
-}
-
-fn undo_a_bad_apply(office: &Office, all: &[Schedule], damaged: &BTreeSet<&str>, random: &mut Rng) {
-    let overwrites = random.choose_multiple(OVERWRITES, 2);
-    let before = state(office, damaged);
-    in_parallel(office, all, |tenant, it| {
-        if it.is_damaged {
-            office.set_password(it.site, "generated");
-            overwrites.iter().for_each(|line| tenant.kubectl(line));
-        } else {
-            tenant.kubectl("rollout restart sts/db");
-            tenant.kubectl(&format!("annotate secret db synced={}", Utc::now().to_rfc3339()));
-        }
-    });
-
-    let list = office.run("oncall", "undo", 0, &["--changes"]);
-    let start = Utc::now();
-    let output = office.run("oncall", &format!("{} --yes", last_command(&list)), 0, &[]);
-    assert_eq!(&written_since(office, start), damaged, "{list}{output}");
-    assert_eq!(state(office, damaged), before, "{overwrites:?}: {list}{output}");
 }

@@ -68,12 +68,14 @@ async fn a_flood_of_changes_displaces_no_deletion_and_no_other_site() {
         office.admin.create(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data})).expect_ok();
     }
 
+    // This waits until the creations are stored.
+    office.entries(|_| true);
     let undo = undo_from_now() + " --yes";
     let store = office.sandbox.store_dir();
     fs::rename(&store, store.with_extension("away")).expect("the store goes");
     office.kubectl("label secret --all -n acme bad=true");
     office.admin.wait_until("site acme", "a gap in the log", |_| {
-        office.operator.process().log_tail(500).contains("missed a change")
+        office.operator.process().log_tail(500).contains("did not keep up")
     });
     office.kubectl("delete secret large-9 -n acme");
     office.set_password("bolt", "bad");

@@ -134,7 +134,7 @@ async fn routine_changes_are_neither_recorded_nor_undone() {
     office.set("excluded", "new");
     office.kubectl("delete configmap excluded -n acme");
     office.run("oncall", &undo, 0, &["nothing to undo", "excludeKinds: ConfigMap"]);
-    assert_eq!(office.stored("sites/site-1/bin"), [""; 0]);
+    assert_eq!(office.journal_files("site-1"), [""; 0]);
 
     office.sync_web("2");
     routine_work(3);
@@ -187,7 +187,8 @@ async fn what_cannot_be_changed_back_is_named_and_left() {
         "acme/frozen: cannot be changed back",
         "overwrite them again",
         "ConfigMap/acme/owned",
-        "after --until: ConfigMap/acme/busy, ConfigMap/acme/later",
+        "--exclude): ConfigMap/acme/busy",
+        "again later: ConfigMap/acme/later (data.a)",
         "later one): ConfigMap/acme/newer",
         "no PVC or namespace: PersistentVolumeClaim/acme/data-db-0",
     ];
@@ -199,8 +200,8 @@ async fn what_cannot_be_changed_back_is_named_and_left() {
     office.run(
         "oncall",
         &format!("{afterwards} --changes --dry-run"),
-        0,
-        &["to be recorded: ConfigMap/acme/busy"],
+        3,
+        &["to be recorded", "ConfigMap/acme/busy"],
     );
     let result = office.run(
         "oncall",

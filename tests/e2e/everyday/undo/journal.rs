@@ -33,6 +33,8 @@ async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
         let metadata = json!({"name": format!("flood-{n}"), "namespace": "bolt"});
         office.admin.create(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"a": "a".repeat(700_000)}})).expect_ok();
     }
+    // This waits until the creations are stored.
+    office.entries(|_| true);
     let (store, undo) = (office.sandbox.store_dir(), undo_from_now() + " --yes");
     std::fs::rename(&store, store.with_extension("away")).expect("the store goes");
     office.kubectl("delete secret --all -n bolt");
@@ -68,7 +70,7 @@ async fn the_journal_is_verified_and_expires_unless_it_is_held() {
         0,
         &["Create: 2", "helm rollback shop 3 -n bolt"],
     );
-    let files = || ["site-1", "site-2"].map(|id| office.stored(&format!("sites/{id}/bin")));
+    let files = || ["site-1", "site-2"].map(|id| office.journal_files(id));
     std::fs::copy(&files()[1][1], &files()[0][1]).expect("another Site's file");
     office.run("oncall", &format!("{undo} --yes"), 3, &["journal is invalid"]);
     assert!(office.has("secret db -n bolt") && !office.has("secret db -n acme"));
@@ -79,4 +81,5 @@ async fn the_journal_is_verified_and_expires_unless_it_is_held() {
         housekeeper.run_after_days(days).await;
         assert_eq!(files().map(|it| it.len()), expected, "after {days} days");
     }
+    assert_eq!(office.stored("sites/site-1/bin"), [""; 0], "the creations expire too");
 }

@@ -2,14 +2,15 @@
 
 mod breaker;
 mod broken_watch;
-mod bursts;
 mod busy_fleet;
 mod change_faults;
 mod changes;
 mod churn;
 mod closing;
+mod entries;
 mod fences;
 mod from_backup;
+mod game_day;
 mod incomplete;
 mod journal;
 mod lost_namespace;
@@ -17,6 +18,7 @@ mod no_harm;
 mod recreated;
 mod restarts;
 mod routine;
+mod slow_script;
 mod too_many;
 mod versions;
 mod warn_mode;
@@ -102,9 +104,10 @@ impl Office {
         });
     }
 
-    /// Returns the circuit breaker's command once the burst has ended, without `kubectl reprieve`.
-    fn exact_command(&self) -> String {
-        self.wait_for_breaker("Tripped", "--until");
+    /// Waits until the circuit breaker's command has these entries. Returns it without `kubectl reprieve`.
+    fn breaker_command(&self, entries: &[Value]) -> String {
+        assert!(!entries.is_empty(), "the timeline has no such entry");
+        entries.iter().for_each(|it| self.wait_for_breaker("Tripped", text(&it["id"])));
         let message = crate::support::user::condition(&self.admin.get("dpol default"), "Tripped");
         let command = message.split('`').find_map(|it| it.strip_prefix("kubectl reprieve "));
         command.expect(&message).to_owned()

@@ -57,9 +57,15 @@ async fn a_deleted_namespace_comes_back_until_its_site_retires() {
 
     let message = office.wait_for_condition("site acme", "Retiring", "NamespacesDeleted");
     let list = message.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).unwrap();
-    let bursts = office.run("oncall", list, 0, &["Namespace"]);
-    let undo = bursts.lines().find_map(|it| it.trim().strip_prefix("kubectl reprieve ")).unwrap();
-    office.run("oncall", &format!("{undo} --yes"), 0, &["1 of 1"]);
+    let timeline = office.run("oncall", list, 0, &["deleted 1 Namespace", "acme is down"]);
+    for _ in 0..2 {
+        office.run(
+            "oncall",
+            &format!("{} --yes", super::changes::last_command(&timeline)),
+            0,
+            &["1 of 1"],
+        );
+    }
     assert_eq!(office.database("acme"), before);
     office.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=90s");
 

@@ -24,8 +24,10 @@ async fn the_listed_command_leaves_a_database_alone_that_replaces_a_replica() {
     let before = volumes();
 
     let list = damaged.reprieve("undo", 0, &["in 1 Site: bolt"]);
-    let commands =
-        Vec::from_iter(list.lines().filter_map(|it| it.strip_prefix("  kubectl reprieve ")));
+    let deletions = list.split("\n\n").filter(|it| it.contains("\n  deleted "));
+    let commands = Vec::from_iter(
+        deletions.flat_map(str::lines).filter_map(|it| it.strip_prefix("  kubectl reprieve ")),
+    );
     assert_eq!(commands.len(), 1, "{list}");
     damaged.reprieve(&format!("{} --yes", commands[0]), 0, &["1 of 1 sites"]);
     damaged.client().wait_for_writes();

@@ -45,6 +45,18 @@ pub fn steps() -> impl Fn(&str) {
     move |label| eprintln!("{:6.1} s {label}", started.elapsed().as_secs_f64())
 }
 
+/// Returns the seeds in `REPRIEVE_TEST_SEED`, or else these.
+pub fn seeds(default: &str) -> std::ops::Range<u64> {
+    let seeds = std::env::var("REPRIEVE_TEST_SEED").unwrap_or_else(|_| default.to_owned());
+    let number = |text: &str| {
+        text.parse::<u64>().expect("REPRIEVE_TEST_SEED is a number, or a range such as 1..4")
+    };
+    match seeds.split_once("..") {
+        Some((first, end)) => number(first)..number(end),
+        None => number(&seeds)..number(&seeds) + 1,
+    }
+}
+
 /// The default timeout for waits. It only detects a hang, so it allows for five clusters on two slow cores.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(400);
 

@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::changes::{Content, is_always_routine};
+use crate::cluster::objects::routine::changes::{Content, can_overwrite, is_always_routine};
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::kinds::{Time, names};
 
@@ -66,6 +65,8 @@ pub enum Verdict<'a> {
     /// The object comes back in this version, instead of its last one.
     Recreate(&'a Version),
     Overwrite(&'a Version),
+    /// The selected events from this one on are reverted field by field, because there may be others.
+    Reverse(&'a Version),
     Leave(Cause),
     /// Its deletion is not undone either.
     Omit(Cause),
@@ -86,9 +87,28 @@ pub enum Cause {
     State,
     Suspension,
     NewVolume,
+    NotRemoved,
+    Irremovable,
+    Adopted,
+    Successor,
+    ScaleIn,
 }
 
 impl Cause {
+    /// Whether the object may still be damaged, which fails the undo.
+    pub fn is_lack_of_knowledge(self) -> bool {
+        matches!(self, Self::Later | Self::Busy | Self::Unknown)
+    }
+
+    pub fn outcome(self) -> &'static str {
+        match self {
+            Self::NotRemoved | Self::Irremovable | Self::Adopted | Self::Successor => {
+                "added, but not removed"
+            }
+            _ => "not changed back",
+        }
+    }
+
     pub fn describe(self) -> &'static str {
         match self {
             Self::Kind => "an undo overwrites no PVC or namespace",
@@ -109,17 +129,81 @@ impl Cause {
             Self::Controlled => {
                 "they follow their App or controller, which would overwrite them again (to undo one anyway, name it with --object)"
             }
-            Self::Later => "they were, or may have been, changed again after untilTime",
+            Self::Later => {
+                "the journal lacks the result of their change, and has a gap after it (undo a period without untilTime)"
+            }
+            Self::NotRemoved => "that needs source.recycleBin.removeAdded",
+            Self::Irremovable => "their deletion could destroy data, or a controller manages them",
+            Self::Successor => {
+                "they have replaced deleted objects (to get those back, undo both entries together)"
+            }
+            Self::ScaleIn => "fewer replicas would delete PVCs (scale them in yourself)",
+            Self::Adopted => "they were changed or created again later",
             Self::Newer => "they did not exist at sinceTime (choose a later one)",
             Self::Deleted => "they were deleted afterwards, and that is not undone",
-            Self::Busy => "they change too often (to undo one anyway, name it with --object)",
-            Self::Unknown => "they changed too often for their state at sinceTime to be recorded",
+            Self::Busy => {
+                "they change too often (name one with --object in an undo of a period, or with --exclude)"
+            }
+            Self::Unknown => {
+                "they changed too often for their state at sinceTime to be recorded (to skip one, add --exclude)"
+            }
         }
     }
 }
 
-pub fn can_overwrite(key: &ObjectKey) -> bool {
-    !key.is_pvc() && !key.is("", "Namespace")
+fn needs_last_state(version: &Version) -> bool {
+    version.roles.is_some() || version.key.group == names::GROUP
+}
+
+/// Whether nothing is lost if an object that was both created and deleted stays deleted.
+fn is_added(version: &Version) -> bool {
+    // A database and a dependent come back with whatever they belong to.
+    let is_part = version.member.is_some() || version.roles.is_some() || !version.owners.is_empty();
+    // What a Restore has created is older than its timestamp, and a volume may have data.
+    !is_part && !version.is_restored && version.volume.is_none()
+}
+
+/// Returns when a Secret or a ConfigMap had a bad value, if it has got the earlier one back.
+pub fn bad_period(events: &[&Version], changes: &[&Version]) -> Option<(Time, Time)> {
+    let first = events.iter().find(|it| it.details.fields.iter().any(|field| field.is_value()))?;
+    let returns = |later: &&&Version| {
+        let mut values = later.details.fields.iter().filter(|it| it.is_value());
+        later.revision > first.revision
+            && values.any(|new| {
+                first
+                    .details
+                    .fields
+                    .iter()
+                    .any(|bad| (&bad.path, bad.before) == (&new.path, new.after))
+            })
+    };
+    let repair = changes.iter().rfind(returns).filter(|_| first.key.group.is_empty())?;
+    Some((first.details.earliest.unwrap_or(first.seen).plus_seconds(-1), repair.seen))
+}
+
+/// `events` are those of the selected entries, oldest first. The user has seen who wrote them, so
+/// the guesses that a period needs do not apply.
+pub fn decide_for_entries<'a>(facts: &Facts<'a>, events: &[&'a Version]) -> Verdict<'a> {
+    let is_new = events.first().is_some_and(|it| it.origin == Origin::Creation);
+    if is_new && facts.deleted.is_some_and(is_added) {
+        return Verdict::Omit(Cause::Added);
+    }
+
+    // A Restore creates some objects paused, and then resumes them.
+    if is_new && events.iter().all(|it| it.is_by_reprieve()) {
+        return Verdict::Nothing;
+    }
+
+    let is_write = |at: &usize| events[*at].is_change() || replacement(&events[*at..]).is_some();
+    match (0..events.len()).find(is_write).map(|at| events[at]) {
+        None => Verdict::Nothing,
+        Some(first) if !can_overwrite(&first.key) => Verdict::Nothing,
+        Some(_) if facts.deleted.is_some_and(needs_last_state) => Verdict::Leave(Cause::LastState),
+        Some(_) if facts.live.is_none() && facts.deleted.is_none() => {
+            Verdict::Leave(Cause::Deleted)
+        }
+        Some(first) => Verdict::Reverse(first),
+    }
 }
 
 pub fn decide<'a>(facts: &Facts<'a>) -> Verdict<'a> {
@@ -140,6 +224,19 @@ pub fn decide<'a>(facts: &Facts<'a>) -> Verdict<'a> {
     decide_from_start(&Facts { changes, deleted, since, ..facts.clone() })
 }
 
+/// Returns the new object, if these events begin with a deletion that somebody has replaced.
+pub fn replacement<'a>(events: &[&'a Version]) -> Option<&'a Version> {
+    match events {
+        [old, new, ..]
+            if (old.origin, new.origin) == (Origin::Deletion, Origin::Creation)
+                && !new.is_by_reprieve() =>
+        {
+            Some(new)
+        }
+        _ => None,
+    }
+}
+
 fn decide_from_start<'a>(facts: &Facts<'a>) -> Verdict<'a> {
     if facts.busy_since.is_some_and(|time| time < facts.since) {
         return Verdict::Leave(Cause::Unknown);
@@ -155,10 +252,6 @@ fn decide_from_start<'a>(facts: &Facts<'a>) -> Verdict<'a> {
         return Verdict::Nothing;
     }
 
-    // A database and a dependent come back with whatever they belong to.
-    let is_part = |it: &Version| it.member.is_some() || it.roles.is_some() || !it.owners.is_empty();
-    // What a Restore has created is older than its timestamp, and a volume may have data.
-    let is_added = |it: &Version| !is_part(it) && !it.is_restored && it.volume.is_none();
     if !facts.existed(target) && !facts.is_named && facts.deleted.is_some_and(is_added) {
         return Verdict::Omit(Cause::Added);
     }
@@ -166,6 +259,7 @@ fn decide_from_start<'a>(facts: &Facts<'a>) -> Verdict<'a> {
     match facts.obstacle(target) {
         // The restore itself names an object that was only deleted and created again.
         Some(_) if changed.is_none() => Verdict::Nothing,
+        Some(Cause::Later) => Verdict::Reverse(target),
         Some(cause) => Verdict::Leave(cause),
         None if facts.live.is_some() => Verdict::Overwrite(target),
         None => Verdict::Recreate(target),
@@ -250,7 +344,7 @@ impl<'a> Facts<'a> {
 
     fn obstacle(&self, target: &Version) -> Option<Cause> {
         let live = self.live.as_ref();
-        let needs_last_state = |it: &Version| it.roles.is_some() || it.key.group == names::GROUP;
+
         let is_gone = live.is_none_or(|it| it.instance != target.instance);
         let created = live.and_then(|it| it.instance.created);
         let mut writes = self.changes.iter().map(|it| it.seen).chain(created);
@@ -262,9 +356,9 @@ impl<'a> Facts<'a> {
             (Cause::LastState, self.deleted.is_some_and(needs_last_state)),
             (Cause::Deleted, is_gone && self.deleted.is_none()),
             (Cause::Newer, !self.existed(target)),
-            (Cause::Later, may_be_unrecorded || writes.any(|time| self.is_late(time))),
             (Cause::Controlled, !self.is_named && live.is_some_and(|it| it.is_controlled)),
             (Cause::Busy, !self.is_named && self.busy_since.is_some()),
+            (Cause::Later, may_be_unrecorded || writes.any(|time| self.is_late(time))),
         ];
         all.into_iter().find_map(|(cause, applies)| applies.then_some(cause))
     }
@@ -275,6 +369,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::cluster::objects::key::ObjectKey;
     use crate::journal::facts::{Body, Origin};
     use crate::restore::database_fixtures::at;
 
@@ -362,9 +457,9 @@ mod tests {
             (Facts { deleted: None, ..replaced() }, "Leave(Deleted)"),
             (Facts { since: at(0), ..base() }, "Leave(Newer)"),
             (Facts { until: Some(at(15)), ..base() }, "Nothing"),
-            (Facts { until: Some(at(25)), ..base() }, "Leave(Later)"),
+            (Facts { until: Some(at(25)), ..base() }, "reverse 20"),
             (Facts { until: Some(at(30)), ..base() }, "overwrite 20"),
-            (Facts { until: Some(at(30)), has_later_gap: true, ..base() }, "Leave(Later)"),
+            (Facts { until: Some(at(30)), has_later_gap: true, ..base() }, "reverse 20"),
             (Facts { live: live(0, 99, true), ..base() }, "Leave(Controlled)"),
             (Facts { live: live(0, 99, true), is_named: true, ..base() }, "overwrite 20"),
             (Facts { busy_since: Some(at(30)), ..base() }, "Leave(Busy)"),
@@ -373,6 +468,7 @@ mod tests {
             let verdict = match decide(&facts) {
                 Verdict::Overwrite(it) => format!("overwrite {}", it.seen.seconds_since(at(0))),
                 Verdict::Recreate(it) => format!("recreate {}", it.seen.seconds_since(at(0))),
+                Verdict::Reverse(it) => format!("reverse {}", it.seen.seconds_since(at(0))),
                 other => format!("{other:?}"),
             };
             assert_eq!(verdict, expected);

@@ -7,17 +7,20 @@ use serde_json::Value;
 use super::decide::Cause;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::deploying_tool;
-use crate::cluster::objects::routine::changes::fingerprint;
 use crate::journal::facts::Version;
+use crate::kinds::format::listed;
 use crate::kinds::{Reason, RestoreFailure};
-use crate::restore::job::{Overwrite, Overwrites, failure};
+use crate::restore::job::{FollowUp, Overwrite, Overwrites, failure};
 use crate::restore::source::undo::decide::Selected;
 use crate::restore::source::undo::notices::named;
 
 #[derive(Default)]
 pub struct Planned {
     pub overwrites: Overwrites,
-    pub failures: Vec<RestoreFailure>,
+    pub follow_up: FollowUp,
+    pub gap: Option<RestoreFailure>,
+    /// The fields that have got a third value, each with its object.
+    kept_fields: BTreeSet<String>,
     /// The chosen versions that keep some later values.
     pub adjusted: BTreeMap<ObjectKey, Version>,
     /// The missing objects that the chosen versions need.
@@ -32,20 +35,12 @@ impl Planned {
         self.left.entry(cause).or_default().push(key.clone());
     }
 
-    pub(super) fn overwrite(
-        &mut self,
-        key: &ObjectKey,
-        live: &Value,
-        is_autoscaled: bool,
-        needs: Vec<ObjectKey>,
-        volumes: Vec<ObjectKey>,
-        is_only_state: bool,
-    ) {
-        let fingerprint = fingerprint(live, is_autoscaled);
-        self.overwrites.insert(
-            key.clone(),
-            Overwrite { fingerprint, is_autoscaled, needs, volumes, is_only_state },
-        );
+    pub(super) fn keep_fields(&mut self, key: &ObjectKey, paths: Vec<String>) {
+        self.kept_fields.extend(paths.iter().map(|path| format!("{} ({path})", key.displayed())));
+    }
+
+    pub(super) fn overwrite(&mut self, key: &ObjectKey, live: &Value, planned: Overwrite) {
+        self.overwrites.insert(key.clone(), planned);
         if let Some(tool) = deploying_tool(live) {
             self.deployed.entry(tool.to_owned()).or_default().push(key.clone());
         }
@@ -64,12 +59,41 @@ impl Planned {
         selected.restored.extend(added);
     }
 
-    pub fn notices(&self, site: &str) -> Vec<RestoreFailure> {
-        let left = self.left.iter().filter_map(|(cause, keys)| {
-            let why =
-                format!("not changed back, because {}: {}", cause.describe(), named(keys.iter())?);
+    fn left_for(
+        &self,
+        site: &str,
+        lack_of_knowledge: bool,
+    ) -> impl Iterator<Item = RestoreFailure> {
+        let left = self
+            .left
+            .iter()
+            .filter(move |(cause, _)| cause.is_lack_of_knowledge() == lack_of_knowledge);
+        left.filter_map(move |(cause, keys)| {
+            let why = format!(
+                "{}, because {}: {}",
+                cause.outcome(),
+                cause.describe(),
+                named(keys.iter())?
+            );
             Some(failure(site, None, Reason::ChangesNotUndone, why))
+        })
+    }
+
+    pub fn failures(&self, site: &str) -> Vec<RestoreFailure> {
+        self.left_for(site, true).chain(self.gap.clone()).collect()
+    }
+
+    pub fn notices(&self, site: &str) -> Vec<RestoreFailure> {
+        let kept = (!self.kept_fields.is_empty()).then(|| {
+            let fields = listed(&Vec::from_iter(self.kept_fields.iter().cloned()), 10);
+            failure(
+                site,
+                None,
+                Reason::ChangesNotUndone,
+                format!("not changed back, because they were changed again later: {fields}"),
+            )
         });
+        let left = self.left_for(site, false).chain(kept);
         let deployed = self.deployed.iter().filter_map(|(tool, keys)| {
             let why = format!(
                 "{tool} may apply the change again, so fix its source and suspend it until then: {}",

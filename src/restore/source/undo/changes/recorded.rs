@@ -1,30 +1,20 @@
 //! Reads the changes of one Site from the journal.
 
-use tokio::time::{Instant, timeout_at};
-
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use super::decide::can_overwrite;
-use crate::cluster::objects::gaps::{Fault, Gap};
+use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
-use crate::journal::archives::Archives;
 use crate::journal::facts::{Entries, Origin, Version};
-use crate::journal::read::{Journal, Query};
 use crate::kinds::{Site, Time};
-use crate::restore::source::undo::bursts::Deletion;
 use crate::restore::source::undo::fleet::Undo;
-use crate::store::Identity;
-
-/// The list of bursts reads only so many of a Site's newest files.
-const MAX_LISTED_FILES: usize = 100;
 
 #[derive(Default)]
 pub struct Recorded {
     /// The version before each change, oldest first.
     pub versions: BTreeMap<ObjectKey, Vec<Version>>,
-    /// When the journal first paused for each busy object.
-    pub busy: BTreeMap<ObjectKey, Time>,
+    pub creations: BTreeMap<ObjectKey, Vec<Version>>,
+    /// The last version of each busy object before the journal first paused for it.
+    pub busy: BTreeMap<ObjectKey, Version>,
     /// These include the gaps after the period.
     pub gaps: Vec<Gap>,
 }
@@ -40,10 +30,15 @@ impl Recorded {
         let mut all = Self { gaps: entries.gaps, ..Self::default() };
         for version in entries.versions {
             if version.starts_pause {
-                all.busy.entry(version.key.clone()).or_insert(version.seen);
+                all.busy.entry(version.key.clone()).or_insert_with(|| version.clone());
             }
             if version.seen >= since {
-                all.versions.entry(version.key.clone()).or_default().push(version);
+                let list = if version.origin == Origin::Creation {
+                    &mut all.creations
+                } else {
+                    &mut all.versions
+                };
+                list.entry(version.key.clone()).or_default().push(version);
             }
         }
 
@@ -54,40 +49,4 @@ impl Recorded {
         }
         all
     }
-}
-
-/// Returns the changes that an undo would reverse, and whether the list has all of them.
-pub async fn suspects(
-    undo: &Undo<'_>,
-    site: &Site,
-    journal: &Journal,
-    deadline: Instant,
-) -> (Vec<Deletion>, bool) {
-    let (since, until) = (undo.since(site), undo.source.until_time);
-    let last_files = Some((MAX_LISTED_FILES, until.unwrap_or(undo.ctx.now())));
-    let query = Query { until, last_files, ..Query::changes(since) };
-    let mut archives = Archives::default();
-    let read = timeout_at(deadline, journal.read(&mut archives, query, wanted_by(undo, site)));
-    let Ok(Ok(entries)) = read.await else { return (vec![], false) };
-    let recorded = Recorded::of(entries, since);
-
-    let is_suspect = |it: &&Version| {
-        can_overwrite(&it.key)
-            && !it.is_controlled
-            && it.origin != Origin::Repair
-            && !recorded.busy.contains_key(&it.key)
-            && it.instance.created < Some(it.seen)
-    };
-    let identity = Arc::new(Identity::of(site));
-    let change = |it: &Version| Deletion {
-        site: identity.clone(),
-        time: it.seen,
-        kind: it.key.qualified_kind(),
-        object: it.key.displayed(),
-    };
-    let changes = recorded.versions.values().flatten().filter(is_suspect).map(change).collect();
-
-    let is_on = undo.coverage.changes.since.contains_key(&site.spec.policy_ref.name);
-    let is_expected = |gap: &Gap| !is_on && gap.fault == Fault::Unrecorded;
-    (changes, recorded.gaps.iter().all(is_expected))
 }

@@ -98,14 +98,7 @@ async fn fixed_sequences_return_the_right_bytes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all volumes"]
 async fn random_sequences_return_the_right_bytes() {
-    let seeds = std::env::var("REPRIEVE_TEST_SEED").unwrap_or_else(|_| "1..4".to_owned());
-    let number = |text: &str| {
-        text.parse::<u64>().expect("REPRIEVE_TEST_SEED is a number, or a range such as 1..4")
-    };
-    let seeds = match seeds.split_once("..") {
-        Some((first, end)) => number(first)..number(end),
-        None => number(&seeds)..number(&seeds) + 1,
-    };
+    let seeds = crate::support::user::seeds("1..4");
     let setup = |seed| Setup {
         snapshots: seed & 1 != 0,
         retains: seed & 2 != 0,

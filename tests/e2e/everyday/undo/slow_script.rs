@@ -17,40 +17,39 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
         return;
     };
     office.set_breaker(r#"{"sites":2}"#);
-    office.run("oncall", "undo", 0, &["The journal has none"]);
+    office.run("oncall", "undo", 0, &["The journal has no entry"]);
     office.run("oncall", "undo --yes", 2, &["--since"]);
     office.run("oncall", "undo --since=30M", 2, &["minutes or months"]);
     office.run("oncall", "undo --since=1m --until=2m --yes", 3, &["is earlier than --since"]);
 
-    // The first deletion is more than a minute before the first hit.
-    for (site, number) in ["acme", "acme", "bolt", "bolt", "cork"].into_iter().zip(0..) {
-        let name = format!("team-{number}");
+    for site in damaged {
         office
-            .kubectl(&format!("create rolebinding {name} -n {site} --clusterrole=edit --user=ed"));
-        office.kubectl(&format!("delete rolebinding {name} -n {site}"));
-        tokio::time::sleep(Duration::from_secs(13)).await;
+            .kubectl(&format!("create rolebinding team-0 -n {site} --clusterrole=edit --user=ed"));
     }
     office.kubectl("create configmap unwanted -n dune");
     office.kubectl("delete configmap unwanted -n dune");
     for site in damaged.iter().rev() {
-        office.kubectl(&format!("delete sts db -n {site}"));
+        tokio::time::sleep(Duration::from_secs(13)).await;
+        office.kubectl(&format!("delete rolebinding/team-0 sts/db -n {site}"));
     }
     office.run("oncall", "undo", 0, &["may not be over"]);
 
-    let undo = office.exact_command();
+    let undo = office
+        .breaker_command(&office.entries(|it| it["manager"].is_null() && it["siteCount"] == 3));
     office.run("auditor", "status", 0, &["3 Sites lost", &undo]);
-    eprintln!("{}", office.run("oncall", "undo", 0, &["5 RoleBinding", "1 Site: dune", &undo]));
-    office.kubectl("delete secret db -n cork");
+    eprintln!("{}", office.run("oncall", "undo", 0, &["3 RoleBinding", "1 Site: dune", &undo]));
+    office.kubectl("create secret generic later -n cork");
+    office.kubectl("delete secret later -n cork");
     let parts = [
-        "3 Sites. Create: 8",
+        "3 Sites. Create: 6",
         "StatefulSet.apps/{acme, bolt, cork}/db",
         "granted again:",
-        "1 deletion after",
+        "other entries from about the same time",
     ];
     eprintln!("{}", office.run("oncall", &format!("{undo} --dry-run"), 0, &parts));
     let plan = office.json("oncall", &format!("{undo} --dry-run"));
-    assert_eq!(plan["undo"]["groups"][5]["namespaces"], json!(damaged));
-    office.run("oncall", "undo --since=0s --site=acme --dry-run", 0, &["3 deletions before"]);
+    assert_eq!(plan["undo"]["groups"][1]["namespaces"], json!(damaged));
+    office.run("oncall", "undo --since=0s --site=acme --dry-run", 0, &["2 deletions before"]);
 
     office.0.operator.process_mut().kill().expect("the operator stops");
     let mut plugin = Command::new(PLUGIN);
@@ -69,5 +68,5 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
     assert!(plugin.wait().expect("the plugin ends").success());
     assert!(damaged.iter().all(|site| office.has(&format!("sts db -n {site}"))));
     assert!(office.has("rolebinding team-0 -n acme"));
-    assert!(!office.has("configmap unwanted -n dune") && !office.has("secret db -n cork"));
+    assert!(!office.has("configmap unwanted -n dune") && !office.has("secret later -n cork"));
 }

@@ -1,0 +1,230 @@
+//! Names the fields that a write has changed, and reverts them in a later version. Pure.
+//!
+//! An item of a list counts as a field if all items have distinct names, as containers do. Any other
+//! list is one value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use sha2::{Digest as _, Sha256};
+
+use super::changes::comparable;
+use crate::kinds::format::displayed;
+
+/// kubectl repeats the whole manifest here, so it changes with every other field.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const MAX_PATH_BYTES: usize = 200;
+
+/// A field with short digests of its two values. Those must not leave the journal, because a weak
+/// password can be guessed from them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangedField {
+    pub path: String,
+    pub before: u32,
+    pub after: u32,
+}
+
+impl ChangedField {
+    /// Whether Pods read this field, if it belongs to a Secret or a ConfigMap.
+    pub fn is_value(&self) -> bool {
+        self.path.starts_with("data.") || self.path.starts_with("binaryData.")
+    }
+}
+
+/// The value of a field, unless it is unset.
+type Field<'a> = Option<&'a Value>;
+type Parts<'a> = BTreeMap<&'a str, &'a Value>;
+
+/// Returns the inner fields by name. An unset field has none, and a single value cannot be split.
+fn parts(field: Field<'_>) -> Option<Parts<'_>> {
+    match field {
+        None => Some(Parts::new()),
+        Some(Value::Object(all)) => {
+            Some(all.iter().map(|(name, it)| (name.as_str(), it)).collect())
+        }
+        Some(Value::Array(items)) => {
+            let named: Parts<'_> =
+                items.iter().filter_map(|it| Some((it["name"].as_str()?, it))).collect();
+            (named.len() == items.len()).then_some(named)
+        }
+        Some(_) => None,
+    }
+}
+
+/// A field before and after a write.
+struct Write<'a> {
+    path: String,
+    before: Field<'a>,
+    after: Field<'a>,
+    is_item: bool,
+}
+
+impl<'a> Write<'a> {
+    fn of_object(before: &'a Value, after: &'a Value) -> Self {
+        Self { path: String::new(), before: Some(before), after: Some(after), is_item: false }
+    }
+
+    fn is_list(&self) -> bool {
+        self.before.or(self.after).is_some_and(Value::is_array)
+    }
+
+    /// Returns the writes to the inner fields. An item is added or removed only as a whole.
+    fn split(&self) -> Option<Vec<(&'a str, Self)>> {
+        let is_whole = match self.before.zip(self.after) {
+            Some((before, after)) => before.is_array() != after.is_array(),
+            None => self.is_item,
+        };
+        let (before, after) = parts(self.before).zip(parts(self.after)).filter(|_| !is_whole)?;
+
+        let names: BTreeSet<_> = before.keys().chain(after.keys()).copied().collect();
+        let inner = |name: &'a str| Self {
+            path: if self.path.is_empty() {
+                name.to_owned()
+            } else {
+                format!("{}.{name}", self.path)
+            },
+            before: before.get(name).copied(),
+            after: after.get(name).copied(),
+            is_item: self.is_list(),
+        };
+        let differing = names.into_iter().filter(|name| before.get(name) != after.get(name));
+        Some(Vec::from_iter(differing.map(|name| (name, inner(name)))))
+            .filter(|all| !all.is_empty())
+    }
+
+    fn shown_path(&self) -> Option<String> {
+        let is_shown = self.before != self.after && !self.path.ends_with(LAST_APPLIED);
+        is_shown.then(|| displayed(&self.path, MAX_PATH_BYTES))
+    }
+
+    fn fields(&self) -> Vec<ChangedField> {
+        match self.split() {
+            Some(inner) => inner.iter().flat_map(|(_, it)| it.fields()).collect(),
+            None => Vec::from_iter(self.shown_path().map(|path| ChangedField {
+                path,
+                before: digest(self.before),
+                after: digest(self.after),
+            })),
+        }
+    }
+
+    fn reverted(&self, current: Field<'_>, kept: &mut Vec<String>) -> Option<Value> {
+        if self.before == self.after || current == self.before {
+            return current.cloned();
+        }
+        if current == self.after {
+            return self.before.cloned();
+        }
+
+        let has_same_shape = current.is_some_and(|it| it.is_array() == self.is_list());
+        let Some((inner, now)) = self.split().zip(parts(current)).filter(|_| has_same_shape) else {
+            kept.extend(self.shown_path());
+            return current.cloned();
+        };
+        let mut result: Map<_, _> =
+            now.iter().map(|(name, it)| ((*name).to_owned(), (*it).clone())).collect();
+        for (name, write) in inner {
+            match write.reverted(now.get(name).copied(), kept) {
+                Some(value) => result.insert(name.to_owned(), value),
+                None => result.remove(name),
+            };
+        }
+
+        if result.is_empty() && self.before.is_none() {
+            return None;
+        }
+        Some(if self.is_list() { in_order(result, self.before, current) } else { result.into() })
+    }
+}
+
+/// Keeps the current order. An item that comes back gets its earlier position.
+fn in_order(mut items: Map<String, Value>, before: Field<'_>, current: Field<'_>) -> Value {
+    fn names(list: Field<'_>) -> impl Iterator<Item = &str> {
+        list.and_then(Value::as_array).into_iter().flatten().filter_map(|it| it["name"].as_str())
+    }
+    let mut list: Vec<_> = names(current).filter_map(|name| items.remove(name)).collect();
+    for (position, name) in names(before).enumerate() {
+        if let Some(item) = items.remove(name) {
+            list.insert(position.min(list.len()), item);
+        }
+    }
+    list.into()
+}
+
+fn digest(field: Field<'_>) -> u32 {
+    let hash = Sha256::digest(field.map(Value::to_string).unwrap_or_default());
+    u32::from_be_bytes(std::array::from_fn(|index| hash[index]))
+}
+
+/// Returns the fields in which two versions differ, apart from routine ones.
+pub fn changed(before: &Value, after: &Value) -> Vec<ChangedField> {
+    Write::of_object(&comparable(before), &comparable(after)).fields()
+}
+
+/// Gives each field that still has its value from `after` the one from `before`. Returns the paths
+/// of the fields that have got a third value since.
+pub fn revert(before: &Value, after: &Value, current: &mut Value) -> Vec<String> {
+    let mut kept = vec![];
+    let reverted = Write::of_object(&comparable(before), &comparable(after))
+        .reverted(Some(current), &mut kept);
+    *current = reverted.unwrap_or_default();
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    type Settings = BTreeMap<String, u8>;
+
+    /// Has the settings both as a map and as a list.
+    fn object(settings: &Settings) -> Value {
+        let list =
+            Vec::from_iter(settings.iter().map(|(name, it)| json!({"name": name, "value": it})));
+        json!({"data": settings, "spec": {"env": list}, "status": {}})
+    }
+
+    fn settings() -> impl Strategy<Value = Settings> {
+        prop::collection::btree_map("[a-d]", 0..3u8, 0..4)
+    }
+
+    proptest! {
+        #[test]
+        fn only_the_fields_with_the_written_value_go_back(before in settings(), after in settings(), later in settings()) {
+            let expected = ["a", "b", "c", "d"].into_iter().filter_map(|name| {
+                let source = if later.get(name) == after.get(name) { &before } else { &later };
+                Some((name.to_owned(), *source.get(name)?))
+            });
+
+            let mut current = object(&later);
+            for _ in 0..2 {
+                revert(&object(&before), &object(&after), &mut current);
+                current["spec"]["env"].as_array_mut().unwrap().sort_by_key(Value::to_string);
+                prop_assert_eq!(&current, &object(&expected.clone().collect()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_third_value_is_named_and_an_item_returns_to_its_place() {
+        let pod = |containers: Value| json!({"spec": {"containers": containers}});
+        let before = pod(json!([{"name": "proxy"}, {"name": "web", "image": "1", "args": ["a"]}]));
+        let after = pod(json!([{"name": "web", "image": "2", "args": ["b"]}]));
+        let mut current = pod(json!([{"name": "web", "image": "3", "args": ["b"]}]));
+
+        let paths = Vec::from_iter(changed(&before, &after).into_iter().map(|it| it.path));
+        assert_eq!(
+            paths,
+            ["spec.containers.proxy", "spec.containers.web.args", "spec.containers.web.image"]
+        );
+        assert_eq!(revert(&before, &after, &mut current), ["spec.containers.web.image"]);
+        assert_eq!(
+            current,
+            pod(json!([{"name": "proxy"}, {"name": "web", "image": "3", "args": ["a"]}]))
+        );
+    }
+}

@@ -1,0 +1,173 @@
+//! Joins alike parts of different Sites into entries.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use super::event::Event;
+use super::parts::{MAX_PAUSE_SECONDS, Part, split};
+use crate::journal::details::Writer;
+use crate::kinds::{Burst, EntryId, Time, TimelineAction};
+use crate::store::Identity;
+
+/// So many Sites may change the same fields independently, one right after the other.
+const MAX_COINCIDENCE: usize = 10;
+
+/// What one writer has done at one time to alike objects.
+#[derive(Debug)]
+pub struct Entry {
+    /// In the order of time, and never empty. Each is of another Site.
+    pub parts: Vec<Part>,
+}
+
+impl Entry {
+    pub fn id(&self) -> EntryId {
+        let first = self.parts[0].first();
+        EntryId::new(first.hash, first.time)
+    }
+
+    pub fn writer(&self) -> &Writer {
+        &self.parts[0].writer
+    }
+
+    pub fn events(&self) -> impl Iterator<Item = &Event> + Clone {
+        self.parts.iter().flat_map(|it| &it.events)
+    }
+
+    pub fn has(&self, action: TimelineAction) -> bool {
+        self.events().any(|it| it.action == action)
+    }
+
+    pub fn start(&self) -> Time {
+        self.events().filter_map(|it| it.earliest).fold(self.parts[0].first().time, Time::min)
+    }
+
+    pub fn end(&self) -> Time {
+        self.parts.iter().map(Part::end).fold(self.parts[0].end(), Time::max)
+    }
+
+    pub fn is_routine(&self) -> bool {
+        self.events().all(|it| it.is_routine)
+    }
+
+    pub fn is_ongoing(&self, now: Time) -> bool {
+        !self.writer().is_reprieve() && now.seconds_since(self.end()) <= Burst::PAUSE_SECONDS
+    }
+}
+
+/// Returns the entry with this ID, or else the only one that has its event. That is the case after
+/// an earlier event has arrived, and for an ID from the timeline of one Site.
+pub fn find(all: &[Entry], id: EntryId) -> Option<&Entry> {
+    let mut found =
+        Vec::from_iter(all.iter().filter(|it| it.events().any(|event| id.names(event.hash))));
+    if found.len() > 1 {
+        found.retain(|it| it.id() == id);
+    }
+    found.pop().filter(|_| found.is_empty())
+}
+
+/// Groups the events of these Sites. Returns the oldest entry first.
+pub fn group(sites: impl IntoIterator<Item = (Arc<Identity>, Vec<Event>)>) -> Vec<Entry> {
+    let order = |part: &Part| (part.first().time, part.first().position, part.first().hash);
+    let mut parts =
+        Vec::from_iter(sites.into_iter().flat_map(|(site, events)| split(&site, events)));
+    parts.sort_by_key(order);
+
+    let mut open: HashMap<(Writer, Shape), Vec<Run>> = HashMap::new();
+    let mut ended = vec![];
+    for part in parts {
+        let runs = open.entry((part.writer.clone(), shape_of(&part))).or_default();
+        let pause = if is_restore(&part) { MAX_PAUSE_SECONDS } else { Burst::PAUSE_SECONDS };
+        ended.extend(
+            runs.extract_if(.., |it| part.first().time.seconds_since(it.end) > pause)
+                .map(|it| it.parts),
+        );
+
+        // A Site that comes again starts the next run.
+        let name = only_name(&part);
+        let last = runs.iter_mut().rfind(|it| it.name == name);
+        match last.filter(|it| !it.sites.contains(&part.site.uid)) {
+            Some(run) => {
+                run.end = run.end.max(part.end());
+                run.sites.insert(part.site.uid.clone());
+                run.parts.push(part);
+            }
+            None => runs.push(Run {
+                name,
+                end: part.end(),
+                sites: [part.site.uid.clone()].into(),
+                parts: vec![part],
+            }),
+        }
+    }
+
+    ended.extend(open.into_values().flatten().map(|it| it.parts));
+    let mut entries = Vec::from_iter(ended.into_iter().flat_map(by_values));
+    entries.sort_by_key(|it| order(&it.parts[0]));
+    entries
+}
+
+/// Parts of one shape that have followed each other.
+struct Run {
+    name: Option<String>,
+    end: Time,
+    sites: HashSet<String>,
+    parts: Vec<Part>,
+}
+
+/// The actions, kinds and fields of a part.
+type Shape = BTreeSet<(TimelineAction, String, Vec<String>)>;
+
+fn is_restore(part: &Part) -> bool {
+    matches!(part.writer, Writer::Reprieve(Some(_)))
+}
+
+fn shape_of(part: &Part) -> Shape {
+    let describe = |event: &Event| {
+        let fields = event.fields.iter().map(|it| without_tenant(&it.path, part, event));
+        (event.action, event.key.qualified_kind(), fields.collect())
+    };
+    part.events.iter().filter(|_| !is_restore(part)).map(describe).collect()
+}
+
+/// A single object of the same kind may be a coincidence, so its name must agree too.
+fn only_name(part: &Part) -> Option<String> {
+    let first = part.first();
+    let is_single = !is_restore(part) && part.events.iter().all(|it| it.key == first.key);
+    is_single.then(|| without_tenant(&first.key.name, part, first))
+}
+
+/// Charts put the tenant's name into those of objects and containers.
+fn without_tenant(text: &str, part: &Part, event: &Event) -> String {
+    let words = format!("-{}-", text.replace('.', "-"));
+    let tenants = event.key.home().into_iter().chain([&part.site.name]);
+    tenants.fold(words, |words, name| words.replace(&format!("-{name}-"), "-*-"))
+}
+
+/// Only Sites that have got the same values are one entry, because tenants also deploy at the same
+/// time. Values that differ in each Site are joined if they are passwords, or too many for a coincidence.
+fn by_values(parts: Vec<Part>) -> Vec<Entry> {
+    let values = |part: &Part| -> BTreeSet<u32> {
+        part.events
+            .iter()
+            .filter(|_| !is_restore(part))
+            .flat_map(|it| &it.fields)
+            .map(|it| it.after)
+            .collect()
+    };
+    let mut counts: HashMap<_, usize> = HashMap::new();
+    parts.iter().for_each(|part| *counts.entry(values(part)).or_default() += 1);
+
+    let has_secrets = parts[0]
+        .events
+        .iter()
+        .any(|it| it.key.is("", "Secret") && it.fields.iter().any(|field| field.is_value()));
+    let joins_unique =
+        has_secrets || counts.values().filter(|it| **it == 1).count() > MAX_COINCIDENCE;
+    let mut all: BTreeMap<_, Vec<Part>> = BTreeMap::new();
+    for part in parts {
+        all.entry(Some(values(&part)).filter(|it| counts[it] > 1 || !joins_unique))
+            .or_default()
+            .push(part);
+    }
+    all.into_values().map(|parts| Entry { parts }).collect()
+}

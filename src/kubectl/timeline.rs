@@ -1,0 +1,86 @@
+//! The `timeline` command, and the outages that `status` and `explain` take from it.
+
+use anyhow::{Context as _, Result};
+use serde_json::json;
+
+use super::output::{is_html, print_value, show};
+use super::session::Session;
+use super::view::advice::with_flags;
+use super::view::timeline::{page, text};
+use super::{Exit, Interrupted, dry_run, kinds};
+use crate::cli::times;
+use crate::kinds::{RestoreStatus, Time, Timeline, TimelineScope, UndoSource};
+
+/// `status` must answer even if the operator hangs.
+const OUTAGE_CHECKS: u32 = 6;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// ID or name of a Site, whose backups are then listed too. Default: all Sites.
+    #[arg(value_name = "SITE")]
+    site: Option<String>,
+    /// Start at this time: `24h` ago, `07:00` or `2026-11-20 07:00`. Default: the whole window of the recycle bin.
+    #[arg(long, value_name = "TIME", value_parser = times::since)]
+    since: Option<Time>,
+    /// End at this time.
+    #[arg(long, value_name = "TIME", value_parser = times::until)]
+    until: Option<Time>,
+}
+
+pub async fn timeline(session: &Session, args: &Args) -> Result<Exit> {
+    let mut source = UndoSource {
+        since_time: args.since,
+        until_time: args.until,
+        timeline: Some(TimelineScope::All),
+        ..UndoSource::default()
+    };
+    if let Some(site) = &args.site {
+        source.ids = Some(vec![kinds::site_id(session, site).await?]);
+    }
+    let status = dry_run::run(session, json!({ "source": { "recycleBin": source } })).await?;
+    let timeline = timeline_in(&status)?;
+
+    let mut value = json!(timeline);
+    value["failures"] = json!(status.failures);
+    value["notices"] = json!(status.notices);
+    if is_html() {
+        print!("{}", page::render(timeline, &status, session.reader.now));
+    } else if !print_value(&value)? {
+        show!("{}", text::render(timeline, &status, &session.reader));
+    }
+    Ok(if status.failures.is_empty() { Exit::Success } else { Exit::Unsuccessful })
+}
+
+pub fn timeline_in(status: &RestoreStatus) -> Result<&Timeline> {
+    let cause = || match status.failures.first() {
+        Some(failure) => with_flags(&failure.message),
+        None => "the operator is too old for the timeline. Upgrade Reprieve, or use `undo --since`"
+            .to_owned(),
+    };
+    status.undo.as_ref().and_then(|it| it.timeline.as_ref()).with_context(cause)
+}
+
+/// Asks the operator, because no role of Reprieve may read the tenants' workloads. The inner error
+/// says why there is no answer.
+pub async fn outages(session: &Session, id: Option<&str>) -> Result<Result<Timeline, String>> {
+    if !session.may_create("restores").await {
+        return Ok(Err("that needs the role reprieve-restorer".to_owned()));
+    }
+    if session.operator_down().await.is_some() {
+        return Ok(Err("no operator is running".to_owned()));
+    }
+
+    let source = UndoSource {
+        ids: id.map(|it| vec![it.to_owned()]),
+        timeline: Some(TimelineScope::Outages),
+        ..UndoSource::default()
+    };
+    match dry_run::run_within(session, json!({ "source": { "recycleBin": source } }), OUTAGE_CHECKS)
+        .await
+    {
+        Err(error) if error.is::<Interrupted>() => Err(error),
+        status => Ok(status
+            .and_then(|it| timeline_in(&it).cloned())
+            .map_err(|error| format!("{error:#}"))),
+    }
+}

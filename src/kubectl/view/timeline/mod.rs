@@ -1,0 +1,5 @@
+//! Renders the timeline for a terminal and as a page.
+
+pub mod page;
+pub mod text;
+mod wording;
