@@ -99,6 +99,7 @@ async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
     for round in 0..rounds {
         let mut seconds = [0.0; 2];
         for turn in [round % 2, 1 - round % 2] {
+            timeline::forget_accidents(&sandbox, sites)?;
             let spec = [undo_from_now(), from_backup.clone()][turn].take();
             let sent: Vec<_> = stream::iter(0..sites)
                 .map(|site| script(client, site))
@@ -113,6 +114,7 @@ async fn speed(binary: &Path, sites: usize, rounds: usize) -> Result<()> {
             seconds[turn] = restore(client, &format!("round-{round}-{turn}"), spec).await?;
             until_volumes_are(client, "Bound").await?;
             ensure!(counts(client).await? == before, "objects are missing");
+            until_backups_end(client).await?;
         }
         println!("{sites} Sites: undo {:.1} s, restore {:.1} s", seconds[0], seconds[1]);
         undos.push(seconds[0]);
@@ -159,6 +161,20 @@ fn volume(site: usize) -> Value {
         "capacity": {"storage": "1Ti"}, "accessModes": ["ReadWriteOnce"], "storageClassName": "none", "persistentVolumeReclaimPolicy": "Delete",
         "claimRef": {"namespace": name(site), "name": "data"}, "csi": {"driver": "disks.example.com", "volumeHandle": name(site)},
     }})
+}
+
+/// The backups after an undo would slow down the next measurement.
+async fn until_backups_end(client: &Client) -> Result<()> {
+    let is_done = |it: &Value| it["status"]["completionTime"].is_string();
+    while !get(client, &format!("{REPRIEVE}/backups")).await?["items"]
+        .as_array()
+        .context("no list")?
+        .iter()
+        .all(is_done)
+    {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+    Ok(())
 }
 
 async fn until_volumes_are(client: &Client, phase: &str) -> Result<()> {

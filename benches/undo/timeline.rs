@@ -72,7 +72,20 @@ pub async fn add_earlier_days(sandbox: &Sandbox, sites: usize) -> Result<()> {
     Ok(())
 }
 
-/// The day also has the accidents and recoveries of the earlier rounds.
+/// Removes the earlier accidents and their recoveries, so that each round reads the same.
+pub fn forget_accidents(sandbox: &Sandbox, sites: usize) -> Result<()> {
+    for site in 0..sites {
+        for file in std::fs::read_dir(sandbox.store_dir().join(format!("sites/site-{site}/bin")))? {
+            let path = file?.path();
+            if !path.to_string_lossy().contains(".changes.") {
+                std::fs::remove_file(path)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The day also has the last accident and its recovery.
 pub async fn measure_last_day(client: &Client, sites: usize, undo_seconds: f64) -> Result<()> {
     for version in 1..ROLLOUTS {
         roll_out(client, sites, version).await?;

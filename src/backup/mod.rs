@@ -47,7 +47,7 @@ use self::runner::Runner;
 use self::wakeups::Wakeups;
 use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_status};
 use crate::data::{Movers, cleanup};
-use crate::kinds::Backup;
+use crate::kinds::{Backup, Time, names};
 use crate::store::Store;
 
 /// The pure decisions about volume data, for the seeded test in `tests/volumes`.
@@ -65,6 +65,11 @@ const MAX_CONCURRENT_BACKUPS: u16 = 16;
 /// Timeout of one reconcile, long enough to back up and verify the largest Site. Hangs are detected
 /// by the timeouts of individual requests to the API server and the store.
 const TIMEOUT: Duration = Duration::from_secs(12 * 3600);
+
+/// The backup after a repair waits while its Restore works on more Sites than this, but only so long.
+const BUSY_RESTORE_SITES: usize = 16;
+const MAX_YIELD_SECONDS: i64 = 600;
+const YIELD_INTERVAL: Duration = Duration::from_secs(10);
 
 pub async fn run(
     mut ctx: Context,
@@ -88,12 +93,29 @@ pub async fn run(
     spawn_all([backups.boxed(), wakeups.boxed()]).await;
 }
 
+/// A backup costs the API server about as much as an undo, and the tenants that are still down come first.
+fn yields_to_restore(ctx: &Context, backup: &Backup) -> bool {
+    let restore = backup
+        .annotations()
+        .get(names::ANNOTATION_AFTER_RESTORE)
+        .filter(|_| backup.status.is_none());
+    let created = backup.metadata.creation_timestamp.as_ref().map(Time::from);
+    restore.zip(created).is_some_and(|(restore, created)| {
+        ctx.now().seconds_since(created) < MAX_YIELD_SECONDS
+            && ctx.journal.sites_of(restore) > BUSY_RESTORE_SITES
+    })
+}
+
 async fn reconcile(
     runner: Arc<Runner>,
     batches: Arc<Batches>,
     backup: Arc<Backup>,
 ) -> Result<Action> {
     let Runner { ctx, store, .. } = &*runner;
+    if yields_to_restore(ctx, &backup) {
+        return Ok(Action::requeue(YIELD_INTERVAL));
+    }
+
     // Wait for the batch first, so that the facts are fresh when the decision is made.
     let survey = batches.survey_for(ctx, &backup).await;
     let Some(mut facts) =

@@ -8,6 +8,7 @@ use super::details::Details;
 use super::facts::{Body, Origin, Version};
 use crate::cluster::Error;
 use crate::cluster::objects::apply_order::rank;
+use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::{ObjectState, status_changed};
 use crate::cluster::objects::routine::changes::Content;
@@ -40,6 +41,11 @@ impl Archives {
         Self { with_content, ..Self::default() }
     }
 
+    /// For a reader that needs no object again.
+    pub fn without_bodies() -> Self {
+        Self { bytes: MAX_LOADED_BYTES, ..Self::default() }
+    }
+
     /// Returns the `wanted` objects of a backup.
     pub async fn read_backup(
         &mut self,
@@ -62,22 +68,24 @@ impl Archives {
     ) -> Result<Vec<Version>, StoreError> {
         let (mut reader, mut versions) = (store.read(location, expected.clone()).await?, vec![]);
         let seen = reader.header().time;
-        while let Some(entry) = reader.next().await? {
-            let live = live_form(&entry);
+        while let Some(entry) = reader.next_raw().await? {
+            let live =
+                entry.live.as_ref().and_then(|it| it.read()).unwrap_or_else(|| entry.object());
             let key = entry.key.clone();
             if wanted(&key) && is_undoable(&key, &live) {
                 self.bytes += entry.live.as_ref().map_or(MAX_LOADED_BYTES, |it| it.get().len());
                 self.bytes += entry.event.as_ref().map_or(0, |it| it.get().len());
-                let details = Details { patch: None, ..details_of(&entry) };
+                let details = Details { patch: None, ..details_of(entry.event.as_ref()) };
                 let body = if self.bytes < MAX_LOADED_BYTES {
-                    Body::Loaded(Box::new(entry))
+                    Body::Loaded(Box::new(reader.parse(entry)?))
                 } else {
                     Body::Stored(self.sources.len())
                 };
                 let mut version =
                     Version { details, ..Version::of(key, &live, origin, seen, body) };
                 if self.with_content {
-                    version.content = Some(Content::of(&live));
+                    let recorded = version.details.result.filter(|_| !version.is_change());
+                    version.content = Some(recorded.unwrap_or_else(|| Content::of(&live)));
                     version.uses.extend(used_by(&live));
                 }
                 versions.push(version);
@@ -100,7 +108,7 @@ impl Archives {
         version: &Version,
     ) -> Result<(Value, Details), Error> {
         let (location, expected) = match &version.body {
-            Body::Loaded(entry) => return Ok((live_form(entry), details_of(entry))),
+            Body::Loaded(entry) => return Ok((live_form(entry), details_of(entry.event.as_ref()))),
             Body::Stored(source) => &self.sources[*source],
         };
 
@@ -112,7 +120,7 @@ impl Archives {
             if entry.key == version.key {
                 let live =
                     entry.live.as_ref().and_then(|it| it.read()).unwrap_or_else(|| entry.object());
-                found = (live, entry.event.and_then(|it| it.read()).unwrap_or_default());
+                found = (live, details_of(entry.event.as_ref()));
             }
         }
         Ok(found)
@@ -177,8 +185,8 @@ impl Archives {
     }
 }
 
-fn details_of(entry: &Entry) -> Details {
-    entry.event.as_ref().and_then(|it| it.read()).unwrap_or_default()
+fn details_of(event: Option<&JsonText>) -> Details {
+    event.and_then(|it| it.read()).unwrap_or_default()
 }
 
 fn live_form(entry: &Entry) -> Value {

@@ -53,7 +53,7 @@ impl Writer {
 }
 
 impl Details {
-    /// Describes a write that has arrived at this time. `before` is null for a creation.
+    /// Describes a write that was made at about this time or later. `before` is null for a creation.
     pub fn of_write(before: &Value, after: &Value, time: Time) -> Self {
         let manager = writer_of(before, after, time.plus_seconds(-WATCH_DELAY_SECONDS));
         let mut details = Self {

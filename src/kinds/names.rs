@@ -89,6 +89,8 @@ pub(crate) const ANNOTATION_STOPPED_FOR: &str = "reprieve.dev/stopped-for";
 pub(crate) const EMPTY_PREFIX: &str = "empty.reprieve.dev/";
 /// On a Backup: the UID of the Restore that has asked for it.
 pub(crate) const ANNOTATION_REPAIR: &str = "reprieve.dev/repair";
+/// On the Backup that ends a repair, the name of the Restore.
+pub(crate) const ANNOTATION_AFTER_RESTORE: &str = "reprieve.dev/after-restore";
 /// On a StorageClass: `true` declares that its PVCs can get the same share or directory.
 pub(crate) const ANNOTATION_SHARED_STORAGE: &str = "reprieve.dev/shared-storage";
 

@@ -5633,8 +5633,7 @@ spec:
                           the fields that still have their values are reverted. Example: `["7f3a9c2k"]`.
                         items:
                           maxLength: 8
-                          minLength: 8
-                          pattern: ^[0-9a-z]+$
+                          pattern: ^[0-9a-z]{8}$
                           type: string
                         maxItems: 100
                         minItems: 1

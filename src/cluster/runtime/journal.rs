@@ -85,6 +85,15 @@ impl JournalProgress {
         Attribution(self, site)
     }
 
+    /// Counts the Sites on which a Restore has worked recently.
+    pub(crate) fn sites_of(&self, restore: &str) -> usize {
+        self.restores
+            .lock()
+            .values()
+            .filter(|(name, stopped)| name == restore && is_recent(*stopped))
+            .count()
+    }
+
     pub(crate) fn restore_of(&self, site: &str) -> Option<String> {
         self.restores
             .lock()

@@ -22,7 +22,7 @@ pub struct UndoSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(min = 1, max = 100),
-        inner(length(min = 8, max = 8), regex(pattern = r"^[0-9a-z]+$")),
+        inner(length(max = 8), regex(pattern = r"^[0-9a-z]{8}$")),
         extend("x-kubernetes-list-type" = "set")
     )]
     pub entries: Option<Vec<String>>,

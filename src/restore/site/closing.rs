@@ -90,6 +90,9 @@ impl RestoreContext {
             site.spec.backup.as_ref().map_or_else(default_keep_seconds, |it| it.keep_seconds);
         let until = self.cluster.now().plus_seconds(keep);
         let mut backup = backups::new(&site, "after", &self.uid, until, closing == Closing::Safety);
+        backup
+            .annotations_mut()
+            .insert(names::ANNOTATION_AFTER_RESTORE.to_owned(), self.restore.clone());
         if closing == Closing::ReplacesDamage {
             backup.annotations_mut().remove(names::ANNOTATION_REPAIR);
         }

@@ -230,11 +230,16 @@ impl ArchiveReader {
     /// Returns the next verified object, or `None` after the manifest has been read and verified.
     pub async fn next(&mut self) -> Result<Option<Entry>, StoreError> {
         let Some(raw) = self.next_raw().await? else { return Ok(None) };
+        self.parse(raw).map(Some)
+    }
+
+    /// Completes what [`Self::next_raw`] has returned.
+    pub fn parse(&self, raw: RawEntry) -> Result<Entry, StoreError> {
         let object = raw.object();
         let RawEntry { key, digest, state, owners, live, derived, event, object: _ } = raw;
         let owners = owners.map(|owners| serde_json::from_str(owners.get())).transpose();
         let owners = owners.map_err(|error| self.corrupt(error))?;
-        Ok(Some(Entry { key, digest, state, object, owners, live, derived, event }))
+        Ok(Entry { key, digest, state, object, owners, live, derived, event })
     }
 
     /// Like [`ArchiveReader::next`], but leaves the object as raw JSON.

@@ -143,12 +143,13 @@ impl Reader {
         let mut record =
             Record { time: written.into_iter().fold(arrival, Time::min), ..change.record.clone() };
 
+        let earliest =
+            earliest(before, change.replays_since, arrival).filter(|_| written.is_none());
         let mut details = Details::default();
         if !after.is_null() && !is_too_deep(after) {
-            details = Details::of_write(before, after, record.time);
+            details = Details::of_write(before, after, earliest.unwrap_or(record.time));
         }
-        details.earliest =
-            earliest(before, change.replays_since, arrival).filter(|_| written.is_none());
+        details.earliest = earliest;
 
         let is_own = match before {
             Value::Null => created_by_us(after, ""),

@@ -93,6 +93,12 @@ impl GameDay {
         in_parallel(office, |tenant| self.accident(tenant, &work));
         if self.crash == Crash::BeforeAccident {
             office.restart_operator().await;
+            // Some of this work waits for the operator.
+            in_parallel(office, |tenant| {
+                if !self.damaged().contains(tenant.1.as_str()) {
+                    work(tenant)
+                }
+            });
         }
         let is_accident = |entry: &Value| {
             let is_in_script =
@@ -134,7 +140,9 @@ impl GameDay {
                 "helm",
                 &self.named(SHOP).replace("basic", "gold").replace("web:1", "web:2"),
             );
-            work(tenant);
+            if self.crash != Crash::BeforeAccident {
+                work(tenant);
+            }
         }
     }
 
@@ -154,7 +162,7 @@ impl GameDay {
 
     /// The deletions came last in each Site, so they are undone first. Returns the output.
     async fn respond(&self, office: &mut Office, mut entries: Vec<Value>) -> String {
-        entries.sort_by_key(|it| it["manager"].is_null());
+        entries.sort_by_key(|it| it["objects"][0]["action"] == "Deleted");
         entries.reverse();
         let mut log = format!("{}\n", json!(entries));
 

@@ -23,7 +23,7 @@ use crate::restore::source::undo::site::SiteUndo;
 use crate::store::Identity;
 
 const MAX_IN_FLIGHT: usize = 16;
-/// An event takes less than a kilobyte.
+/// This bounds the memory.
 const MAX_EVENTS: usize = 80_000;
 /// A list shares this number of files of each sort among its Sites, within these bounds.
 const LISTED_FILES: usize = 40_000;
@@ -134,8 +134,10 @@ async fn read_site(
 
     let mut all = Entries::default();
     for events in [Events::Deletions, Events::Changes, Events::Creations] {
-        let read =
-            journals.0.read(&mut Archives::default(), Query { events, ..query }, &is_own).await;
+        let read = journals
+            .0
+            .read(&mut Archives::without_bodies(), Query { events, ..query }, &is_own)
+            .await;
         let Entries { versions, mut gaps } = read.map_err(|it| store_error(&it))?;
         gaps.retain(|gap| {
             events == Events::Deletions
