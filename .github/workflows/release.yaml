@@ -83,7 +83,7 @@ jobs:
           ./reprieve image --with-restic bin/linux-*/reprieve > dist/reprieve-image.tar
           ./reprieve krew --out dist bin/*/kubectl-reprieve \
             --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
-          helm package charts/reprieve --destination dist
+          .ci/package-chart "$IMAGE_REPOSITORY" dist
           tar -xf dist/reprieve-image.tar -C layout
           grep -rlI '"bomFormat":"CycloneDX"' layout/blobs | while read -r sbom; do
             cp "$sbom" "dist/sbom-$(basename "$sbom" | cut -c1-12).cdx.json"

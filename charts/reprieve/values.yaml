@@ -10,6 +10,9 @@ store:
   # A Secret whose entries become environment variables of the operator, such as
   # `AWS_ACCESS_KEY_ID`. It does not have to exist if you use workload identity.
   secretName: reprieve-store
+  # The region of an S3 bucket. Set it with workload identity on EKS, which would otherwise replace the
+  # region in the Secret with the cluster's.
+  region: ""
   # Restore from the store without writing to it, for example in a rehearsal. Read-only credentials
   # are sufficient.
   readOnly: false
@@ -59,7 +62,7 @@ caConfigMap: ""
 settings: {}
 
 image:
-  # The image repository. There is no public image, so push your own.
+  # The image repository. A released chart names the released image. With a checkout, push your own.
   repository: reprieve
   # The image tag. If empty, the chart's `appVersion` is used.
   tag: ""
@@ -200,7 +203,7 @@ resources:
 podLabels: {}
 # Additional annotations for the operator's Pods.
 podAnnotations: {}
-# The node selector of the operator's Pods.
+# The node selector of the operator and the gateway, in addition to `kubernetes.io/os: linux`.
 nodeSelector: {}
 # The tolerations of the operator's Pods.
 tolerations: []

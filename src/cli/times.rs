@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use anyhow::{Result, anyhow, bail};
 use chrono::{
-    DateTime, Datelike as _, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone as _,
-    Utc,
+    DateTime, Datelike as _, FixedOffset, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta,
+    TimeZone as _, Utc,
 };
 use regex::Regex;
 
@@ -45,7 +45,10 @@ pub fn at(text: &str) -> Result<Time> {
 
 /// Parses the end of a period, which includes the whole minute of a time without seconds.
 pub fn until(text: &str) -> Result<Time> {
-    let has_no_seconds = text.split(' ').any(|word| word.matches(':').count() == 1);
+    let has_no_seconds = text
+        .split(' ')
+        .find(|word| word.contains(':'))
+        .is_some_and(|clock| clock.matches(':').count() == 1);
     Ok(at(text)?.plus_seconds(if has_no_seconds { 59 } else { 0 }))
 }
 
@@ -68,7 +71,7 @@ pub fn ahead(text: &str) -> Result<Time> {
 fn parse(text: &str, direction: i64) -> Result<Time> {
     let text = text.trim();
     check_year(text)?;
-    if let Ok(time) = DateTime::parse_from_rfc3339(text) {
+    if let Some(time) = with_offset(text) {
         return Ok(time.to_utc().into());
     }
     // A bare number could be a year.
@@ -79,6 +82,24 @@ fn parse(text: &str, direction: i64) -> Result<Time> {
         true => latest_occurrence(text, Utc::now()),
         false => on_day_of(text, Utc::now()),
     }
+}
+
+/// Reads RFC 3339, the two forms of `kubectl describe`, and those of `git log` and `date -u`.
+fn with_offset(text: &str) -> Option<DateTime<FixedOffset>> {
+    const FORMS: [&str; 5] = [
+        "%Y-%m-%d %H:%M:%S%.f %z %Z",
+        "%Y-%m-%d %H:%M:%S%.f %z",
+        "%Y-%m-%dT%H:%M:%S%.f%z",
+        "%a %b %e %H:%M:%S %Y %z",
+        "%a %b %e %H:%M:%S %z %Y",
+    ];
+    // RFC 2822 reads an unknown zone name as UTC, and CST as American time.
+    let is_unambiguous = text.ends_with(|it: char| it.is_ascii_digit()) || text.ends_with(" GMT");
+    let described = DateTime::parse_from_rfc2822(text).ok().filter(|_| is_unambiguous);
+
+    let numeric = text.replace(" UTC ", " +0000 ");
+    let other = || FORMS.iter().find_map(|form| DateTime::parse_from_str(&numeric, form).ok());
+    DateTime::parse_from_rfc3339(text).ok().or(described).or_else(other)
 }
 
 /// Completes a missing date or year so that the time has passed.
@@ -194,6 +215,26 @@ mod tests {
         ] {
             assert!(at(text).unwrap_err().to_string().contains(cause), "{text}");
         }
+    }
+
+    #[test]
+    fn accepts_the_times_of_other_tools() {
+        for text in [
+            "Fri, 20 Nov 2026 07:00:05 +0100",
+            "Fri, 20 Nov 2026 06:00:05 GMT",
+            "2026-11-20 07:00:05 +0100 CET",
+            "2026-11-20 06:00:05.123456789 +0000 UTC",
+            "2026-11-20 03:00:05 -0300 -03",
+            "2026-11-20 07:00:05 +01:00",
+            "2026-11-20T07:00:05+0100",
+            "Fri Nov 20 07:00:05 2026 +0100",
+            "Fri Nov 20 06:00:05 UTC 2026",
+        ] {
+            for parse in [at, since, until, ahead] {
+                assert_eq!(parse(text).expect(text).to_string(), "2026-11-20T06:00:05Z", "{text}");
+            }
+        }
+        assert!(at("Fri, 20 Nov 2026 07:00:05 CST").is_err());
     }
 
     #[test]

@@ -161,6 +161,7 @@ impl Transfer {
         merge(&mut metadata["labels"], labels.clone());
         // The tenant's selector wins, because its Pod must be able to use the volume.
         let mut node_selector = settings.node_selector.clone();
+        node_selector.insert("kubernetes.io/os".to_owned(), json!("linux"));
         node_selector.extend(placement.node_selector.as_object().cloned().unwrap_or_default());
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,

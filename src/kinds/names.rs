@@ -237,12 +237,16 @@ pub const ANNOTATION_FAILURES: &str = "reprieve.dev/failures";
 pub const ANNOTATION_STORE_EMPTIED: &str = "reprieve.dev/store-emptied";
 /// On the store's Lease, with the value `true`: the store is on the chart's PVC, and is lost with the cluster.
 pub const ANNOTATION_STORE_ON_PVC: &str = "reprieve.dev/store-on-pvc";
+/// On the store's Lease, with the value `true`: the store does not enforce conditional writes.
+pub const ANNOTATION_STORE_IGNORES_CONDITIONS: &str = "reprieve.dev/store-ignores-conditions";
 /// The URL that the chart gives a store on its PVC.
 pub(crate) const PVC_STORE_URL: &str = "file:///var/lib/reprieve/trial-store";
 /// On a namespace that was released from its Site, with its UID as the value. No adoption rule takes such a namespace.
 pub const ANNOTATION_RELEASED: &str = "reprieve.dev/released";
 /// On a namespace: the DeletionPolicy whose adoption rule has made it opt in.
 pub const ANNOTATION_ADOPTED_BY: &str = "reprieve.dev/adopted-by-policy";
+/// On a Site: the digest of the contacts that it got from its namespaces. An adoption rule replaces no others.
+pub const ANNOTATION_ADOPTED_CONTACTS: &str = "reprieve.dev/adopted-contacts";
 /// On an adopted Site: the UID of a namespace. The first scheduled backup is due as soon as the Site
 /// owns that namespace. A restored Site has other UIDs, so it waits for its schedule.
 pub const ANNOTATION_FIRST_BACKUP: &str = "reprieve.dev/first-backup";

@@ -24,6 +24,7 @@ pub async fn doctor(session: &Session) -> Result<Exit> {
     let lease = session.lease(names::STORE_LEASE).await;
     findings.push(super::view::store_owner::finding(lease.as_ref()));
     findings.extend(super::view::store_owner::trial(lease.as_ref()));
+    findings.extend(super::view::store_owner::conditions(lease.as_ref()));
     findings.extend(operator_failures(session).await);
     let mark = |health: &Health| match health {
         Health::Good => "ok ",

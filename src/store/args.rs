@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::backend::options::Options;
-use super::backend::{Store, connect};
+use super::backend::{Store, store_url};
 use super::crypto::encryption::Encryption;
 use super::crypto::signing::Keys;
 use super::error::StoreError;
@@ -67,7 +67,7 @@ pub struct StoreArgs {
 impl StoreArgs {
     /// Validates the flags and loads the keys.
     pub fn options(&self) -> Result<Options, StoreError> {
-        connect::parse(&self.store_url)?;
+        store_url::parse(&self.store_url)?;
         let mut keys = Keys::default();
         if let Some(file) = &self.signing_key_file {
             keys.sign_with(file)?;

@@ -27,8 +27,11 @@ const DENIED: [&str; 5] = [
     "403 Forbidden",
     "401 Unauthorized",
 ];
-/// Markers of a server that does not support conditional writes.
-const NO_CONDITIONS: [&str; 2] = ["501 Not Implemented", "<Code>NotImplemented</Code>"];
+/// Markers of a request that is part of a multipart upload.
+const MULTIPART: [&str; 2] = ["?uploads", "uploadId="];
+const MAX_MESSAGE_CHARS: usize = 200;
+/// Markers of a header or request that the server does not support.
+const NOT_IMPLEMENTED: [&str; 2] = ["501 Not Implemented", "<Code>NotImplemented</Code>"];
 /// The error codes of S3 and Azure for a file in an archive tier.
 const ARCHIVED: [&str; 3] =
     ["<Code>InvalidObjectState<", "<Code>BlobArchived<", "<Code>BlobBeingRehydrated<"];
@@ -78,11 +81,17 @@ pub fn describe(error: &Error, url: &str) -> String {
             code(&all)
         );
     }
-    if has(&NO_CONDITIONS) {
-        return format!(
-            "the server does not support conditional writes{}; set AWS_CONDITIONAL_PUT=disabled",
-            code(&all)
-        );
+    if has(&NOT_IMPLEMENTED) && url.starts_with("s3") {
+        let advice = if has(&MULTIPART) || has(&["checksum", "Checksum"]) {
+            "; if it refuses SHA-256 checksums, set AWS_CHECKSUM_ALGORITHM=crc64nvme"
+        } else if has(&["?delete"]) {
+            "; set AWS_DISABLE_BULK_DELETE=true"
+        } else if has(&["PUT "]) {
+            "; if it lacks conditional writes, set AWS_CONDITIONAL_PUT=disabled"
+        } else {
+            ""
+        };
+        return format!("the server does not support a request{}{advice}", code(&all));
     }
     let denied = matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
         || io_kind == Some(std::io::ErrorKind::PermissionDenied)
@@ -111,24 +120,31 @@ pub fn describe(error: &Error, url: &str) -> String {
     if let Error::AlreadyExists { path, .. } = error {
         return format!("{path} already exists and is not overwritten");
     }
-    // The response body is a long XML document, so show only its error code.
+    // The response body is a long XML document, so show only its code and message.
     match code(&all) {
         code if code.is_empty() => innermost,
         code => format!("the server returned an error{code}"),
     }
 }
 
-/// Returns the error code of a server response, such as ` (NoSuchBucket)`, or an empty string.
+/// Quotes a server's response, as in ` (NoSuchBucket: The bucket does not exist)`, or returns an empty string.
 fn code(text: &str) -> String {
-    let found = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>"));
-    let status = || text.split_once("status code: ").and_then(|(_, rest)| rest.split_once(':'));
-    let code = found.map(|(code, _)| code).or_else(|| status().map(|(status, _)| status));
-    match code.map(one_line) {
-        Some(code) if !code.is_empty() && code.len() < 80 => format!(" ({code})"),
-        _ => String::new(),
+    let between = |start, end| Some(text.split_once::<&str>(start)?.1.split_once::<&str>(end)?.0);
+    let code = between("<Code>", "</Code>").or_else(|| between("status code: ", ":"));
+    let Some(code) = code.map(one_line).filter(|it| !it.is_empty() && it.len() < 80) else {
+        return String::new();
+    };
+
+    // Azure adds the request's ID and time in further lines, which would change a condition at every attempt.
+    let message = between("<Message>", "</Message>").and_then(|it| it.trim().lines().next());
+    match message.map(one_line) {
+        Some(message) => {
+            format!(" ({code}: {})", String::from_iter(message.chars().take(MAX_MESSAGE_CHARS)))
+        }
+        None => format!(" ({code})"),
     }
 }
 
 fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    text.split_whitespace().collect::<Vec<_>>().join(" ").replace(char::is_control, "")
 }

@@ -12,6 +12,7 @@ use object_store::{
 };
 
 use super::backend::connect;
+use super::backend::options::Options;
 use super::error::StoreError;
 use super::error_hints::describe;
 
@@ -23,7 +24,7 @@ pub struct PageFiles {
 
 impl PageFiles {
     pub fn open(url: &str, timeout: Duration) -> Result<Self, StoreError> {
-        let objects = connect::connect(&connect::parse(url)?, &[], timeout)?;
+        let objects = connect::connect(&Options { timeout, ..Options::new(url) })?;
         Ok(Self { objects, url: url.to_owned() })
     }
 

@@ -91,7 +91,7 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{/* Renders the objects of a generated file and adds annotations. */}}
 {{- define "reprieve.generated" -}}
 {{- $annotations := .annotations | default dict }}
-{{- range $text := splitList "\n---\n" (.root.Files.Get (printf "files/%s.yaml" .file)) }}
+{{- range $text := splitList "\n---\n" (.root.Files.Get (printf "files/%s.yaml" .file) | replace "\r\n" "\n") }}
 {{- $object := fromYaml $text }}
 {{- $own := $object.metadata.annotations | default dict }}
 {{- with merge (dict) $annotations $own }}
@@ -106,6 +106,9 @@ REPRIEVE_PAGES_ADDRESS: {{ . | quote }}
 {{- define "reprieve.check" -}}
 {{- if ne .Release.Namespace "reprieve-system" }}
 {{- fail (printf "cannot install into namespace %s, because the guard accepts only the operator's ServiceAccount in reprieve-system. Use --namespace reprieve-system --create-namespace" .Release.Namespace) }}
+{{- end }}
+{{- if regexMatch "[?#]|^[^/]*//[^/]*:|^(s3|gs)://[^/]*@|^(s3|gs|az):.*/[.][.](/|$)" (.Values.store.url | default "") }}
+{{- fail "store.url must not contain a user, a password, a port, .., ? or #. Existing backups are stored without those parts. Put credentials and AWS_ENDPOINT into the Secret that store.secretName names" }}
 {{- end }}
 {{- if (.Values.store.pvc).enabled }}
 {{- if .Values.store.url }}

@@ -19,7 +19,7 @@ spec:
     metadata:
       annotations:
         # Restarts the Pods when the settings change.
-        reprieve.dev/settings: {{ include "reprieve.settings" . | sha256sum }}
+        reprieve.dev/settings: {{ include "reprieve.settings" . | replace "\r" "" | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -41,10 +41,8 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
       nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- merge (dict "kubernetes.io/os" "linux") (.Values.nodeSelector | default dict) | toYaml | nindent 8 }}
       {{- with .Values.tolerations }}
       tolerations:
         {{- toYaml . | nindent 8 }}
@@ -98,6 +96,10 @@ spec:
             {{- if .Values.caConfigMap }}
             {{- include "reprieve.ca.env" . | nindent 12 }}
             {{- end }}
+            {{- with .Values.store.region }}
+            - name: AWS_REGION
+              value: {{ . | quote }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -131,11 +133,6 @@ spec:
             - name: trial-store
               mountPath: /var/lib/reprieve/trial-store
             {{- end }}
-            {{- if (.Values.data).enabled }}
-            # restic creates each new repository here.
-            - name: restic-tmp
-              mountPath: /tmp
-            {{- end }}
             {{- if .Values.caConfigMap }}
             {{- include "reprieve.ca.mount" . | nindent 12 }}
             {{- end }}
@@ -151,10 +148,6 @@ spec:
         - name: trial-store
           persistentVolumeClaim:
             claimName: reprieve-store
-        {{- end }}
-        {{- if (.Values.data).enabled }}
-        - name: restic-tmp
-          emptyDir: {}
         {{- end }}
         {{- if .Values.caConfigMap }}
         {{- include "reprieve.ca.volume" . | nindent 8 }}

@@ -28,7 +28,7 @@ spec:
     metadata:
       annotations:
         # Restarts the Pods when the settings change.
-        reprieve.dev/settings: {{ include "reprieve.settings" . | sha256sum }}
+        reprieve.dev/settings: {{ include "reprieve.settings" . | replace "\r" "" | sha256sum }}
       labels:
         {{- include "reprieve.gateway.selector" . | nindent 8 }}
         {{- with .Values.podLabels }}
@@ -45,10 +45,8 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      {{- with .Values.nodeSelector }}
       nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- merge (dict "kubernetes.io/os" "linux") (.Values.nodeSelector | default dict) | toYaml | nindent 8 }}
       {{- with .Values.tolerations }}
       tolerations:
         {{- toYaml . | nindent 8 }}
@@ -77,6 +75,10 @@ spec:
               value: "1048576"
             {{- if .Values.caConfigMap }}
             {{- include "reprieve.ca.env" . | nindent 12 }}
+            {{- end }}
+            {{- with .Values.store.region }}
+            - name: AWS_REGION
+              value: {{ . | quote }}
             {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}

@@ -37,6 +37,8 @@ spec:
       {{- end }}
       # The page server does not use the Kubernetes API.
       automountServiceAccountToken: false
+      nodeSelector:
+        kubernetes.io/os: linux
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}

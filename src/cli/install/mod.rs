@@ -37,6 +37,7 @@ pub struct Args {
 
 /// Prints the installation manifests.
 pub fn main(args: &Args) -> Result<ExitCode> {
+    args.store_url.as_deref().map(crate::store::parse_url).transpose()?;
     let mut objects = base(&args.image);
     if args.before_1_36 {
         objects.retain(|object| !mutates(object));

@@ -65,6 +65,7 @@ pub fn workload(image: &str) -> Vec<Value> {
         "serviceAccountName": OPERATOR_ACCOUNT,
         // The operator exits within 5 s of SIGTERM.
         "terminationGracePeriodSeconds": 10,
+        "nodeSelector": { "kubernetes.io/os": "linux" },
         "securityContext": {
             "runAsNonRoot": true, "runAsUser": USER, "runAsGroup": USER, "fsGroup": USER,
             "seccompProfile": { "type": "RuntimeDefault" },

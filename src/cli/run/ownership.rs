@@ -130,6 +130,10 @@ impl Controller {
                 names::ANNOTATION_STORE_ON_PVC,
                 (self.store.url() == names::PVC_STORE_URL).then_some("true"),
             ),
+            (
+                names::ANNOTATION_STORE_IGNORES_CONDITIONS,
+                self.store.ignores_conditions().then_some("true"),
+            ),
             // A command applies once, or it could replace a later owner unexpectedly.
             (names::ANNOTATION_TAKE_OVER_STORE, None),
         ]);

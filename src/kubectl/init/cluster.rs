@@ -6,13 +6,14 @@ use anyhow::{Result, bail};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, PersistentVolumeClaim, Secret};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
 
+use super::credentials::Variables;
 use crate::cli::permissions::require;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::disks::class::IS_DEFAULT;
@@ -80,6 +81,51 @@ pub async fn secret(session: &Session, name: &str) -> Result<Option<Entries>> {
     let api = Api::<Secret>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
     let secret = with_operation(api.get_opt(name).await, &format!("read the Secret {name}"))?;
     Ok(secret.map(|it| it.data.into_iter().flatten().map(|(key, value)| (key, value.0)).collect()))
+}
+
+pub fn as_variables(secret: Entries) -> Variables {
+    secret
+        .into_iter()
+        .map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()))
+        .collect()
+}
+
+/// Reads the variables that the operator's Deployment sets, or takes from Secrets and ConfigMaps.
+pub async fn operator_environment(session: &Session) -> Result<Variables> {
+    let api = Api::<Deployment>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
+    let deployment = with_operation(api.get("reprieve").await, "read the Deployment reprieve")?;
+    let pod = deployment.spec.template.spec.unwrap_or_default();
+    let container = pod.containers.into_iter().find(|it| it.name == "reprieve").unwrap_or_default();
+
+    let mut all = Variables::new();
+    for source in container.env_from.unwrap_or_default() {
+        let secret = source.secret_ref.map(|it| it.name);
+        all.extend(variables_in(session, secret, source.config_map_ref.map(|it| it.name)).await?);
+    }
+    for variable in container.env.unwrap_or_default() {
+        let source = variable.value_from.unwrap_or_default();
+        let (secret, secret_key) = source.secret_key_ref.map(|it| (it.name, it.key)).unzip();
+        let (map, map_key) = source.config_map_key_ref.map(|it| (it.name, it.key)).unzip();
+        let mut entries = variables_in(session, secret, map).await?;
+        let referenced = secret_key.or(map_key).and_then(|key| entries.remove(&key));
+        all.extend(referenced.or(variable.value).map(|value| (variable.name, value)));
+    }
+    Ok(all)
+}
+
+async fn variables_in(
+    session: &Session,
+    secret_name: Option<String>,
+    config_map: Option<String>,
+) -> Result<Variables> {
+    if let Some(name) = secret_name {
+        return Ok(as_variables(secret(session, &name).await?.unwrap_or_default()));
+    }
+    let Some(name) = config_map else { return Ok(Variables::new()) };
+
+    let api = Api::<ConfigMap>::namespaced(session.client.clone(), OPERATOR_NAMESPACE);
+    let found = with_operation(api.get_opt(&name).await, &format!("read the ConfigMap {name}"))?;
+    Ok(found.and_then(|it| it.data).unwrap_or_default())
 }
 
 pub async fn has_trial_store(session: &Session) -> Result<bool> {

@@ -1,67 +1,92 @@
-//! Decides which of the user's environment variables become the Secret for the store.
+//! Sorts a cloud's environment variables into settings, lasting credentials and a user's login.
+
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
 
-use super::cluster::Entries;
 use crate::kinds::format::text_of;
-use crate::store::parse_url;
+use crate::store::{parse_url, setting_key};
 
 const GOOGLE_KEY: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
+/// These name a file with a Google key. A Pod needs its content instead.
+const KEY_FILES: [&str; 2] = ["GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT"];
 
-/// The environment variables of one cloud's store.
+/// Environment variables by name.
+pub type Variables = BTreeMap<String, String>;
+
+type Names = &'static [&'static str];
+
+/// The environment variables of one cloud's store. Each name also stands for its aliases. Any other variable
+/// that the store's client knows is a setting, such as the region.
 pub struct Provider {
     scheme: &'static str,
-    /// The variables that are no secret, such as the region.
-    settings: &'static [&'static str],
+    prefix: &'static str,
     /// The sets of variables that authenticate. The usual one comes first.
-    credentials: &'static [&'static [&'static str]],
-    /// The variables that show that the credentials expire.
-    temporary: &'static [&'static str],
-    /// The variables that name a file with a Google key. A Pod needs its content instead.
-    key_files: &'static [&'static str],
+    credentials: &'static [Names],
+    /// The sets that authenticate until they expire.
+    logins: &'static [Names],
+    /// The variables that select an identity of the machine on which they are set.
+    of_machine: Names,
+    /// The commands that export lasting credentials.
+    export_credentials: &'static str,
+    /// The command that exports the login of the cloud's own tool.
+    export_login: &'static str,
 }
 
 const PROVIDERS: &[Provider] = &[
     Provider {
         scheme: "s3",
-        settings: &[
-            "AWS_REGION",
-            "AWS_DEFAULT_REGION",
-            "AWS_ENDPOINT",
-            "AWS_ENDPOINT_URL",
-            "AWS_ENDPOINT_URL_S3",
-            "AWS_ALLOW_HTTP",
-            "AWS_CONDITIONAL_PUT",
-            "AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
-            "AWS_SERVER_SIDE_ENCRYPTION",
-            "AWS_SSE_KMS_KEY_ID",
-        ],
+        prefix: "AWS_",
         credentials: &[&["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]],
-        temporary: &["AWS_SESSION_TOKEN"],
-        key_files: &[],
+        logins: &[&["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"]],
+        of_machine: &[
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+            "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+            "AWS_METADATA_ENDPOINT",
+            "AWS_ROLE_ARN",
+            "AWS_ROLE_SESSION_NAME",
+            "AWS_WEB_IDENTITY_TOKEN_FILE",
+        ],
+        export_credentials: EXPORT_AWS_PROFILE,
+        export_login: EXPORT_AWS_PROFILE,
     },
     Provider {
         scheme: "gs",
-        settings: &[],
-        credentials: &[
-            &["GOOGLE_APPLICATION_CREDENTIALS"],
-            &["GOOGLE_SERVICE_ACCOUNT"],
-            &[GOOGLE_KEY],
-        ],
-        temporary: &[],
-        key_files: &["GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT"],
+        prefix: "GOOGLE_",
+        credentials: &[&[KEY_FILES[0]], &[KEY_FILES[1]], &[GOOGLE_KEY]],
+        logins: &[&["GOOGLE_BEARER_TOKEN"]],
+        of_machine: &[],
+        export_credentials: "gcloud iam service-accounts keys create ~/reprieve-key.json --iam-account=ACCOUNT_EMAIL && \
+            export GOOGLE_APPLICATION_CREDENTIALS=~/reprieve-key.json",
+        export_login: r#"export GOOGLE_BEARER_TOKEN="$(gcloud auth print-access-token)""#,
     },
     Provider {
         scheme: "az",
-        settings: &["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ENDPOINT", "AZURE_ALLOW_HTTP"],
+        prefix: "AZURE_",
         credentials: &[
-            &["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT_KEY"],
+            &["AZURE_STORAGE_ACCOUNT_KEY"],
             &["AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_TENANT_ID"],
         ],
-        temporary: &[],
-        key_files: &[],
+        logins: &[&["AZURE_STORAGE_TOKEN"], &["AZURE_STORAGE_SAS_TOKEN"]],
+        of_machine: &[
+            "AZURE_CREDENTIAL_TYPE",
+            "AZURE_FABRIC_CLUSTER_IDENTIFIER",
+            "AZURE_FABRIC_SESSION_TOKEN",
+            "AZURE_FABRIC_TOKEN_SERVICE_URL",
+            "AZURE_FABRIC_WORKLOAD_HOST",
+            "AZURE_FEDERATED_TOKEN_FILE",
+            "AZURE_MSI_ENDPOINT",
+            "AZURE_MSI_RESOURCE_ID",
+            "AZURE_OBJECT_ID",
+            "AZURE_USE_AZURE_CLI",
+        ],
+        export_credentials: r#"export AZURE_STORAGE_ACCOUNT_NAME=ACCOUNT AZURE_STORAGE_ACCOUNT_KEY="$(az storage account keys list --account-name ACCOUNT --query '[0].value' -o tsv)""#,
+        export_login: r#"export AZURE_STORAGE_ACCOUNT_NAME=ACCOUNT AZURE_STORAGE_TOKEN="$(az account get-access-token --resource https://storage.azure.com/ --query accessToken -o tsv)""#,
     },
 ];
+
+const EXPORT_AWS_PROFILE: &str = r#"eval "$(aws configure export-credentials --format env)"; export AWS_REGION="${AWS_REGION:-$(aws configure get region)}""#;
 
 pub fn provider(url: &str) -> Result<&'static Provider> {
     let forms = "--store must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. \
@@ -72,61 +97,83 @@ pub fn provider(url: &str) -> Result<&'static Provider> {
     Ok(provider)
 }
 
+/// Whether a variable is one of these, or an alias of one.
+fn is_among(name: &str, names: &[&str]) -> bool {
+    names.iter().any(|it| setting_key(it) == setting_key(name))
+}
+
+/// Returns the first set of which every variable has a value.
+fn complete_set(sets: &[Names], all: &Variables) -> Option<Variables> {
+    let find = |name: &&str| {
+        let (name, value) = all.iter().find(|(it, _)| is_among(it, &[name]))?;
+        Some((name.clone(), value.clone()))
+    };
+    sets.iter().find_map(|set| set.iter().map(find).collect())
+}
+
 impl Provider {
-    /// Returns the entries of a new Secret. `variable` reads the environment.
-    pub fn for_secret(
-        &self,
-        variable: impl Fn(&str) -> Option<String>,
-        has_workload_identity: bool,
-    ) -> Result<Entries> {
-        let mut names = self.settings.to_vec();
-        if !has_workload_identity {
-            if let Some(name) = self.temporary.iter().find(|name| variable(name).is_some()) {
-                bail!(
-                    "{name} is set, so your credentials expire, and the backups would then fail. \
-                     Export credentials that you have created for Reprieve, or add --workload-identity"
-                );
-            }
-            names.extend(self.complete_set(&variable, "--workload-identity")?);
+    /// Keeps the variables that the store's client knows.
+    pub fn known(&self, all: impl IntoIterator<Item = (String, String)>) -> Variables {
+        let is_known = |name: &str| name.starts_with(self.prefix) && setting_key(name).is_some();
+        all.into_iter().filter(|(name, value)| is_known(name) && !value.is_empty()).collect()
+    }
+
+    /// Keeps the variables that do not depend on who sends a request.
+    pub fn settings(&self, all: &Variables) -> Variables {
+        let identity = [self.credentials, self.logins, &[self.of_machine]].concat().concat();
+        all.clone().into_iter().filter(|(name, _)| !is_among(name, &identity)).collect()
+    }
+
+    /// Returns the entries of a new Secret.
+    pub fn for_secret(&self, own: &Variables, has_workload_identity: bool) -> Result<Variables> {
+        let mut entries = self.settings(own);
+        if has_workload_identity {
+            return Ok(entries);
         }
 
-        let mut entries = Entries::new();
-        for name in names {
-            let Some(value) = variable(name) else { continue };
-            match self.key_files.contains(&name) {
-                true => entries.insert(GOOGLE_KEY.to_owned(), google_key(name, &value)?.into()),
-                false => entries.insert(name.to_owned(), value.into()),
+        let login = complete_set(self.logins, own).unwrap_or_default();
+        let lasts = |set: &Variables| set.keys().all(|name| !login.contains_key(name));
+        let Some(credentials) = complete_set(self.credentials, own).filter(lasts) else {
+            let usual = self.credentials[0].join(" and ");
+            match login.keys().last() {
+                Some(name) => bail!(
+                    "{name} is set, so your credentials expire, and the backups would then fail. Unset it and \
+                     export the {usual} that you have created for Reprieve, or add --workload-identity"
+                ),
+                None => bail!(
+                    "found no credentials for the operator. Export {usual}, or add --workload-identity. \
+                     With your cloud's own tool, run: {}",
+                    self.export_credentials
+                ),
+            }
+        };
+
+        for (name, value) in credentials {
+            match is_among(&name, &KEY_FILES) {
+                true => entries.insert(GOOGLE_KEY.to_owned(), google_key(&name, &value)?),
+                false => entries.insert(name, value),
             };
         }
         Ok(entries)
     }
 
-    /// Returns the settings of an existing Secret, which override the environment in the check.
-    /// Fails without credentials, because the client would then wait for a metadata server.
-    pub fn for_check(
-        &self,
-        variable: impl Fn(&str) -> Option<String>,
-        secret: &Entries,
-    ) -> Result<Vec<(String, String)>> {
-        let stored = |name: &str| {
-            secret.get(name).filter(|_| !self.key_files.contains(&name)).map(|it| text_of(it))
-        };
-        self.complete_set(|name| stored(name).or_else(|| variable(name)), "--skip-store-check")?;
-
-        let names = self.settings.iter().chain(self.credentials.iter().copied().flatten());
-        Ok(names.filter_map(|name| Some(((*name).to_owned(), stored(name)?))).collect())
+    /// Returns the variables that authenticate, whether or not they expire.
+    pub fn identity(&self, all: &Variables) -> Option<Variables> {
+        complete_set(self.logins, all).or_else(|| complete_set(self.credentials, all))
     }
 
-    fn complete_set(
-        &self,
-        variable: impl Fn(&str) -> Option<String>,
-        alternative: &str,
-    ) -> Result<&'static [&'static str]> {
-        let mut sets = self.credentials.iter().copied();
-        sets.find(|set| set.iter().all(|name| variable(name).is_some())).with_context(|| {
+    /// Returns those of a Pod, unless they name one of its files.
+    pub fn portable_identity(&self, of_pod: &Variables) -> Option<Variables> {
+        self.identity(of_pod).filter(|it| !it.keys().any(|name| is_among(name, &KEY_FILES)))
+    }
+
+    /// Fails without a login, because the client would then wait for a metadata server.
+    pub fn login(&self, own: &Variables) -> Result<Variables> {
+        self.identity(own).with_context(|| {
             format!(
-                "found no credentials for the store. Export {}, or add {alternative}",
-                self.credentials[0].join(" and ")
+                "found no login with which to check the store and its existing backups. Yours is not \
+                 copied to the cluster. To export it, run: {}",
+                self.export_login
             )
         })
     }
@@ -151,8 +198,8 @@ mod tests {
     use super::*;
 
     fn copied(url: &str, set: &[(&str, &str)], has_workload_identity: bool) -> String {
-        let variable = |name: &str| set.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        match provider(url).and_then(|it| it.for_secret(variable, has_workload_identity)) {
+        let all = set.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+        match provider(url).and_then(|it| it.for_secret(&it.known(all), has_workload_identity)) {
             Ok(entries) => Vec::from_iter(entries.into_keys()).join(" "),
             Err(error) => error.to_string(),
         }
@@ -175,6 +222,40 @@ mod tests {
 
         for url in ["bucket", "file:///tmp", "s3://", "https://b"] {
             assert!(copied(url, &set, true).contains("--store must be"), "{url}");
+        }
+    }
+
+    #[test]
+    fn copies_every_setting_and_alias_but_no_identity_of_this_machine() {
+        let names = "AWS_SSE_CUSTOMER_KEY_BASE64 AWS_ROLE_ARN AZURE_STORAGE_ACCESS_KEY AZURE_STORAGE_TOKEN AZURE_TIMEOUT";
+        let set: Vec<_> = names.split(' ').map(|name| (name, "value")).collect();
+        assert_eq!(copied("s3://b", &set, true), "AWS_SSE_CUSTOMER_KEY_BASE64");
+        assert_eq!(copied("az://b", &set, false), "AZURE_STORAGE_ACCESS_KEY AZURE_TIMEOUT");
+
+        for it in PROVIDERS {
+            for name in [it.credentials, it.logins, &[it.of_machine]].concat().concat() {
+                assert!(setting_key(name).is_some(), "the client does not know {name}");
+            }
+        }
+    }
+
+    /// Shell functions stand in for the clouds' tools.
+    #[test]
+    fn the_printed_command_exports_a_login() {
+        let tools = "aws() { echo export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b AWS_SESSION_TOKEN=c; }; \
+                 gcloud() { echo token; }; az() { echo token; }";
+        for it in PROVIDERS {
+            let error = it.login(&Variables::new()).unwrap_err().to_string();
+            let command = error.split_once("run: ").unwrap().1;
+            let script = format!("{tools}; {command}; {command}; /usr/bin/env");
+            let output =
+                std::process::Command::new("/bin/sh").args(["-c", &script]).env_clear().output();
+
+            let printed = text_of(&output.unwrap().stdout);
+            let pairs = printed.lines().filter_map(|line| line.split_once('='));
+            let own = it.known(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            assert_eq!(Vec::from_iter(it.login(&own).unwrap().into_keys()), it.logins[0]);
+            assert!(it.for_secret(&own, false).unwrap_err().to_string().contains("expire"));
         }
     }
 

@@ -118,6 +118,19 @@ impl KeyFiles {
     }
 }
 
+/// Expands `~`, which a shell leaves alone in `--keys-dir=~/keys`.
+pub fn directory(text: &str) -> Result<PathBuf> {
+    match Path::new(text).strip_prefix("~") {
+        Ok(rest) => {
+            Ok(std::env::home_dir().context("HOME is not set; write the full path")?.join(rest))
+        }
+        Err(_) if text.is_empty() || text.starts_with('~') => {
+            bail!("write the directory's full path")
+        }
+        Err(_) => Ok(text.into()),
+    }
+}
+
 /// Adds the files to the directory's `.gitignore`, which may have the user's own lines.
 fn ignore_in_git<'a>(directory: &Path, names: impl Iterator<Item = &'a String>) -> Result<()> {
     let file = directory.join(".gitignore");

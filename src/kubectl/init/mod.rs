@@ -5,6 +5,7 @@
 mod cluster;
 mod credentials;
 mod keys;
+mod store_access;
 
 use std::path::PathBuf;
 
@@ -12,8 +13,9 @@ use anyhow::{Result, anyhow, bail};
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use self::cluster::{Entries, KEYS_SECRET, STORE};
+use self::cluster::{KEYS_SECRET, STORE};
 use self::keys::{IDENTITY, KeyFiles, SIGNING_KEY};
+use self::store_access::StoreAccess;
 use super::Exit;
 use super::session::Session;
 use crate::cli::files::yaml;
@@ -22,7 +24,7 @@ use crate::kinds::format::counted;
 use crate::kinds::names::{DEFAULT_POLICY, GATEWAY, OPERATOR_NAMESPACE};
 use crate::kinds::{DeletionPolicy, RestoreDrill};
 use crate::store::survey::{Sample, Survey};
-use crate::store::{Options, Store};
+use crate::store::{Options, Store, StoreError};
 
 const KEYS_MOUNT: &str = "/etc/reprieve/keys";
 
@@ -37,7 +39,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME", conflicts_with = "store")]
     storage_class: Option<String>,
     /// The directory for your copy of the keys. Keys that it already has are used.
-    #[arg(long, value_name = "DIRECTORY", default_value = "reprieve-keys")]
+    #[arg(long, value_name = "DIRECTORY", default_value = "reprieve-keys", value_parser = keys::directory)]
     keys_dir: PathBuf,
     /// Copy no credentials, because the operator gets its own through its ServiceAccount.
     #[arg(long, requires = "store")]
@@ -46,6 +48,9 @@ pub struct Args {
     /// not recognized.
     #[arg(long, requires = "store")]
     skip_store_check: bool,
+    /// Prepare a cluster that only restores, as in a rehearsal. Read-only credentials are enough.
+    #[arg(long, requires = "store")]
+    read_only: bool,
     /// Do not copy the files of PVCs to the store. Backups then have only Kubernetes objects, and the
     /// files are lost with their disks.
     #[arg(long)]
@@ -73,11 +78,9 @@ impl VolumeCopies {
         let has_movers = cluster::has_deployment(session, GATEWAY).await?;
         let policies = session.list(|it: &DeletionPolicy| it.name_any() == DEFAULT_POLICY).await?;
         let drills = session.list(|it: &RestoreDrill| it.name_any() == "monthly").await?;
-        Ok(Self {
-            has_movers,
-            is_on: policies.iter().any(|it| it.spec.copy_volumes),
-            is_drilled: has_movers && drills.iter().any(|it| it.spec.data),
-        })
+        let is_on = policies.iter().any(|it| it.spec.copy_volumes);
+        let is_drilled = has_movers && drills.first().map_or(is_on, |it| it.spec.data);
+        Ok(Self { has_movers, is_on, is_drilled })
     }
 }
 
@@ -88,7 +91,6 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     let in_cluster = cluster::secret(session, KEYS_SECRET).await?;
     let keys = KeyFiles::find_or_generate(&args.keys_dir, in_cluster.as_ref())?;
 
-    // An operator with a bucket already has credentials, which a new Secret would override.
     let is_installed = cluster::has_deployment(session, "reprieve").await?;
     let has_credentials = is_installed && !cluster::has_trial_store(session).await?;
 
@@ -103,26 +105,21 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     }
 
     let mut survey = Survey::default();
+    let mut values = values(args, &keys, copies)?;
     let mut new_settings = None;
     if let Some((url, provider)) = args.store.as_deref().zip(provider) {
-        let existing = cluster::secret(session, STORE).await?;
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        match existing {
-            Some(_) => eprintln!("The Secret {STORE} exists, and is used as it is."),
-            None if has_credentials => {
-                eprintln!("The installed operator keeps its credentials. Yours are not copied.")
-            }
-            None => new_settings = Some(provider.for_secret(variable, args.workload_identity)?),
-        }
-
+        let access = StoreAccess::find(session, args, provider, has_credentials).await?;
         if args.skip_store_check {
             eprintln!(
                 "warning: the store was not checked. If it has backups, they need their old keys."
             );
         } else {
-            let settings = provider.for_check(variable, &existing.unwrap_or_default())?;
-            survey = check_store(url, settings, &keys).await?;
+            let store = open_store(url, &access, &keys, args.read_only).await?;
+            survey = check_backups(&store, &keys).await?;
         }
+
+        access.add_workload_identity(url, args.workload_identity, &mut values);
+        new_settings = access.is_new.then_some(access.operator);
     } else {
         check_trial_store(session, args, &keys).await?;
     }
@@ -133,14 +130,15 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     if in_cluster.is_none() {
         cluster::create_secret(session, KEYS_SECRET, &keys.entries).await?;
     }
-    if let Some(settings) = new_settings.filter(|it: &Entries| !it.is_empty()) {
-        cluster::create_secret(session, STORE, &settings).await?;
+    if let Some(settings) = new_settings.filter(|it| !it.is_empty()) {
+        let entries = settings.into_iter().map(|(name, value)| (name, value.into())).collect();
+        cluster::create_secret(session, STORE, &entries).await?;
     }
 
     println!(
         "# Values for the Reprieve chart, from `kubectl reprieve init`. They contain no secret."
     );
-    print!("{}", yaml(&[values(args, &keys, copies)?]));
+    print!("{}", yaml(&[values]));
     // The stored policy takes the place of the one in the values.
     let is_on = survey.policy.as_ref().map_or(copies.is_on, |it| it.spec.copy_volumes);
     match is_on && copies.has_movers {
@@ -153,26 +151,44 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     Ok(Exit::Success)
 }
 
-async fn check_store(
+/// Opens the store as the operator would, and tests its requests.
+async fn open_store(
     url: &str,
-    settings: Vec<(String, String)>,
+    access: &StoreAccess,
     keys: &KeyFiles,
-) -> Result<Survey> {
-    eprintln!("Checking the store {url}");
-    let encryption = keys.encryption()?;
-    let options = Options { settings, keys: keys.signing()?, encryption, ..Options::new(url) };
-    let store = Store::open_with(options).await.map_err(|error| {
+    is_read_only: bool,
+) -> Result<Store> {
+    let options = Options {
+        settings: access.for_check()?.into_iter().collect(),
+        reads_environment: false,
+        keys: keys.signing()?,
+        encryption: keys.encryption()?,
+        ..Options::new(url)
+    };
+    let with_advice = |error: StoreError| {
         anyhow!(
-            "{error}. Check the bucket and its credentials. If only the cluster can reach it, add \
-             --skip-store-check"
+            "{}. If only the cluster can reach the store, add --skip-store-check. Read-only credentials need --read-only",
+            printable(&error.to_string())
         )
-    })?;
+    };
 
+    eprintln!("Checking the store {url}");
+    if is_read_only {
+        return Store::open_read_only(options).await.map_err(with_advice);
+    }
+    let store = Store::open_with(options).await.map_err(with_advice)?;
+    for warning in store.check_requests().await.map_err(with_advice)? {
+        eprintln!("warning: {}", printable(&warning));
+    }
+    Ok(store)
+}
+
+async fn check_backups(store: &Store, keys: &KeyFiles) -> Result<Survey> {
     let survey = store.survey().await?;
     let is_used = format!("the store already has files of {}", counted(survey.sites, "Site"));
     let fix = format!("{}, or choose an unused prefix in --store", keys.how_to_provide());
     match &survey.sample {
-        None if survey.sites == 0 => eprintln!("The store is writable, and has no backups yet."),
+        None if survey.sites == 0 => eprintln!("The store works, and has no backups yet."),
         Some(Sample::Readable) => eprintln!("Note: {is_used}, and your keys read a recent backup."),
         Some(Sample::Unsigned) => eprintln!(
             "warning: {is_used}. They are unsigned, and cannot be restored until you sign them. \
@@ -210,6 +226,7 @@ async fn check_trial_store(session: &Session, args: &Args, keys: &KeyFiles) -> R
 
 fn values(args: &Args, keys: &KeyFiles, copies: VolumeCopies) -> Result<Value> {
     let store = match (&args.store, &args.storage_class) {
+        (Some(url), _) if args.read_only => json!({ "url": url, "readOnly": true }),
         (Some(url), _) => json!({ "url": url }),
         (None, Some(class)) => json!({ "pvc": { "enabled": true, "storageClass": class } }),
         (None, None) => json!({ "pvc": { "enabled": true } }),
@@ -224,7 +241,7 @@ fn values(args: &Args, keys: &KeyFiles, copies: VolumeCopies) -> Result<Value> {
         },
         "data": { "enabled": copies.has_movers },
         "policy": { "create": true, "spec": { "copyVolumes": copies.is_on } },
-        "drill": { "enabled": true, "data": copies.is_drilled },
+        "drill": { "enabled": !args.read_only, "data": copies.is_drilled },
     }))
 }
 

@@ -1,4 +1,4 @@
-//! The `doctor` checks of the backup store: its owner, and whether it outlives the cluster.
+//! The `doctor` checks of the backup store: its owner, its guarantees, and whether it outlives the cluster.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
@@ -21,6 +21,15 @@ pub fn finding(lease: Option<&Lease>) -> Finding {
     } else {
         Finding { health: Health::Bad, summary: what, remedy }
     }
+}
+
+pub fn conditions(lease: Option<&Lease>) -> Option<Finding> {
+    lease?.annotations().contains_key(names::ANNOTATION_STORE_IGNORES_CONDITIONS).then(|| {
+        warning(
+            crate::store::WITHOUT_CONDITIONS,
+            "Let only one cluster write to this prefix, and give any other store.readOnly=true. See docs/archive-format.md#s3-compatible-stores",
+        )
+    })
 }
 
 pub fn trial(lease: Option<&Lease>) -> Option<Finding> {

@@ -1,11 +1,12 @@
 //! Builds the object store client for a URL, with credentials, timeouts and retries.
 
+use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{
@@ -13,43 +14,31 @@ use object_store::{
 };
 use url::Url;
 
+use super::options::Options;
+use super::store_url::{FORMS, parse};
 use crate::store::error::StoreError;
 use crate::store::error_hints;
 
-const FORMS: &str = "file:///PATH, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRIES: usize = 5;
 
 /// A backend setting, named like its environment variable, for example `AWS_ENDPOINT`.
 pub type Setting = (String, String);
 
-/// Parses a store URL. Rejects URLs with credentials, because the URL appears in messages.
-pub fn parse(url: &str) -> Result<Url, StoreError> {
-    let parsed = Url::parse(url).map_err(|error| {
-        let why = match Url::from_file_path(url) {
-            Ok(directory) => format!("it is a path; use the URL {directory}"),
-            Err(()) => format!("{error}; use {FORMS}"),
-        };
-        bad(url, why)
-    })?;
-    if parsed.password().is_some() || parsed.query().is_some() {
-        let mut bare = parsed;
-        let _ = bare.set_password(None);
-        bare.set_query(None);
-        let why = "it must not contain a password or query; provide credentials through environment \
-             variables or workload identity";
-        return Err(bad(bare.as_str(), why.to_owned()));
-    }
-    Ok(parsed)
+/// Returns the client's own name for a variable that it knows. Aliases have the same one.
+pub fn setting_key(variable: &str) -> Option<String> {
+    let name = variable.to_ascii_lowercase();
+    Some(match variable.split_once('_')?.0 {
+        "AWS" => name.parse::<AmazonS3ConfigKey>().ok()?.as_ref().to_owned(),
+        "GOOGLE" => name.parse::<GoogleConfigKey>().ok()?.as_ref().to_owned(),
+        "AZURE" => name.parse::<AzureConfigKey>().ok()?.as_ref().to_owned(),
+        _ => return None,
+    })
 }
 
-/// Connects to the backend for this URL. `settings` override the environment. `timeout` limits the
-/// wait for a response or for its next part.
-pub fn connect(
-    url: &Url,
-    settings: &[Setting],
-    timeout: Duration,
-) -> Result<Arc<dyn ObjectStore>, StoreError> {
+/// Builds the client. It sends no request.
+pub fn connect(options: &Options) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    let url = &parse(&options.url)?;
     let text = url.as_str();
     let unusable = |error: object_store::Error| bad(text, error_hints::describe(&error, text));
     let (scheme, prefix) = match ObjectStoreScheme::parse(url) {
@@ -63,14 +52,18 @@ pub fn connect(
             base: 2.0,
         },
         max_retries: RETRIES,
-        retry_timeout: timeout,
+        retry_timeout: options.timeout,
     };
     // Use `from_env`, because the crate's `parse_url` does not support workload identity.
     macro_rules! cloud {
-        ($builder:expr, $prefix:literal) => {{
-            let mut builder =
-                $builder.with_client_options(client_options($prefix, timeout)).with_retry(retry);
-            for (key, value) in settings {
+        ($builder:ty, $prefix:literal, $defaults:expr) => {{
+            let builder = match options.reads_environment {
+                true => <$builder>::from_env(),
+                false => <$builder>::new(),
+            };
+            let client = client_options($prefix, options);
+            let mut builder = $defaults(builder).with_client_options(client).with_retry(retry);
+            for (key, value) in &options.settings {
                 let parsed = key.to_ascii_lowercase().parse();
                 let Ok(key) = parsed else {
                     return Err(bad(text, format!("unknown setting {key}")));
@@ -87,18 +80,17 @@ pub fn connect(
     }
     match scheme {
         ObjectStoreScheme::Local => local(url),
-        ObjectStoreScheme::AmazonS3 => cloud!(s3(), "AWS_"),
+        ObjectStoreScheme::AmazonS3 => cloud!(AmazonS3Builder, "AWS_", with_checksum),
         ObjectStoreScheme::GoogleCloudStorage => {
-            cloud!(GoogleCloudStorageBuilder::from_env(), "GOOGLE_")
+            cloud!(GoogleCloudStorageBuilder, "GOOGLE_", identity)
         }
-        ObjectStoreScheme::MicrosoftAzure => cloud!(MicrosoftAzureBuilder::from_env(), "AZURE_"),
+        ObjectStoreScheme::MicrosoftAzure => cloud!(MicrosoftAzureBuilder, "AZURE_", identity),
         _ => Err(bad(text, unknown(url))),
     }
 }
 
 /// Enables checksums by default, because buckets with Object Lock require one on every upload.
-fn s3() -> AmazonS3Builder {
-    let builder = AmazonS3Builder::from_env();
+fn with_checksum(builder: AmazonS3Builder) -> AmazonS3Builder {
     match builder.get_config_value(&AmazonS3ConfigKey::Checksum) {
         Some(_) => builder,
         None => builder.with_checksum_algorithm(Checksum::SHA256),
@@ -126,20 +118,23 @@ fn local(url: &Url) -> Result<Arc<dyn ObjectStore>, StoreError> {
 /// Returns the timeouts, overridden by client settings from the environment such as
 /// `AWS_ALLOW_HTTP` and `AWS_PROXY_URL`. They are read again here, because `with_client_options`
 /// replaces those that `from_env` loaded.
-fn client_options(prefix: &str, timeout: Duration) -> ClientOptions {
+fn client_options(prefix: &str, store: &Options) -> ClientOptions {
     // Set no overall timeout, so that a large archive can take any time while data keeps arriving.
     let limits = ClientOptions::new()
         .with_connect_timeout(CONNECT_TIMEOUT)
-        .with_read_timeout(timeout)
+        .with_read_timeout(store.timeout)
         .with_timeout_disabled();
-    std::env::vars_os().fold(limits, |options, (name, value)| {
-        let key = name.to_str().and_then(|name| name.strip_prefix(prefix));
-        let key = key.and_then(|key| key.to_ascii_lowercase().parse::<ClientConfigKey>().ok());
-        match (key, value.to_str()) {
-            (Some(key), Some(value)) => options.with_config(key, value),
-            _ => options,
-        }
-    })
+    std::env::vars_os().filter(|_| store.reads_environment).fold(
+        limits,
+        |options, (name, value)| {
+            let key = name.to_str().and_then(|name| name.strip_prefix(prefix));
+            let key = key.and_then(|key| key.to_ascii_lowercase().parse::<ClientConfigKey>().ok());
+            match (key, value.to_str()) {
+                (Some(key), Some(value)) => options.with_config(key, value),
+                _ => options,
+            }
+        },
+    )
 }
 
 fn unknown(url: &Url) -> String {

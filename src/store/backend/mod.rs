@@ -4,6 +4,8 @@ pub mod access;
 pub mod connect;
 mod directory;
 pub mod options;
+pub mod request_check;
+pub mod store_url;
 pub mod upload;
 
 use std::sync::Arc;
@@ -27,6 +29,7 @@ use crate::store::layout;
 
 /// A file that is written and read back when the store is opened.
 pub(in crate::store) const PROBE: &str = "probe";
+const PROBE_CONTENT: Bytes = Bytes::from_static(b"Reprieve can write here.\n");
 
 /// The backup store, with its signing and encryption keys.
 #[derive(Clone, Debug)]
@@ -40,6 +43,7 @@ pub struct Store {
     pub(in crate::store) is_bucket: bool,
     /// The directory as it was when the store was opened.
     pub(in crate::store) directory: Option<Arc<Directory>>,
+    pub(in crate::store) ignores_conditions: bool,
 }
 
 impl Store {
@@ -51,7 +55,14 @@ impl Store {
     pub async fn open_with(options: Options) -> Result<Self, StoreError> {
         let store = Self::connect(options)?;
         store.probe().await?;
-        Ok(store)
+        // The probe exists now, so a second write shows whether the store protects it.
+        let ignores_conditions = store.write_probe().await?;
+        Ok(Self { ignores_conditions, ..store })
+    }
+
+    /// Whether the store would let a new file replace one that another process has just created.
+    pub fn ignores_conditions(&self) -> bool {
+        self.ignores_conditions
     }
 
     /// Opens a store without writing to it, now or later. Read-only credentials are enough.
@@ -62,8 +73,8 @@ impl Store {
     }
 
     fn connect(options: Options) -> Result<Self, StoreError> {
-        let url = connect::parse(&options.url)?;
-        let objects = connect::connect(&url, &options.settings, options.timeout)?;
+        let url = store_url::parse(&options.url)?;
+        let objects = connect::connect(&options)?;
         Ok(Self {
             keys: Arc::new(options.keys),
             encryption: Arc::new(options.encryption),
@@ -83,6 +94,7 @@ impl Store {
             access: Arc::default(),
             is_bucket: false,
             directory: None,
+            ignores_conditions: false,
         }
     }
 
@@ -148,21 +160,27 @@ impl Store {
         digest_of(format!("{signer}\n{}", self.encryption()).as_bytes())
     }
 
-    /// Writes a small file in the same way as an archive, and reads it back. An existing probe is
-    /// not overwritten, because some buckets forbid that. The "already exists" response also proves
-    /// write access.
-    pub async fn probe(&self) -> Result<(), StoreError> {
-        const CONTENT: &[u8] = b"Reprieve can write here.\n";
-        self.check_writable()?;
+    /// Sends a write even if the probe exists, because "already exists" also proves write access. Returns whether the
+    /// store has accepted it.
+    async fn write_probe(&self) -> Result<bool, StoreError> {
         let path = Path::from(PROBE);
-        let written = async {
-            match upload::put(&*self.objects, &path, CONTENT.into(), PutMode::Create).await {
-                Ok(()) | Err(Error::AlreadyExists { .. }) => {}
-                Err(error) => return Err(error),
+        match upload::put_with_condition(&*self.objects, &path, PROBE_CONTENT).await {
+            Ok(()) => Ok(true),
+            Err(Error::AlreadyExists { .. }) => Ok(false),
+            // Some servers report an object lock before they check the condition.
+            Err(Error::PermissionDenied { .. }) if self.objects.head(&path).await.is_ok() => {
+                Ok(false)
             }
-            self.objects.get(&path).await?.bytes().await
-        };
-        if written.await.map_err(|error| self.unwritable(error))? == CONTENT {
+            Err(error) => Err(self.unwritable(error)),
+        }
+    }
+
+    /// Writes a small file, and reads it back.
+    pub async fn probe(&self) -> Result<(), StoreError> {
+        self.check_writable()?;
+        self.write_probe().await?;
+        let read = self.get_raw(&Path::from(PROBE)).await;
+        if read.map_err(|error| self.unwritable(error))? == Some(PROBE_CONTENT) {
             return Ok(());
         }
         Err(self.write_error(
@@ -173,10 +191,9 @@ impl Store {
     /// Checks that the store exists. A directory that is not mounted looks empty, and a write would
     /// recreate it on the wrong volume.
     pub async fn check_available(&self) -> Result<(), StoreError> {
-        match self.objects.head(&Path::from(PROBE)).await {
-            Ok(_) => return Ok(()),
-            Err(Error::NotFound { .. }) => {}
-            Err(error) => return Err(self.unreadable(error)),
+        let has_probe = upload::exists(&*self.objects, &Path::from(PROBE)).await;
+        if has_probe.map_err(|error| self.unreadable(error))? {
+            return Ok(());
         }
         if !self.exists_without_probe().await? {
             return Err(self.read_error(

@@ -12,6 +12,8 @@ pub struct Options {
     /// Backend settings, named like their environment variables (`AWS_ENDPOINT`). They override the
     /// environment, so one process can open several stores.
     pub settings: Vec<Setting>,
+    /// If false, only `settings` apply.
+    pub reads_environment: bool,
     /// The time to wait for a response, or for its next part.
     pub timeout: Duration,
     pub keys: Keys,
@@ -23,6 +25,7 @@ impl Options {
         Self {
             url: url.to_owned(),
             settings: vec![],
+            reads_environment: true,
             timeout: Duration::from_secs(30),
             keys: Keys::default(),
             encryption: Encryption::default(),

@@ -54,24 +54,17 @@ impl Upload {
         Ok(())
     }
 
-    /// Completes the upload. In create mode, an existing file is an error. Stores cannot enforce
-    /// that for multipart uploads, so this checks for the file first.
+    /// Completes the upload. In create mode, an existing file is an error.
     pub async fn finish(self) -> Result<()> {
         match self.out {
             Out::Single(bytes) => put(&*self.objects, &self.path, bytes.into(), self.mode).await,
             Out::Parts(parts) => {
-                if matches!(self.mode, PutMode::Create) {
-                    match self.objects.head(&self.path).await {
-                        Err(Error::NotFound { .. }) => {}
-                        Err(error) => return Err(error),
-                        Ok(found) => {
-                            // Abandoned parts would incur storage costs.
-                            let _ = parts.abort().await;
-                            let path = found.location.to_string();
-                            let source = "written by another attempt".into();
-                            return Err(Error::AlreadyExists { path, source });
-                        }
-                    }
+                if self.mode == PutMode::Create
+                    && let Err(error) = require_absent(&*self.objects, &self.path).await
+                {
+                    // Abandoned parts would incur storage costs.
+                    let _ = parts.abort().await;
+                    return Err(error);
                 }
                 parts.finish().await.map(|_| ())
             }
@@ -87,31 +80,62 @@ impl Upload {
     }
 }
 
-/// Writes a small file. If the store does not support conditional writes, it writes
-/// unconditionally. If the file system lacks the hard links that prevent overwriting, it checks for
-/// the file first.
+/// Writes a small file. In create mode it looks for the file first, because some stores ignore the condition.
 pub async fn put(
     objects: &dyn ObjectStore,
     path: &Path,
     bytes: Bytes,
     mode: PutMode,
 ) -> Result<()> {
-    let (payload, is_new) = (PutPayload::from(bytes), mode == PutMode::Create);
-    match objects.put_opts(path, payload.clone(), mode.into()).await {
-        // Some servers report an object lock before they check the condition.
-        Err(error @ Error::PermissionDenied { .. })
-            if is_new && objects.head(path).await.is_ok() =>
-        {
-            Err(Error::AlreadyExists { path: path.to_string(), source: error.into() })
-        }
-        Err(Error::NotImplemented { .. }) => objects.put(path, payload).await.map(|_| ()),
-        Err(error) if cannot_link(&error) => match objects.head(path).await {
-            Err(Error::NotFound { .. }) => objects.put(path, payload).await.map(|_| ()),
-            Err(error) => Err(error),
-            Ok(_) => Err(Error::AlreadyExists { path: path.to_string(), source: error.into() }),
-        },
-        result => result.map(|_| ()),
+    if mode != PutMode::Create {
+        return objects.put_opts(path, bytes.into(), mode.into()).await.map(drop);
     }
+    require_absent(objects, path).await?;
+    put_with_condition(objects, path, bytes).await
+}
+
+/// Creates a file, with the condition that it is absent if the store supports that.
+pub(super) async fn put_with_condition(
+    objects: &dyn ObjectStore,
+    path: &Path,
+    bytes: Bytes,
+) -> Result<()> {
+    let payload = PutPayload::from(bytes);
+    match objects.put_opts(path, payload.clone(), PutMode::Create.into()).await {
+        Err(error) if matches!(error, Error::NotImplemented { .. }) || cannot_link(&error) => {
+            objects.put(path, payload).await.map(drop)
+        }
+        result => result.map(drop),
+    }
+}
+
+async fn require_absent(objects: &dyn ObjectStore, path: &Path) -> Result<()> {
+    match exists(objects, path).await? {
+        true => Err(Error::AlreadyExists {
+            path: path.to_string(),
+            source: "written by another attempt".into(),
+        }),
+        false => Ok(()),
+    }
+}
+
+pub(super) async fn exists(objects: &dyn ObjectStore, path: &Path) -> Result<bool> {
+    let found = match objects.head(path).await {
+        // The response to a HEAD has no body, so only a GET returns the server's reason.
+        Err(Error::PermissionDenied { .. } | Error::Unauthenticated { .. }) => {
+            objects.get(path).await.map(drop)
+        }
+        result => result.map(drop),
+    };
+    match found {
+        Err(Error::NotFound { .. }) => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+/// Whether a file's version ID shows that the bucket may keep old versions.
+pub fn is_versioned(version: Option<&str>) -> bool {
+    version.is_some_and(|it| !["", "null"].contains(&it))
 }
 
 /// Whether the file system does not support hard links, like many network shares. They report "not

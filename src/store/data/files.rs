@@ -13,6 +13,7 @@ use object_store::{
 };
 
 use super::generation::Repository;
+use crate::store::backend::options::Options;
 use crate::store::backend::{connect, upload};
 use crate::store::error::StoreError;
 
@@ -25,7 +26,7 @@ fn path(repository: &Repository, name: &str) -> Path {
 
 impl RepositoryFiles {
     pub fn open(url: &str, timeout: Duration) -> Result<Self, StoreError> {
-        connect::connect(&connect::parse(url)?, &[], timeout).map(Self)
+        connect::connect(&Options { timeout, ..Options::new(url) }).map(Self)
     }
 
     #[cfg(test)]

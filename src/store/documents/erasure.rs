@@ -176,7 +176,7 @@ impl Store {
                 Err(object_store::Error::NotFound { .. }) => None,
                 found => found.map_err(|error| self.unreadable(error))?.version,
             };
-            if version.is_some_and(|it| !["", "null"].contains(&&*it)) {
+            if crate::store::backend::upload::is_versioned(version.as_deref()) {
                 let id = layout::segment(&purge.id);
                 return Ok(Some(format!(
                     "old versions of the archives, volume data and keys in sites/{id}/, data/{id}/ and keys/{id}/: \

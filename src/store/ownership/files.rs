@@ -7,7 +7,7 @@ use bytes::Bytes;
 use chrono::Utc;
 use futures::TryStreamExt;
 use object_store::path::Path;
-use object_store::{Error, PutMode};
+use object_store::{Error, ObjectStoreExt as _, PutMode};
 use serde::{Deserialize, Serialize};
 
 use crate::store::backend::{Store, upload};
@@ -98,14 +98,20 @@ impl Store {
         }
     }
 
-    /// Overwrites the heartbeat, or creates a new file if the bucket forbids overwriting.
-    pub(super) async fn write_heartbeat(&self, owner: &Owner) -> Result<(), StoreError> {
-        let path = Path::from(layout::HEARTBEAT);
-        let put = upload::put(&*self.objects, &path, owner.bytes(), PutMode::Overwrite);
-        let Err(error) = put.await else { return Ok(()) };
+    /// Overwrites the heartbeat, or creates a new file if the bucket forbids overwriting. Returns whether the
+    /// bucket keeps the earlier ones.
+    pub(super) async fn write_heartbeat(&self, owner: &Owner) -> Result<bool, StoreError> {
+        let error =
+            match self.objects.put(&Path::from(layout::HEARTBEAT), owner.bytes().into()).await {
+                // Google gives every file a version, even in a bucket that keeps none.
+                Ok(_) if self.url.starts_with("gs:") => return Ok(false),
+                Ok(written) => return Ok(upload::is_versioned(written.version.as_deref())),
+                Err(error) => error,
+            };
+
         let path = Path::from(layout::appended_heartbeat(owner.term, Utc::now()));
         let put = upload::put(&*self.objects, &path, owner.bytes(), PutMode::Create);
-        put.await.map_err(|_| self.unwritable(error))
+        put.await.map(|()| true).map_err(|_| self.unwritable(error))
     }
 
     /// Advances `newest` to the last heartbeat that was created as a new file.

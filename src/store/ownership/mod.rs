@@ -24,8 +24,8 @@ use crate::store::backend::{Store, upload};
 use crate::store::error::StoreError;
 use crate::store::layout;
 
-/// The number of heartbeats per takeover period.
-const HEARTBEATS: u32 = 8;
+/// The number of checks per takeover period.
+const CHECKS: u32 = 8;
 /// The number of notes that are moved concurrently.
 const MAX_IN_FLIGHT: usize = 16;
 
@@ -67,6 +67,8 @@ pub struct Ownership {
     pulse: Option<Pulse>,
     /// The start of the uninterrupted series of checks that found the same pulse.
     silent_since: Option<Instant>,
+    /// When the last heartbeat was sent, if the bucket keeps every one.
+    kept_heartbeat: Option<Instant>,
 }
 
 impl Store {
@@ -116,11 +118,12 @@ impl Ownership {
             appended: None,
             pulse: None,
             silent_since: None,
+            kept_heartbeat: None,
         }
     }
 
     pub fn interval(&self) -> Duration {
-        self.takeover_after / HEARTBEATS
+        self.takeover_after / CHECKS
     }
 
     pub fn seen(&self) -> Option<&SeenOwner> {
@@ -181,9 +184,11 @@ impl Ownership {
                 record_loss.await.map_err(|error| self.store.write_error(error))?;
             }
             let own_term = term.filter(|_| name == Some(self.cluster.as_str()));
-            self.confirm(own_term, has_claim).await?;
-            let valid = self.takeover_after / 2;
-            self.store.access.set_permit(Permit::Until(started + valid, wall + valid));
+            if own_term.is_none() || !has_claim || self.is_heartbeat_due() {
+                self.kept_heartbeat = self.confirm(own_term, has_claim).await?.then_some(started);
+                let valid = self.takeover_after / 2;
+                self.store.access.set_permit(Permit::Until(started + valid, wall + valid));
+            }
             self.remember(self.cluster.clone());
         }
         self.store.access.set_other_cluster(match role {
@@ -194,12 +199,19 @@ impl Ownership {
         Ok(role)
     }
 
+    /// S3 throttles a bucket with millions of versions of one file, and an object lock keeps them all. Such a bucket
+    /// gets a heartbeat only at every third check, which is the last one before the permit ends.
+    fn is_heartbeat_due(&self) -> bool {
+        self.store.check_writable().is_err()
+            || self.kept_heartbeat.is_none_or(|sent| sent.elapsed() > self.interval() * 9 / 4)
+    }
+
     fn remember(&mut self, cluster: String) {
         self.seen = Some(SeenOwner { store_url: self.store.url().to_owned(), cluster });
     }
 
-    /// Writes the claim if it is missing, and a heartbeat.
-    async fn confirm(&self, own_term: Option<u64>, has_claim: bool) -> Result<(), StoreError> {
+    /// Writes the claim if it is missing, and a heartbeat. Returns whether the bucket keeps earlier heartbeats.
+    async fn confirm(&self, own_term: Option<u64>, has_claim: bool) -> Result<bool, StoreError> {
         let owner = Owner {
             format: FORMAT.to_owned(),
             cluster: self.cluster.clone(),
@@ -212,7 +224,7 @@ impl Ownership {
         if needs_claim && !self.store.write_claim(&owner).await? {
             return Err(lost());
         }
-        self.store.write_heartbeat(&owner).await?;
+        let is_kept = self.store.write_heartbeat(&owner).await?;
         // After a gap in the heartbeats, another cluster may have taken over since the claim was
         // read.
         if self.store.check_writable().is_err() {
@@ -221,7 +233,7 @@ impl Ownership {
                 return Err(lost());
             }
         }
-        Ok(())
+        Ok(is_kept)
     }
 
     /// Moves the notes that Restores wrote on standby into the main store. It is safe to interrupt

@@ -155,7 +155,13 @@ async fn heartbeats_are_seen_where_a_file_cannot_be_overwritten() {
     let (_, mut a) = owner(&shared, "a").await;
     let (_, mut b) = start(&shared, "b", None);
     b.reconcile(None, async { Ok(()) }).await.unwrap();
-    a.reconcile(None, async { Ok(()) }).await.unwrap();
+
+    a.takeover_after = Duration::from_secs(320);
+    for _ in 0..9 {
+        a.kept_heartbeat = a.kept_heartbeat.map(|sent| sent - a.interval());
+        a.reconcile(None, async { Ok(()) }).await.unwrap();
+    }
+    assert_eq!(shared.list(layout::HEARTBEATS).await.unwrap().len(), 1 + 3);
     assert_eq!(b.reconcile(None, async { Ok(()) }).await.unwrap(), standby("a"));
 }
 

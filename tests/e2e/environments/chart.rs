@@ -15,6 +15,10 @@ struct Rendered(Vec<Value>);
 impl Rendered {
     /// Renders all components, with the example whose first line is `# <file>`.
     fn with(file: Option<&str>, flags: &[&str]) -> Self {
+        Self::of(CHART, file, flags)
+    }
+
+    fn of(chart: &str, file: Option<&str>, flags: &[&str]) -> Self {
         let example = file.map(|file| {
             let (_, example) =
                 PAGE.split_once(&format!("# {file}\n")).expect("the page has the example");
@@ -27,7 +31,7 @@ impl Rendered {
         helm.args([
             "template",
             "reprieve",
-            CHART,
+            chart,
             "-n",
             "reprieve-system",
             "--set",
@@ -59,6 +63,10 @@ fn find<'a>(list: &'a Value, field: &str, value: &Value) -> &'a Value {
 fn each_example_gives_all_pods_what_its_platform_requires() {
     if HELM.is_none() {
         return;
+    }
+    for pod in &Rendered::with(None, &["--set=store.region=eu-west-1"]).pods()[..2] {
+        let region = find(&pod["spec"]["containers"][0]["env"], "name", &json!("AWS_REGION"));
+        assert_eq!(region["value"], "eu-west-1");
     }
     for (file, annotation) in [
         ("eks.yaml", "eks.amazonaws.com/role-arn"),
@@ -121,5 +129,52 @@ fn an_uninstall_deletes_crds_only_without_the_guard() {
             Rendered::with(None, &[&format!("--set=crds.keep=false,guard.enabled={guard}")]);
         let crd = rendered.get("CustomResourceDefinition", &json!("sites.reprieve.dev"));
         assert_eq!(crd["metadata"]["annotations"]["helm.sh/resource-policy"], policy);
+    }
+}
+
+#[test]
+#[ignore = "cargo test-all tools"]
+fn a_windows_checkout_renders_the_same_objects() {
+    if HELM.is_none() {
+        return;
+    }
+    let copy = tempfile::tempdir().unwrap();
+    let files = run_checked(Command::new("find").args([".", "-type", "f"]).current_dir(CHART));
+    for name in files.lines() {
+        let file = copy.path().join(name);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        let text = std::fs::read_to_string(format!("{CHART}/{name}")).unwrap();
+        std::fs::write(file, text.replace('\n', "\r\n")).unwrap();
+    }
+
+    let flags = [
+        "--set=policy.create=true,drill.enabled=true,caConfigMap=ca,serviceMonitor.enabled=true,prometheusRule.enabled=true,grafanaDashboard.enabled=true",
+    ];
+    let windows = Rendered::of(copy.path().to_str().unwrap(), Some("aks.yaml"), &flags).0;
+    let unix = Rendered::with(Some("aks.yaml"), &flags).0;
+    assert_eq!(windows.len(), unix.len());
+    for (windows, unix) in windows.iter().zip(&unix) {
+        assert_eq!(windows, unix);
+    }
+}
+
+#[test]
+#[ignore = "cargo test-all tools"]
+fn the_released_chart_runs_the_released_image_on_linux_nodes() {
+    let Some(helm) = HELM.as_ref() else { return };
+    let dist = tempfile::tempdir().unwrap();
+    let mut package = Command::new(format!("{CHART}/../../.ci/package-chart"));
+    run_checked(
+        package.arg("images.example:5000/team/reprieve").arg(dist.path()).env("HELM", helm),
+    );
+
+    let version = env!("CARGO_PKG_VERSION");
+    let chart = format!("{}/reprieve-{version}.tgz", dist.path().display());
+    for pod in Rendered::of(&chart, None, &["--set=nodeSelector.pool=system"]).pods() {
+        assert_eq!(
+            pod["spec"]["containers"][0]["image"],
+            format!("images.example:5000/team/reprieve:{version}")
+        );
+        assert_eq!(pod["spec"]["nodeSelector"]["kubernetes.io/os"], "linux");
     }
 }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::plugin::PluginUser;
 use crate::support::checks::text;
 use crate::support::s3::{S3, settings};
+use crate::support::s3_variants::{Habit, with_habit};
 use crate::support::user::{REPRIEVE, SITE, User};
 
 const STORE: &str = "--store s3://backups/reprieve";
@@ -19,15 +20,27 @@ struct Laptop<'a> {
     sandbox: &'a Sandbox,
     s3: &'a S3,
     home: &'a Path,
+    /// These replace the variables for the S3 server.
+    variables: Vec<(String, String)>,
 }
 
 impl Laptop<'_> {
+    fn with(&self, name: &str, value: &str) -> Self {
+        let variables = [&self.variables[..], &[(name.to_owned(), value.to_owned())]].concat();
+        Self { variables, ..*self }
+    }
+
+    async fn at(&self, habit: Habit) -> Self {
+        self.with("AWS_ENDPOINT", &format!("http://{}", with_habit(self.s3, habit).await))
+    }
+
     /// Runs `init` without any program on the PATH, and returns the values that it prints.
     #[track_caller]
     fn init(&self, args: &str, code: i32, fragments: &[&str]) -> Value {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-reprieve"));
         command.arg("init").args(args.split_whitespace()).current_dir(self.home);
         command.env_clear().env("PATH", "").envs(settings(self.s3.address()));
+        command.env("HOME", self.home).envs(self.variables.clone());
         let output = command.env("KUBECONFIG", self.sandbox.admin_kubeconfig()).output().unwrap();
 
         let messages = String::from_utf8_lossy(&output.stderr);
@@ -57,7 +70,7 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
-    let laptop = Laptop { sandbox: &sandbox, s3: &s3, home };
+    let laptop = Laptop { sandbox: &sandbox, s3: &s3, home, variables: vec![] };
     let admin = User::admin(&sandbox);
     let secrets = || admin.get("secrets -n reprieve-system")["items"].clone();
 
@@ -83,7 +96,7 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
 
     // Later runs take the keys of the cluster.
     assert_eq!(laptop.init(STORE, 0, &[]), values);
-    assert_eq!(laptop.init(&format!("{STORE} --keys-dir copy"), 0, &[]), values);
+    assert_eq!(laptop.init(&format!("{STORE} --keys-dir=~/copy"), 0, &[]), values);
     assert_eq!(laptop.keys("copy"), keys);
     fs::write(home.join("copy/identity.txt"), reprieve::store::generate::identity()).unwrap();
     laptop.init(&format!("{STORE} --keys-dir copy"), 1, &["different keys"]);
@@ -102,6 +115,76 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     fs::write(home.join("copy/identity.txt"), from_notepad).unwrap();
     let again = laptop.init(&format!("{STORE} --keys-dir copy"), 0, &["read a recent backup"]);
     assert_eq!(again, values);
+
+    checks_what_the_operator_gets(&laptop, &admin).await;
+}
+
+async fn checks_what_the_operator_gets(laptop: &Laptop<'_>, admin: &User) {
+    let secret = || admin.get("secret reprieve-store -n reprieve-system")["data"].take();
+    let delete = "delete secret reprieve-store -n reprieve-system";
+    let start_again = || _ = admin.kubectl(delete).expect_ok();
+    let identity = format!("{STORE} --workload-identity");
+
+    // A colleague's variables do not mix with the Secret's.
+    let colleague = laptop.with("AWS_ACCESS_KEY_ID", "other").with("AWS_SESSION_TOKEN", "other");
+    colleague.with("AWS_CHECKSUM_ALGORITHM", "invalid").init(
+        STORE,
+        0,
+        &["does not get your AWS_CHECKSUM"],
+    );
+
+    let patch = r#"patch secret reprieve-store -n reprieve-system -p '{"data":{"AWS_ACCESS_KEY_ID":null,"AWS_SECRET_ACCESS_KEY":null}}'"#;
+    laptop.init(&identity, 0, &["take precedence", patch]);
+    for _ in 0..2 {
+        admin.kubectl(&patch.replace('\'', "")).expect_ok();
+    }
+    let values = laptop.init(&identity, 0, &["uses your login", "read a recent backup"]);
+    assert_eq!(values["store"]["region"], "us-east-1");
+    laptop.init(STORE, 1, &["has no credentials", delete]);
+
+    start_again();
+    let r2 = laptop.at(Habit::RefusesSha256OnParts).await;
+    r2.init(STORE, 1, &["multipart", "Not on this server", "AWS_CHECKSUM_ALGORITHM=crc64nvme"]);
+    r2.with("AWS_CHECKSUM_ALGORITHM", "crc64nvme").init(STORE, 0, &[]);
+    assert!(secret()["AWS_CHECKSUM_ALGORITHM"].is_string());
+
+    start_again();
+    let b2 = laptop.at(Habit::RefusesConditions).await;
+    b2.init(STORE, 1, &["AWS_CONDITIONAL_PUT=disabled"]);
+    b2.with("AWS_CONDITIONAL_PUT", "disabled").init(STORE, 0, &["does not enforce conditional"]);
+    assert!(!laptop.s3.bucket().join("reprieve/probes").exists());
+
+    start_again();
+    let reader = laptop.at(Habit::RefusesWrites).await;
+    reader.init(STORE, 1, &["AccessDenied", "--read-only"]);
+    let values = reader.init(&format!("{STORE} --read-only"), 0, &["read a recent backup"]);
+    assert_eq!(values["store"]["readOnly"], true);
+
+    start_again();
+    laptop.at(Habit::RefusesDeletes).await.init(STORE, 0, &["cannot be deleted", "AccessDenied"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn doctor_says_what_a_store_without_conditions_cannot_guarantee() {
+    let Some(s3) = S3::start() else { return };
+    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    sandbox.install().await.unwrap();
+
+    let listen = reprieve::sandbox::free_address().unwrap().to_string();
+    let mut command = sandbox.command(REPRIEVE, &sandbox.operator_kubeconfig());
+    command.args(["run", "--store-url=s3://backups", "--listen", &listen]);
+    command.envs(settings(with_habit(&s3, Habit::IgnoresConditions).await));
+    let log = fs::File::create(sandbox.dir().join("pod.log")).unwrap();
+    let _operator = super::Pod { process: command.stderr(log).spawn().unwrap(), listen };
+
+    User::admin(&sandbox).wait_until("leases -n reprieve-system", "an owner", |all| {
+        all.to_string().contains("owns the store")
+    });
+    let mut doctor =
+        sandbox.command(env!("CARGO_BIN_EXE_kubectl-reprieve"), &sandbox.admin_kubeconfig());
+    let printed = String::from_utf8(doctor.arg("doctor").output().unwrap().stdout).unwrap();
+    assert!(printed.contains("does not enforce conditional writes"), "{printed}");
 }
 
 /// Takes a backup with these keys in another cluster, and copies its store into the bucket.

@@ -12,4 +12,5 @@ pub mod gateway;
 pub mod in_process;
 pub mod install;
 pub mod s3;
+pub mod s3_variants;
 pub mod user;

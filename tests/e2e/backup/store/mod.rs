@@ -3,6 +3,7 @@
 
 mod azure;
 mod gcs;
+mod other_servers;
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -113,6 +114,8 @@ fn file_url(directory: &Path) -> String {
 
 /// Checks the behaviour that every backend must have.
 async fn check_backend(store: &Store) {
+    assert_eq!(store.check_requests().await.unwrap(), [""; 0]);
+
     // Cover both a single-request upload and a multipart upload.
     for (backup, objects, size) in [("small", 3, 100), ("large", 40, 600_000)] {
         let written = write(store, backup, objects, size).await;
@@ -241,7 +244,7 @@ async fn open_error(options: Options) -> String {
     let secrets: Vec<String> = secrets.map(|(_, value)| value.clone()).collect();
     let error = Store::open_with(options).await.expect_err("opening the store must fail");
     let text = error.to_string();
-    assert!(!text.contains('\n') && text.len() < 300, "{text}");
+    assert!(!text.contains('\n') && text.len() < 500, "{text}");
     assert!(!secrets.iter().any(|secret| text.contains(secret)), "{text}");
     text
 }
@@ -333,7 +336,7 @@ async fn reports_a_full_bucket_and_missing_conditional_writes() {
         let mut options = Options::new("s3://backups");
         options.settings = crate::support::s3::settings(address);
         let text = open_error(options).await;
-        assert!(text.contains(keyword) && text.contains(code), "{text}");
+        assert!(text.contains(keyword) && text.contains(&format!("{code}: No.")), "{text}");
     }
 }
 
