@@ -44,6 +44,7 @@ const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
 const PURE: &[&str] = &[
+    "adoption/contacts",
     "adoption/plan",
     "backup/claim",
     "backup/data/plan",

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
+use super::contact_updates::ContactUpdates;
 use super::decide::{Step, decide, is_settled, joined};
 use super::plan::{Candidate, Known, Rules};
 use super::{act, observe};
@@ -41,6 +42,7 @@ struct Adopter {
 }
 
 pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
+    let contacts = ContactUpdates::new(ctx.clone(), fleet.clone());
     let adopter = Adopter {
         ctx: ctx.clone(),
         store,
@@ -50,7 +52,7 @@ pub async fn run(ctx: Context, store: Store, fleet: Fleet, down: Shutdown) {
         former: None,
         reported: HashMap::new(),
     };
-    repeat(ctx, adopter, down).await;
+    tokio::join!(repeat(ctx.clone(), adopter, down.clone()), repeat(ctx, contacts, down));
 }
 
 impl Loop for Adopter {
@@ -59,7 +61,7 @@ impl Loop for Adopter {
     async fn reconcile(&mut self) -> Result<Duration> {
         self.fleet.wait_for_sync().await;
         let events = self.fleet.rows().namespace_events;
-        let wanted = (self.rules(), events);
+        let wanted = (observe::rules(&self.fleet), events);
         let is_retry_due = self.ctx.failures().count(NAME) > 0 && self.last_pass.elapsed() >= RETRY;
         if wanted == self.applied && !is_retry_due {
             return Ok(TICK);
@@ -85,18 +87,6 @@ impl Loop for Adopter {
 }
 
 impl Adopter {
-    /// Returns the rules in their order. The policy `default` comes first, so that a new and weaker
-    /// policy cannot take its namespaces.
-    fn rules(&self) -> Vec<Rules> {
-        let mut all = vec![];
-        for (policy, spec) in self.fleet.rows().policies.iter() {
-            let rules = spec.iter().flat_map(|spec| &spec.adoption);
-            all.extend(rules.map(|rule| Rules { rule: rule.clone(), policy: policy.clone() }));
-        }
-        all.sort_by_key(|it| (it.policy != names::DEFAULT_POLICY, it.policy.clone()));
-        all
-    }
-
     /// Lets the API server leave out the namespaces of Sites, unless one has lost its Site.
     fn selector(&self, rules: &Rules) -> String {
         let rows = self.fleet.rows();

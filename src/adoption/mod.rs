@@ -3,6 +3,8 @@
 
 pub mod act;
 pub mod auto;
+mod contact_updates;
+pub mod contacts;
 pub mod decide;
 pub mod observe;
 pub mod plan;

@@ -1,4 +1,4 @@
-//! Reads the namespaces, Sites and Apps that an adoption needs.
+//! Reads the rules, namespaces, Sites and Apps that an adoption needs.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -10,13 +10,26 @@ use kube::api::{Api, PartialObjectMeta};
 use kube::{Client, ResourceExt};
 use serde::de::DeserializeOwned;
 
-use super::plan::{Candidate, Known};
+use super::plan::{Candidate, Known, Rules};
 use crate::cluster::{During, Pages, Result, list_entities, list_where};
+use crate::fleet::Fleet;
 use crate::kinds::{Site, TargetKind, Time, names};
 
 const PAGE: u32 = 500;
 /// Up to this many namespaces are listed one by one, instead of the whole cluster.
 const FEW_NAMESPACES: usize = 20;
+
+/// Returns the rules in their order. The policy `default` comes first, so that a new and weaker
+/// policy cannot take its namespaces.
+pub fn rules(fleet: &Fleet) -> Vec<Rules> {
+    let mut all = vec![];
+    for (policy, spec) in fleet.rows().policies.iter() {
+        let rules = spec.iter().flat_map(|spec| &spec.adoption);
+        all.extend(rules.map(|rule| Rules { rule: rule.clone(), policy: policy.clone() }));
+    }
+    all.sort_by_key(|it| (it.policy != names::DEFAULT_POLICY, it.policy.clone()));
+    all
+}
 
 /// Lists the matching namespaces, apart from the scratch namespaces of drills.
 pub async fn candidates(client: &Client, selector: &str) -> Result<Vec<Candidate>> {

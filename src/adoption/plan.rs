@@ -176,6 +176,10 @@ pub fn site(
         site.metadata.annotations =
             Some([(names::ANNOTATION_FIRST_BACKUP.to_owned(), first.uid.clone())].into());
     }
+    if let Some(key) = &rules.rule.contacts_from {
+        // An unusable annotation must not leave a tenant unprotected. The command and the operator report it.
+        let _ = super::contacts::take_over(&mut site, key, namespaces);
+    }
     Ok(site)
 }
 

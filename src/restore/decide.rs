@@ -270,7 +270,7 @@ fn set_estimate(
 ) {
     let Some(estimate) = estimate else {
         let message = "no estimate yet: too few sites or volumes have finished, and the backup store has \
-             no timings of such work from earlier restores or drills";
+             no timings of work of this size from earlier restores or drills";
         status.estimate_basis =
             Some(EstimateBasis { message: message.to_owned(), ..Default::default() });
         return;

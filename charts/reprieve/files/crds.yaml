@@ -2691,6 +2691,14 @@ spec:
                             items:
                               description: Selects namespaces, and names the Sites that they become.
                               properties:
+                                contactsFrom:
+                                  description: |-
+                                    The namespace annotation that lists the tenant's contacts, separated by commas or as JSON. The operator keeps
+                                    them current in the Sites of this policy, unless you have set a Site's contacts yourself.
+                                  maxLength: 317
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
                                 idFrom:
                                   description: >-
                                     The label or annotation that contains the Site's ID. If unset, the ID is the
@@ -3706,6 +3714,14 @@ spec:
                 items:
                   description: Selects namespaces, and names the Sites that they become.
                   properties:
+                    contactsFrom:
+                      description: |-
+                        The namespace annotation that lists the tenant's contacts, separated by commas or as JSON. The operator keeps
+                        them current in the Sites of this policy, unless you have set a Site's contacts yourself.
+                      maxLength: 317
+                      minLength: 1
+                      nullable: true
+                      type: string
                     idFrom:
                       description: >-
                         The label or annotation that contains the Site's ID. If unset, the ID is the

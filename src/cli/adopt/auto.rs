@@ -11,7 +11,7 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
-use super::manual::{create, refusals, table, without_sources};
+use super::manual::{create, refusals, table, warn_about_contacts, without_sources};
 use crate::adoption::act::MANAGER;
 use crate::adoption::decide::{Step, decide};
 use crate::adoption::observe;
@@ -21,7 +21,7 @@ use crate::cli::terminal::confirm;
 use crate::cli::text::printable;
 use crate::cluster::{During, is_conflict};
 use crate::kinds::format::{counted, quoted};
-use crate::kinds::{DeletionPolicy, Reason, names};
+use crate::kinds::{AdoptionRule, DeletionPolicy, Reason, names};
 use crate::store::former_sites::FormerSites;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -51,6 +51,7 @@ pub async fn adopt(
 
     let expected = preview(decide(rules, candidates, &known, &FormerSites::default()), &mut shown);
     print!("{}{}", table(&shown), refusals(&shown));
+    warn_about_contacts(rules, &shown);
     let mut is_complete = shown.refused.is_empty();
 
     let question = server
@@ -90,6 +91,19 @@ fn preview(steps: Vec<(Step, Vec<Candidate>)>, shown: &mut Plan) -> Vec<Candidat
         }
     }
     expected
+}
+
+/// A rule is replaced as a whole, so a forgotten flag would change it unnoticed.
+pub fn warn_about_replaced_rule(policy: &DeletionPolicy, rule: &AdoptionRule) {
+    let old = json!(policy.spec.adoption.iter().find(|it| it.selector == rule.selector));
+    let new = json!(rule);
+    for (field, value) in
+        old.as_object().into_iter().flatten().filter(|(field, value)| new[field] != **value)
+    {
+        eprintln!(
+            "warning: the existing rule has {field}: {value}. Pass its flag again to keep that."
+        );
+    }
 }
 
 pub async fn editable_policy(client: &Client, name: &str) -> Result<DeletionPolicy> {

@@ -5,7 +5,8 @@ use kube::{Client, ResourceExt};
 use serde_json::{Value, json};
 
 use crate::adoption::act::{self, opt_in_patch};
-use crate::adoption::plan::{Candidate, Plan};
+use crate::adoption::contacts;
+use crate::adoption::plan::{Candidate, Plan, Rules};
 use crate::cluster::Error;
 use crate::kinds::format::{counted, quoted};
 use crate::kinds::{Site, names};
@@ -63,6 +64,20 @@ pub fn table(plan: &Plan) -> String {
         text += &format!("{site:a$}   {id:b$}   {tenant:c$}   {namespaces}\n");
     }
     text
+}
+
+/// Names the Sites that `--contacts-from` gives no contacts.
+pub fn warn_about_contacts(rules: &Rules, plan: &Plan) {
+    let Some(key) = &rules.rule.contacts_from else { return };
+    for (site, members) in plan.create.iter().filter(|it| it.0.spec.tenant.contacts.is_empty()) {
+        let why = contacts::annotated(key, members)
+            .err()
+            .unwrap_or(format!("none of its namespaces lists one in the annotation {key}"));
+        eprintln!("warning: Site {} gets no contact, because {why}", site.name_any());
+    }
+    if !plan.existing.is_empty() {
+        eprintln!("warning: existing Sites get contacts only with --auto");
+    }
 }
 
 pub fn refusals(plan: &Plan) -> String {

@@ -38,6 +38,10 @@ pub struct Args {
     /// name.
     #[arg(long, value_name = "KEY")]
     tenant_from: Option<String>,
+    /// The namespace annotation that lists the tenant's e-mail addresses or webhooks, separated by
+    /// commas. With --auto, existing Sites without contacts get them too, and they stay current.
+    #[arg(long, value_name = "KEY")]
+    contacts_from: Option<String>,
     /// The backup schedule of the Sites, in cron syntax and UTC. Use `none` for no scheduled backups.
     #[arg(long, value_name = "CRON", default_value = AdoptionRule::DEFAULT_SCHEDULE)]
     schedule: String,
@@ -87,6 +91,7 @@ impl Args {
             site_label: self.site_label.clone(),
             id_from: self.id_from.clone(),
             tenant_from: self.tenant_from.clone(),
+            contacts_from: self.contacts_from.clone(),
             schedule: Some(self.schedule.clone()),
             keep_seconds: self.keep,
             include_system: self.include_system.then_some(true),
@@ -140,7 +145,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         false => kube::Api::<DeletionPolicy>::all(client.clone()).get(&args.policy).await.ok(),
     };
     rules.rule.keep_seconds =
-        args.keep.or(policy.and_then(|it| default_keep(&it.spec, &args.selector)));
+        args.keep.or(policy.as_ref().and_then(|it| default_keep(&it.spec, &args.selector)));
     if let Some(seconds) = rules.rule.keep_seconds.filter(|_| args.keep.is_none()) {
         let keep = crate::kinds::format::duration(seconds);
         eprintln!(
@@ -149,6 +154,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
     }
 
     if args.auto {
+        policy.iter().for_each(|it| auto::warn_about_replaced_rule(it, &rules.rule));
         let confirmation = (!args.yes).then_some(server);
         return auto::adopt(&client, &rules, candidates, known, confirmation).await;
     }
@@ -167,6 +173,7 @@ async fn adopt(args: &Args) -> Result<ExitCode> {
         );
     }
     let plan = plan(&rules, candidates, &known);
+    manual::warn_about_contacts(&rules, &plan);
     let code = if plan.refused.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     if let Some(format) = args.output {
         eprint!("{}", refusals(&plan));

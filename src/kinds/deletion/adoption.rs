@@ -22,6 +22,11 @@ pub struct AdoptionRule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub tenant_from: Option<String>,
+    /// The namespace annotation that lists the tenant's contacts, separated by commas or as JSON. The operator keeps
+    /// them current in the Sites of this policy, unless you have set a Site's contacts yourself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub contacts_from: Option<String>,
     /// The backup schedule of the Sites in cron syntax and UTC, or `none`. If unset, it is `@daily`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]

@@ -213,12 +213,11 @@ pub struct End {
 }
 
 /// Estimates the remaining time of the pending sites with `slots` sites in parallel. Returns `None`
-/// if there are no pending sites, or no samples for their objects or their volumes.
+/// if there are no pending sites, or no samples for their objects or for volumes of their size.
 pub fn estimate(known: &Measurements, pending: &[Pending], slots: usize) -> Option<Estimate> {
     let basis = Basis::of(known)?;
-    if pending.is_empty()
-        || basis.fills.is_none() && pending.iter().any(|it| !it.volumes.is_empty())
-    {
+    let is_covered = |volume| basis.fills.as_ref().is_some_and(|model| model.covers(volume));
+    if pending.is_empty() || !pending.iter().flat_map(|it| &it.volumes).all(is_covered) {
         return None;
     }
     let mut random = Rng::with_seed(0x5eed);

@@ -231,6 +231,12 @@ fn volumes_take_time_by_their_bytes_and_files_and_share_the_movers() {
     let mut known = Measurements { movers: 2, ..known(vec![sample(10, 0.0, 0.0, 0.0)]) };
     let (gib, sites) = (1 << 30, |count| vec![with(vec![fill(1 << 30, 1, None)]); count]);
     assert_eq!(estimate(&known, &sites(1), 4), None, "no volume was measured");
+    known.earlier_fills = vec![FillSample { work: work_of(4096, 1), duration: secs(90.0) }];
+    assert_eq!(
+        estimate(&known, &[with(vec![fill(114 << 20, 1, None)])], 4),
+        None,
+        "only a tiny one was"
+    );
     // Ten seconds, and twenty for each GiB.
     let took = |gibs: i64| FillSample {
         work: work_of(gibs * gib, 1),
@@ -240,6 +246,7 @@ fn volumes_take_time_by_their_bytes_and_files_and_share_the_movers() {
     for (pending, expected) in [
         (sites(2), 30.0),
         (sites(6), 90.0),
+        (vec![with(vec![fill(100 * gib, 1, None)])], 2010.0),
         (vec![with(vec![fill(10 * gib, 1, None)])], 210.0),
         (vec![with(vec![fill(0, 389_120, None)])], 210.0),
         (vec![with(vec![fill(gib, 1, None); 3])], 60.0),

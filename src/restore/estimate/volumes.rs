@@ -11,6 +11,11 @@ use super::statistics::{Line, Waits};
 /// restic restores this many small files in the time that it needs for one MiB.
 const FILES_PER_UNIT: i64 = 38;
 
+/// A small volume's time is mostly its Pod's start, and says nothing about one that is more than this many times as large.
+const MAX_EXTRAPOLATION: u64 = 4;
+/// From this much work on, the transfer dominates, so that the time scales to any size.
+const MIN_SCALABLE_WORK: u64 = 1024;
+
 /// Converts bytes and files to one measure, in which a MiB is one unit.
 pub fn work_of(bytes: i64, files: i64) -> u64 {
     (1 + (bytes >> 20) + files / FILES_PER_UNIT).unsigned_abs()
@@ -34,19 +39,26 @@ pub struct PendingFill {
 pub struct FillModel {
     line: Line,
     ratios: Waits,
+    largest_work: u64,
 }
 
 impl FillModel {
     /// Returns `None` if there are no samples. Each comes with its weight.
     pub fn of(samples: &[(&FillSample, f64)]) -> Option<Self> {
-        samples.first()?;
+        let largest_work = samples.iter().map(|(it, _)| it.work).max()?;
         let points =
             samples.iter().map(|(it, weight)| (it.work as f64, it.duration.as_secs_f64(), *weight));
         let line = Line::fit(&points.clone().collect::<Vec<_>>());
         let ratio = |(work, seconds, weight): (f64, f64, f64)| {
             (seconds / line.at(work as u64).max(1e-3), weight)
         };
-        Some(Self { line, ratios: Waits::of(points.map(ratio).collect()) })
+        Some(Self { line, ratios: Waits::of(points.map(ratio).collect()), largest_work })
+    }
+
+    /// Whether a volume of a comparable size was measured.
+    pub fn covers(&self, volume: &PendingFill) -> bool {
+        self.largest_work >= MIN_SCALABLE_WORK
+            || volume.work <= self.largest_work * MAX_EXTRAPOLATION
     }
 
     /// Draws the remaining seconds of a volume.

@@ -70,7 +70,7 @@ pub fn base(kind: &str) -> Value {
             "copyVolumes": true,
             "backupOnChange": {"intervalSeconds": 3600},
             "keepBackups": {"days": 7, "weeks": 4, "months": 12},
-            "adoption": [{"selector": "none-has-this", "siteLabel": "tenant", "idFrom": "id", "tenantFrom": "name", "schedule": "@hourly", "keepSeconds": 86400, "includeSystem": true}],
+            "adoption": [{"selector": "none-has-this", "siteLabel": "tenant", "idFrom": "id", "tenantFrom": "name", "contactsFrom": "contacts", "schedule": "@hourly", "keepSeconds": 86400, "includeSystem": true}],
             "breaker": {"mode": "Alert", "sites": 5, "windowSeconds": 600, "exemptUsers": ["robot"]},
             "quarantine": "ScaleDown",
             "waves": {"first": 1, "maxPercent": 10, "pauseSeconds": 60},

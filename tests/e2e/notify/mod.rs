@@ -1,5 +1,6 @@
 //! Tests notifications by e-mail, Slack and webhook over real connections.
 
+mod adopted;
 mod fleet;
 mod pages;
 pub mod receivers;
