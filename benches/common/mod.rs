@@ -108,6 +108,10 @@ impl Count {
         Self(count, task)
     }
 
+    pub fn now(&self) -> usize {
+        *self.0.borrow()
+    }
+
     pub async fn reaches(&self, number: usize) -> Result<()> {
         let mut count = self.0.clone();
         let reached = tokio::time::timeout(STEP_TIMEOUT, count.wait_for(|count| *count >= number));

@@ -2,23 +2,27 @@
 
 use std::fs;
 use std::io::Result;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fastrand::Rng;
 use sha2::{Digest as _, Sha256};
 
 const FILES_PER_DIRECTORY: usize = 200;
 
+fn path(volume: &Path, number: usize) -> PathBuf {
+    volume.join(format!("dir-{}/file-{number}", number / FILES_PER_DIRECTORY))
+}
+
 /// Every other file is random, like media. The rest compresses to about a half, like table rows.
 fn write(volume: &Path, number: usize, length: usize, random: &mut Rng) -> Result<()> {
-    let directory = volume.join(format!("dir-{}", number / FILES_PER_DIRECTORY));
-    fs::create_dir_all(&directory)?;
+    let file = path(volume, number);
+    fs::create_dir_all(file.with_file_name(""))?;
     let mut bytes = vec![0; length];
     random.fill(&mut bytes);
     if number.is_multiple_of(2) {
         bytes.iter_mut().for_each(|byte| *byte = b'a' + *byte % 16);
     }
-    fs::write(directory.join(format!("file-{number}")), bytes)
+    fs::write(file, bytes)
 }
 
 /// Writes this many MiB. Sizes are spread on a logarithmic scale from 1 KiB to 1 MiB, and every
@@ -34,6 +38,17 @@ pub fn mixed(volume: &Path, mebibytes: usize, seed: u64) -> Result<()> {
     Ok(())
 }
 
+/// Gives every hundredth file new content of the same length. The seed chooses the first one.
+pub fn change_one_percent(volume: &Path, seed: u64) -> Result<()> {
+    let mut random = Rng::with_seed(seed);
+    let count = (0..).take_while(|number| path(volume, *number).exists()).count();
+    for number in (random.usize(..count.min(100))..count).step_by(100) {
+        let length = path(volume, number).metadata()?.len() as usize;
+        write(volume, number, length, &mut random)?;
+    }
+    Ok(())
+}
+
 /// Writes files of up to 4 KiB.
 pub fn small(volume: &Path, count: usize) -> Result<()> {
     let mut random = Rng::with_seed(1);
@@ -44,7 +59,7 @@ pub fn small(volume: &Path, count: usize) -> Result<()> {
 pub fn digest(volume: &Path) -> Result<Vec<u8>> {
     let mut hash = Sha256::new();
     for number in 0.. {
-        let path = volume.join(format!("dir-{}/file-{number}", number / FILES_PER_DIRECTORY));
+        let path = path(volume, number);
         if !path.exists() {
             break;
         }

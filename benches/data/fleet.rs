@@ -6,31 +6,89 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use reprieve::kinds::Backup;
 use reprieve::sandbox::{Options, RealNode, Sandbox};
 use serde_json::{Value, json};
 
 use crate::common::fleet::name;
-use crate::common::{REPRIEVE, STEP_TIMEOUT, get, post, status_when};
+use crate::common::{Count, REPRIEVE, STEP_TIMEOUT, get, patch, post, status_when};
 use crate::tools::run_checked;
-use crate::{Args, files, velero};
+use crate::{Args, chart, files, meter, velero};
 
-/// Each tool takes two backups, and all files are new in both. Only the first creates the repositories.
-pub const BACKUPS: [&str; 2] = ["first", "second"];
-
-/// The seconds that Reprieve has needed.
-pub struct Times {
-    pub backups: Vec<f64>,
-    pub restore: Option<f64>,
-}
+/// The jobs that each tool runs, in this order.
+const JOBS: [&str; 3] = ["First copy", "Nightly copy", "Restore"];
 
 pub struct Fleet {
     pub sandbox: Sandbox,
     pub namespaces: Vec<String>,
-    digests: Vec<Vec<u8>>,
-    next_seed: u64,
+    profiles: Option<PathBuf>,
+    ended_backups: Count,
 }
 
 impl Fleet {
+    /// Installs Reprieve on a real node, and creates Sites that each have a Pod with an empty volume.
+    async fn start(args: &Args, sites: usize) -> Result<Self> {
+        if let Some(reason) = RealNode::default().unavailable() {
+            bail!("{reason}");
+        }
+        args.cpu.as_ref().map(fs::create_dir_all).transpose()?;
+
+        let options = Options::new(&args.operator);
+        let sandbox = Sandbox::start_with_real_node(options, RealNode::default()).await?;
+        let more = args.set.as_ref().map(|values| format!(",{values}")).unwrap_or_default();
+        sandbox.install_chart(&[&format!("--set=data.enabled=true{more}")]).await?;
+
+        let ended_backups = Count::start(&sandbox.admin(), Backup::has_ended);
+        let fleet = Self {
+            sandbox,
+            ended_backups,
+            namespaces: (0..sites).map(name).collect(),
+            profiles: args.cpu.clone(),
+        };
+        for site in &fleet.namespaces {
+            let spec = json!({"id": site, "tenant": {"name": site}, "data": {"store": true}});
+            fleet.create("Site", site, spec).await?;
+            let path = format!("{REPRIEVE}/sites/{site}");
+            status_when(&fleet.sandbox.admin(), &path, |it| it["state"] == "Active").await?;
+        }
+        fleet.deploy().await?;
+        Ok(fleet)
+    }
+
+    /// Runs the [`JOBS`] with one tool, and returns their seconds. Every tool gets the same files.
+    pub async fn run_jobs(
+        &self,
+        tool: &str,
+        back_up: impl AsyncFn(&str) -> Result<()>,
+        restore: Option<impl Future<Output = Result<()>>>,
+    ) -> Result<Vec<f64>> {
+        self.write_new_files(100).await?;
+        let mut times = vec![self.measure(&format!("{tool} first copy"), back_up("first")).await?];
+
+        self.change_files(1).await?;
+        times.push(self.measure(&format!("{tool} nightly copy"), back_up("nightly")).await?);
+
+        if let Some(restore) = restore {
+            times.push(self.lose_and_restore(tool, restore).await?);
+        }
+        Ok(times)
+    }
+
+    /// Measures a job, once the clones of the previous one are deleted.
+    async fn measure(&self, name: &str, job: impl Future<Output = Result<()>>) -> Result<f64> {
+        self.until_volumes(self.namespaces.len()).await?;
+        meter::measure(name, self.profiles.as_deref(), job).await
+    }
+
+    async fn until_volumes(&self, at_most: usize) -> Result<()> {
+        let started = Instant::now();
+        while fs::read_dir(self.volumes()?)?.count() > at_most {
+            ensure!(started.elapsed() < STEP_TIMEOUT, "the volumes were not deleted");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
     pub fn kubectl(&self, args: &str) -> String {
         let mut kubectl =
             self.sandbox.command(self.sandbox.kubectl(), &self.sandbox.admin_kubeconfig());
@@ -61,40 +119,45 @@ impl Fleet {
         self.until_ready().await
     }
 
-    /// Gives each volume 100 MiB of files that no backup has.
-    pub async fn write_new_files(&mut self) -> Result<()> {
-        self.digests.clear();
-        for namespace in &self.namespaces {
+    async fn write_new_files(&self, mebibytes: usize) -> Result<()> {
+        for (namespace, seed) in self.namespaces.iter().zip(0..) {
             let volume = self.volume(namespace).await?;
             for old in fs::read_dir(&volume)? {
                 let old = old?.path();
                 if old.is_dir() { fs::remove_dir_all(old)? } else { fs::remove_file(old)? }
             }
 
-            files::mixed(&volume, 100, self.next_seed)?;
-            self.next_seed += 1;
-            self.digests.push(files::digest(&volume)?);
+            files::mixed(&volume, mebibytes, seed)?;
         }
-        rustix::fs::sync();
         Ok(())
     }
 
-    /// Backs up every Site with Reprieve, and returns the seconds until all copies are verified.
-    async fn back_up(&self, round: &str) -> Result<f64> {
-        let started = Instant::now();
-        for site in &self.namespaces {
+    async fn change_files(&self, night: u64) -> Result<()> {
+        for (namespace, seed) in self.namespaces.iter().zip(night << 32..) {
+            files::change_one_percent(&self.volume(namespace).await?, seed)?;
+        }
+        Ok(())
+    }
+
+    /// Backs up Sites with Reprieve, and waits until all copies are verified.
+    async fn back_up(&self, sites: &[String], round: &str) -> Result<()> {
+        let ended = &self.ended_backups;
+        let earlier = ended.now();
+        for site in sites {
             let spec = json!({"siteRef": {"name": site}});
             self.create("Backup", &format!("{site}-{round}"), spec).await?;
         }
-        for site in &self.namespaces {
+        // A watch costs the API server less than polling each Backup.
+        ended.reaches(earlier + sites.len()).await?;
+        for site in sites {
             self.expect(&format!("backups/{site}-{round}"), "DataStored").await?;
         }
-        Ok(started.elapsed().as_secs_f64())
+        Ok(())
     }
 
     async fn restore(&self) -> Result<()> {
-        let second = |site: &String| json!({"name": format!("{site}-second")});
-        let refs: Vec<Value> = self.namespaces.iter().map(second).collect();
+        let nightly = |site: &String| json!({"name": format!("{site}-nightly")});
+        let refs: Vec<Value> = self.namespaces.iter().map(nightly).collect();
         self.create("Restore", "fleet", json!({"source": {"backupRefs": refs}})).await?;
         self.expect("restores/fleet", "Succeeded").await
     }
@@ -124,8 +187,14 @@ impl Fleet {
     }
 
     /// Deletes the workloads and their volumes, runs a restore, and returns its seconds.
-    pub async fn lose_and_restore(&self, restore: impl Future<Output = Result<()>>) -> Result<f64> {
+    async fn lose_and_restore(
+        &self,
+        tool: &str,
+        restore: impl Future<Output = Result<()>>,
+    ) -> Result<f64> {
+        let mut digests = vec![];
         for namespace in &self.namespaces {
+            digests.push(files::digest(&self.volume(namespace).await?)?);
             self.kubectl(&format!("delete deployment files -n {namespace}"));
         }
         for namespace in &self.namespaces {
@@ -133,17 +202,14 @@ impl Fleet {
             self.kubectl(&format!("delete pods --all -n {namespace}"));
             self.kubectl(&format!("delete pvc files -n {namespace} --wait=false"));
         }
-        let started = Instant::now();
-        while fs::read_dir(self.volumes()?)?.count() > 0 {
-            ensure!(started.elapsed() < STEP_TIMEOUT, "the volumes were not deleted");
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-        rustix::fs::sync();
-        let started = Instant::now();
-        restore.await?;
-        self.until_ready().await?;
-        let took = started.elapsed().as_secs_f64();
-        for (namespace, digest) in self.namespaces.iter().zip(&self.digests) {
+        self.until_volumes(0).await?;
+
+        let job = async {
+            restore.await?;
+            self.until_ready().await
+        };
+        let took = self.measure(&format!("{tool} restore"), job).await?;
+        for (namespace, digest) in self.namespaces.iter().zip(&digests) {
             ensure!(
                 files::digest(&self.volume(namespace).await?)? == *digest,
                 "the files of {namespace} differ"
@@ -182,57 +248,53 @@ impl Fleet {
 }
 
 pub async fn compare(args: &Args) -> Result<()> {
-    let sites = args.sites;
-    if let Some(reason) = RealNode::default().unavailable() {
-        bail!("{reason}");
-    }
     let programs = (!args.alone).then(velero::build).transpose()?;
-    let options = Options::new(&args.operator);
-    let sandbox = Sandbox::start_with_real_node(options, RealNode::default()).await?;
-    let more = args.set.as_ref().map(|values| format!(",{values}")).unwrap_or_default();
-    sandbox.install_chart(&[&format!("--set=data.enabled=true{more}")]).await?;
-    let client = sandbox.admin();
-    let mut fleet = Fleet {
-        sandbox,
-        namespaces: (0..sites).map(name).collect(),
-        digests: vec![],
-        next_seed: 0,
-    };
-    for site in &fleet.namespaces {
-        fleet
-            .create(
-                "Site",
-                site,
-                json!({"id": site, "tenant": {"name": site}, "data": {"store": true}}),
-            )
-            .await?;
-        status_when(&client, &format!("{REPRIEVE}/sites/{site}"), |status| {
-            status["state"] == "Active"
-        })
-        .await?;
-    }
-    fleet.deploy().await?;
+    let fleet = Fleet::start(args, args.sites).await?;
 
-    println!("{sites} Sites of 100 MiB:");
+    println!("{} Sites of 100 MiB:", args.sites);
     let idle = fleet.operator_mebibytes()?;
-    let mut own = Times { backups: vec![], restore: None };
-    for round in BACKUPS {
-        fleet.write_new_files().await?;
-        let took = fleet.back_up(round).await?;
-        println!("  Reprieve: {round} backup {took:.0} s");
-        own.backups.push(took);
-    }
-    if !args.no_restore {
-        let took = fleet.lose_and_restore(fleet.restore()).await?;
-        println!("  Reprieve: restore {took:.0} s");
-        own.restore = Some(took);
-    }
+    let back_up = async |round: &str| fleet.back_up(&fleet.namespaces, round).await;
+    let own =
+        fleet.run_jobs("Reprieve", back_up, (!args.no_restore).then(|| fleet.restore())).await?;
     let peak = fleet.operator_mebibytes()?;
-    println!("  Reprieve: operator memory {idle} MiB before, {peak} MiB at most");
+    println!("  Operator memory: {idle} MiB before, {peak} MiB at most");
 
     if let Some(programs) = programs {
         fleet.kubectl("scale deployment reprieve reprieve-gateway -n reprieve-system --replicas=0");
-        velero::compare(&mut fleet, &programs, &own).await?;
+        let other = velero::run_jobs(&fleet, &programs, !args.no_restore).await?;
+        let rows: Vec<_> = (0..own.len()).map(|job| (JOBS[job], own[job], other[job])).collect();
+        for (job, own, other) in &rows {
+            println!("  {job}: {:.2} times as fast as Velero", other / own);
+        }
+
+        if let Some(file) = &args.chart {
+            let title =
+                format!("{} Sites with 100 MiB of files each (shorter is faster)", args.sites);
+            fs::write(file, chart::draw(&title, &rows))?;
+        }
     }
+    fleet.sandbox.stop()
+}
+
+pub async fn many_volumes(args: &Args) -> Result<()> {
+    let fleet = Fleet::start(args, 100).await?;
+    println!("100 Sites of 1 MiB:");
+    fleet.write_new_files(1).await?;
+    // The node has room for 110 Pods, which the movers need.
+    for namespace in &fleet.namespaces {
+        let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments/files");
+        patch(&fleet.sandbox.admin(), path, json!({"spec": {"replicas": 0}})).await?;
+    }
+    fleet.kubectl("delete pods --all-namespaces --selector=app=files --ignore-not-found");
+    fleet.measure("First copy of 100", fleet.back_up(&fleet.namespaces, "first")).await?;
+
+    let mut times = vec![];
+    for count in [10, 100] {
+        fleet.change_files(count as u64).await?;
+        let round = format!("nightly-{count}");
+        let job = fleet.back_up(&fleet.namespaces[..count], &round);
+        times.push(fleet.measure(&format!("Nightly copy of {count}"), job).await?);
+    }
+    println!("  100 volumes take {:.1} times as long as 10", times[1] / times[0]);
     fleet.sandbox.stop()
 }

@@ -1,13 +1,15 @@
 //! Measures the transfer of volume data, as ratios to restic alone and to Velero in the same run.
 //!
-//! `cargo bench --bench data -- --parts mixed,small,tenfold,gateway,fleet`
+//! `cargo bench --bench data -- --parts mixed,small,tenfold,gateway,fleet,volumes`
 
+mod chart;
 #[path = "../common/mod.rs"]
 mod common;
 mod files;
 mod fleet;
 #[path = "../../tests/e2e/support/gateway.rs"]
 mod gateway;
+mod meter;
 mod movers;
 #[path = "../../tests/e2e/support/s3/mod.rs"]
 mod s3;
@@ -24,7 +26,11 @@ use clap::{Parser, ValueEnum};
 #[derive(Debug, Parser)]
 struct Args {
     /// The parts to run.
-    #[arg(long, value_delimiter = ',', default_value = "mixed,small,tenfold,gateway,fleet")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "mixed,small,tenfold,gateway,fleet,volumes"
+    )]
     parts: Vec<Part>,
     /// Number of rounds for `mixed` and `small`. The median is reported.
     #[arg(long, default_value_t = 3)]
@@ -44,6 +50,12 @@ struct Args {
     /// Measure only the fleet's backups.
     #[arg(long)]
     no_restore: bool,
+    /// Print the CPU seconds of each program in a fleet, and save the samples of `perf` in this directory.
+    #[arg(long, value_name = "DIRECTORY")]
+    cpu: Option<PathBuf>,
+    /// Draw the fleet's times beside Velero's in this SVG file.
+    #[arg(long, value_name = "FILE", conflicts_with = "alone")]
+    chart: Option<PathBuf>,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -61,6 +73,8 @@ enum Part {
     Gateway,
     /// A fleet on the real node, compared with Velero. Needs root.
     Fleet,
+    /// The nightly copy of 100 volumes of 1 MiB on the real node, compared with that of 10. Needs root.
+    Volumes,
 }
 
 #[tokio::main]
@@ -78,6 +92,7 @@ async fn main() -> Result<()> {
             Part::Tenfold => movers::compare("10 GiB mixed", 1, |to| files::mixed(to, 10_240, 1))?,
             Part::Gateway => movers::gateway_memory()?,
             Part::Fleet => fleet::compare(&args).await?,
+            Part::Volumes => fleet::many_volumes(&args).await?,
         }
     }
     Ok(())

@@ -5,13 +5,12 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Instant;
 
 use anyhow::{Context as _, Error, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::common::{post, status_when};
-use crate::fleet::{BACKUPS, Fleet, Times};
+use crate::fleet::Fleet;
 use crate::tools::{go_program, run_checked};
 
 const API: &str = "/apis/velero.io/v1/namespaces/velero";
@@ -38,7 +37,9 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
     };
     install("--crds-only");
     fleet.kubectl("create namespace velero");
-    configure_agent(fleet, 16);
+    // As many transfers as Reprieve has. Velero's default is one for each node.
+    let config = json!({"loadConcurrency": {"globalConfig": 16}});
+    fleet.kubectl(&format!("create configmap agent -n velero --from-literal=config.json={config}"));
     let mut all: Value = serde_json::from_str(&install(
         "--dry-run --output=json --image=postgres:sandbox --plugins=unused --provider=aws --features=EnableCSI \
          --use-node-agent --use-volume-snapshots=false --node-agent-configmap=agent --secret-file=credentials \
@@ -76,19 +77,6 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
         .map(drop)
 }
 
-/// Sets the number of parallel transfers, which the node agent reads when it starts.
-fn configure_agent(fleet: &Fleet, transfers: usize) {
-    let config = json!({"loadConcurrency": {"globalConfig": transfers}});
-    fleet.kubectl("delete configmap agent -n velero --ignore-not-found");
-    fleet.kubectl(&format!("create configmap agent -n velero --from-literal=config.json={config}"));
-}
-
-fn set_concurrency(fleet: &Fleet, transfers: usize) {
-    configure_agent(fleet, transfers);
-    fleet.kubectl("rollout restart daemonset/node-agent -n velero");
-    fleet.kubectl("rollout status daemonset/node-agent -n velero --timeout=5m");
-}
-
 async fn complete(fleet: &Fleet, kind: &str, name: &str, spec: Value) -> Result<()> {
     let (client, all) = (fleet.sandbox.admin(), format!("{API}/{}s", kind.to_lowercase()));
     let object = json!({"apiVersion": "velero.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec});
@@ -100,35 +88,13 @@ async fn complete(fleet: &Fleet, kind: &str, name: &str, spec: Value) -> Result<
     Ok(())
 }
 
-/// Backs up the fleet and restores it twice: with Velero's default of one transfer for each node, and
-/// with as many as Reprieve has.
-pub async fn compare(fleet: &mut Fleet, programs: &[PathBuf; 2], own: &Times) -> Result<()> {
+pub async fn run_jobs(fleet: &Fleet, programs: &[PathBuf; 2], restores: bool) -> Result<Vec<f64>> {
     install(fleet, programs).await?;
-    set_concurrency(fleet, 16);
+    fleet.kubectl("rollout status daemonset/node-agent -n velero --timeout=5m");
+
     let kinds = ["deployments", "persistentvolumeclaims", "persistentvolumes"];
     let spec = json!({"includedNamespaces": fleet.namespaces, "includedResources": kinds, "snapshotMoveData": true});
-    for (round, own) in BACKUPS.iter().zip(&own.backups) {
-        fleet.write_new_files().await?;
-        let started = Instant::now();
-        complete(fleet, "Backup", round, spec.clone()).await?;
-        let took = started.elapsed().as_secs_f64();
-        let ratio = own / took;
-        println!(
-            "  Velero, 16 transfers: {round} backup {took:.0} s; ratio {ratio:.2} (aim: at most 0.5)"
-        );
-    }
-
-    let Some(own) = own.restore else { return Ok(()) };
-    for transfers in [16, 1] {
-        set_concurrency(fleet, transfers);
-        let name = format!("with-{transfers}");
-        let took = fleet
-            .lose_and_restore(complete(fleet, "Restore", &name, json!({"backupName": "second"})))
-            .await?;
-        println!(
-            "  Velero, {transfers} transfers: restore {took:.0} s; ratio {:.2} (aim: at most 0.5)",
-            own / took
-        );
-    }
-    Ok(())
+    let back_up = async |round: &str| complete(fleet, "Backup", round, spec.clone()).await;
+    let restore = complete(fleet, "Restore", "fleet", json!({"backupName": "nightly"}));
+    fleet.run_jobs("Velero", back_up, restores.then_some(restore)).await
 }

@@ -35,7 +35,7 @@ spec:
         - secretRef:
             name: reprieve-store
             optional: true
-        image: reprieve:0.5.0
+        image: reprieve:0.6.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           httpGet:
@@ -71,6 +71,8 @@ spec:
         - mountPath: /etc/reprieve/keys
           name: keys
           readOnly: true
+      nodeSelector:
+        kubernetes.io/os: linux
       securityContext:
         fsGroup: 65532
         runAsGroup: 65532

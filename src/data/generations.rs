@@ -1,12 +1,6 @@
 //! Selects the generation that a backup adds to, and starts a new one when necessary.
 
-use std::path::Path;
-use std::{fs, io};
-
-use bytes::Bytes;
-use tokio::process::Command;
-use tokio::sync::Semaphore;
-
+use super::NewRepository;
 use super::mover::PARTS;
 use super::movers::{Movers, random_hex};
 use crate::cluster::runtime::schedule::hash;
@@ -19,9 +13,6 @@ const DAY: i64 = 86_400;
 /// A first copy that keeps timing out is continued for this long.
 const MAX_INTERRUPTED_SECONDS: i64 = 7 * DAY;
 const NAME_TIME: &str = "%Y%m%dt%H%M%Sz";
-
-/// Limits concurrent runs of `restic init`, each of which takes about 65 MiB of the operator's memory limit.
-static INITIALIZING: Semaphore = Semaphore::const_new(3);
 
 /// Whether a generation may be deleted once no backup refers to it. An interrupted one is deleted long
 /// after the last backup could have selected it.
@@ -125,51 +116,17 @@ impl Movers {
             store.mark_generation(&repository, Mark::Retired).await.map_err(failed)?;
         }
         let name = format!("{}-{}", now.utc().format(NAME_TIME), random_hex(6)?);
-        let key = DataKey::new(store, random_hex(32)?, now, need.reserved_for.clone());
-        let files = self.initialize(&name, &key.password).await.map_err(|error| {
-            Error::other(
-                "create a restic repository",
-                format!("{error}; the operator needs the image of cargo image and a writable /tmp"),
-            )
+        // The operator creates it, so that no mover needs the permission to write a configuration or a key.
+        let NewRepository { password, files } = NewRepository::generate(now).map_err(|_| {
+            Error::other("create a restic repository", "its keys could not be generated")
         })?;
+        let key = DataKey::new(store, password, now, need.reserved_for.clone());
         store
             .create_generation(&Repository::new(site_id, &name), &key, files)
             .await
             .map_err(failed)?;
         Ok(name)
     }
-
-    /// Lets restic create an empty repository in a temporary directory, and returns its files. No mover
-    /// therefore needs the right to write a repository's configuration or keys.
-    async fn initialize(&self, name: &str, password: &str) -> io::Result<Vec<(String, Bytes)>> {
-        let _permit = INITIALIZING.acquire().await;
-        let directory = std::env::temp_dir().join(name);
-        let mut init = Command::new(&*self.restic);
-        init.args(["init", "--no-cache", "--repo"]).arg(&directory).kill_on_drop(true);
-        // The limit makes restic free the memory of one key derivation before it starts the next.
-        init.env_clear().env("RESTIC_PASSWORD", password).env("GOMEMLIMIT", "32MiB");
-
-        let output = init.output().await?;
-        let files = match output.status.success() {
-            true => read_repository(&directory),
-            false => {
-                Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
-            }
-        };
-        let _ = fs::remove_dir_all(directory);
-        files
-    }
-}
-
-fn read_repository(directory: &Path) -> io::Result<Vec<(String, Bytes)>> {
-    let mut names = vec!["config".to_owned()];
-    for key in fs::read_dir(directory.join("keys"))? {
-        names.push(format!("keys/{}", key?.file_name().to_string_lossy()));
-    }
-    names
-        .into_iter()
-        .map(|name| Ok((name.clone(), fs::read(directory.join(name))?.into())))
-        .collect()
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ pub mod metrics;
 mod mount_results;
 pub mod mover;
 mod movers;
+mod new_repository;
 mod pull_secrets;
 mod queue;
 pub mod report;
@@ -24,6 +25,6 @@ pub mod ticket;
 pub mod volumes;
 
 pub use job::{Direction, MoverSettings, Transfer};
-pub use mover::restic::beside_this_program as default_restic;
 pub use movers::{Movers, Progress};
+pub use new_repository::NewRepository;
 pub use queue::Rank;

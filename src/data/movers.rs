@@ -1,7 +1,6 @@
 //! Starts movers within their limit, and reports their progress.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -53,8 +52,6 @@ pub struct Movers {
     pub(super) ctx: Context,
     pub(super) store: Store,
     pub(super) settings: Arc<MoverSettings>,
-    /// The restic program with which the operator creates repositories.
-    pub(super) restic: Arc<PathBuf>,
     limit: usize,
     state: Arc<Mutex<State>>,
     pub volumes: VolumeIndex,
@@ -108,19 +105,11 @@ pub(super) async fn live_movers(ctx: &Context, labels: &str) -> Result<HashMap<S
 }
 
 impl Movers {
-    pub fn new(
-        ctx: Context,
-        store: Store,
-        settings: MoverSettings,
-        limit: u16,
-        restic: PathBuf,
-    ) -> Self {
-        let (settings, restic) = (Arc::new(settings), Arc::new(restic));
+    pub fn new(ctx: Context, store: Store, settings: MoverSettings, limit: u16) -> Self {
         Self {
             ctx,
             store,
-            settings,
-            restic,
+            settings: Arc::new(settings),
             limit: limit.into(),
             state: Arc::default(),
             volumes: VolumeIndex::default(),

@@ -453,3 +453,32 @@ fn a_share_that_shows_only_the_servers_snapshots_is_filled() -> std::io::Result<
     );
     Ok(())
 }
+
+#[test]
+#[ignore = "cargo test-all tools"]
+fn restic_uses_a_repository_that_the_operator_has_created() {
+    let restic = reprieve::sandbox::binaries::restic().expect("restic");
+    let directory = tempfile::tempdir().unwrap();
+    let new = reprieve::data::NewRepository::generate(chrono::Utc::now().into()).unwrap();
+    fs::create_dir_all(directory.path().join("repository/keys")).unwrap();
+    for (name, bytes) in &new.files {
+        fs::write(directory.path().join("repository").join(name), bytes).unwrap();
+    }
+    let command = |password: &str, args: &str| {
+        let mut command = std::process::Command::new(&restic);
+        command.args(["--no-cache", "--repo=repository"]).args(args.split(' '));
+        command.env("RESTIC_PASSWORD", password).current_dir(directory.path());
+        command
+    };
+
+    // This is large enough for several chunks.
+    let mut content = vec![0; 9 << 20];
+    fastrand::Rng::with_seed(1).fill(&mut content);
+    fs::write(directory.path().join("file"), &content).unwrap();
+    for args in ["backup file", "key list", "check --read-data", "restore latest --target=restored"]
+    {
+        crate::tools::run_checked(&mut command(&new.password, args));
+    }
+    assert!(fs::read(directory.path().join("restored/file")).unwrap() == content);
+    assert_eq!(command("wrong", "snapshots").output().unwrap().status.code(), Some(12));
+}

@@ -26,7 +26,7 @@ pub struct Args {
     pub(super) store: StoreArgs,
 
     /// How long the store's owner must miss its heartbeats before a cluster that has never seen it
-    /// running takes over. The owner writes eight heartbeats in this time. It stops writing to the
+    /// running takes over. The owner writes up to eight heartbeats in this time. It stops writing to the
     /// store after half of this time without a successful heartbeat. If two clusters use different
     /// values, the longer one applies.
     #[arg(
@@ -101,8 +101,7 @@ pub struct Args {
     )]
     pub(super) data_movers: u16,
 
-    /// The restic program, with which the operator creates repositories. Default: restic beside the
-    /// operator's own program.
+    /// Has no effect, because only the movers run restic. It is accepted for compatibility.
     #[arg(long, env = "REPRIEVE_RESTIC", value_name = "PATH")]
     pub(super) restic: Option<PathBuf>,
 

@@ -30,7 +30,6 @@ use crate::cluster::client::concurrency_limit::Limiter;
 use crate::cluster::client::fence::{Term, client_without_retries, fenced_client, limited_client};
 use crate::cluster::runtime::leader_election::{self, Attempt, Elector};
 use crate::cluster::{Context, Metrics, Shutdown, chain, shutdown};
-use crate::data;
 use crate::guard::Mode;
 use crate::restore::metrics::RestoreMetrics;
 use crate::store::Store;
@@ -116,7 +115,6 @@ async fn run(args: &Args) -> Result<ExitCode> {
             max_snapshots: args.max_snapshots,
             mover: args.mover_settings.clone(),
             data_movers: args.data_movers,
-            restic: args.restic.clone().unwrap_or_else(data::default_restic),
             initial: args
                 .initial_drill
                 .iter()

@@ -1,6 +1,5 @@
 //! Starts every controller and background loop of the leader.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,15 +30,14 @@ pub struct Settings {
     pub max_snapshots: u16,
     pub mover: Option<Box<MoverSettings>>,
     pub data_movers: u16,
-    pub restic: PathBuf,
     pub initial: Vec<Initial>,
 }
 
 /// Runs until shutdown. Dropping the future stops all tasks.
 pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutdown) {
-    let movers = settings.mover.map(|mover| {
-        Movers::new(ctx.clone(), store.clone(), *mover, settings.data_movers, settings.restic)
-    });
+    let movers = settings
+        .mover
+        .map(|mover| Movers::new(ctx.clone(), store.clone(), *mover, settings.data_movers));
     let mut owner = ownership::Controller::new(&ctx, &store, settings.takeover_after);
     let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
 

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -20,7 +21,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::{HeaderMap, HeaderName, Method, StatusCode};
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
 use self::budget::{Budget, MAX_FILE_BYTES};
@@ -194,7 +194,9 @@ impl Gateway {
             refuse(StatusCode::INSUFFICIENT_STORAGE, why)
         })?;
         let _memory = self.budget.take(&repository.site, length).await;
-        let (mut bytes, mut hash) = (Vec::with_capacity(length as usize), Sha256::new());
+        let mut bytes = Vec::with_capacity(length as usize);
+        // Unlike the crate sha2, this has vector code for processors without SHA instructions.
+        let mut hash = digest::Context::new(&digest::SHA256);
         let receive = body.into_data_stream().try_for_each(|piece| {
             hash.update(&piece);
             bytes.extend_from_slice(&piece);
@@ -204,7 +206,7 @@ impl Gateway {
         if !matches!(tokio::time::timeout(timeout, receive).await, Ok(Ok(()))) {
             return Err(refuse(StatusCode::REQUEST_TIMEOUT, "the upload did not complete"));
         }
-        if super::report::hex(&hash.finalize()) != id {
+        if super::report::hex(hash.finish().as_ref()) != id {
             return Err(refuse(StatusCode::BAD_REQUEST, "the name is not the content's SHA-256"));
         }
         // restic repeats no upload after a 404, which a store that has just restarted can cause.

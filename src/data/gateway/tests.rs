@@ -20,7 +20,7 @@ struct Fixture {
 }
 
 fn id(content: &str) -> String {
-    hex(&Sha256::digest(content))
+    hex(digest::digest(&digest::SHA256, content).as_ref())
 }
 
 fn ticket(site: &str, access: Access, seconds: i64) -> String {
