@@ -49,6 +49,7 @@ fn build(dir: &str, pins: &[&str], package: &str, tags: &str) -> Result<PathBuf,
             .arg(partial)
             .arg(package)
             .current_dir(module)
+            .env("GOGC", "400")
             .env("GOFLAGS", "-mod=readonly")
             .env("GOWORK", "off");
         run(go)
