@@ -420,7 +420,7 @@ reasons! {
     // Gate 7, alerts.
     /// No Alertmanager is configured.
     NotConfigured: Some(
-        "Set `spec.alerts` on the DeletionPolicy that the message names. See docs/operating.md."
+        "Set `spec.alerts` on the DeletionPolicy that the message names. See docs/alertmanager.md."
     ),
     /// No unexpected alert is firing, and Alertmanager is healthy.
     AlertsClear: None,

@@ -104,7 +104,6 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("docs/undo-changes.md", "", BY_ROLE),
     ("docs/breaker.md", "", BY_ROLE),
     ("docs/legal-hold.md", "", BY_ROLE),
-    ("docs/audit.md", "", BY_ROLE),
     ("docs/erasure.md", "kubectl reprieve erase ", BY_ROLE),
     ("docs/erasure.md", "reprieve verify-erasure ", BY_ROLE),
     ("docs/gitops.md", "", "tests/e2e/gitops uses the libraries of Argo CD and Flux"),

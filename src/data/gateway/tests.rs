@@ -20,7 +20,7 @@ struct Fixture {
 }
 
 fn id(content: &str) -> String {
-    hex(digest::digest(&digest::SHA256, content).as_ref())
+    hex(digest::digest(&digest::SHA256, content.as_bytes()).as_ref())
 }
 
 fn ticket(site: &str, access: Access, seconds: i64) -> String {

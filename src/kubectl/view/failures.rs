@@ -22,7 +22,7 @@ pub fn findings(leader: Option<&Lease>, store: Option<&Lease>, reader: &Reader) 
             emptied::CAUSE,
             reader.time(time)
         );
-        bad(summary, "See docs/runbooks/store-emptied.md and docs/bucket-emptied.md")
+        bad(summary, "See docs/runbooks/store-emptied.md")
     });
 
     let failures = leader.and_then(reported).unwrap_or_default();

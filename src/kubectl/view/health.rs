@@ -395,7 +395,7 @@ fn policy_readiness(facts: &Facts) -> Vec<Finding> {
         match status.conditions.get(ConditionType::Ready) {
             Some(ready) if ready.reason == Reason::NotConfigured.as_str() => warning(
                 format!("DeletionPolicy {name}: {}", ready.message),
-                "Backups and undo work without it. See docs/operating.md#alerts",
+                "Backups and undo work without it. See docs/alertmanager.md",
             ),
             Some(ready) if status.conditions.is_true(ConditionType::Ready) => {
                 good(format!("DeletionPolicy {name}: {}", ready.message))
@@ -403,7 +403,7 @@ fn policy_readiness(facts: &Facts) -> Vec<Finding> {
             Some(ready) => bad(
                 format!("DeletionPolicy {name}: {}", ready.message),
                 "Nothing under this policy can be purged until this is fixed. See \
-                 docs/operating.md",
+                 docs/alertmanager.md",
             ),
             None => Finding {
                 health: Health::Unknown,
@@ -421,7 +421,7 @@ fn policy_readiness(facts: &Facts) -> Vec<Finding> {
     {
         findings.push(bad(
             "Sites use the built-in policy, which has no Alertmanager, so they cannot be deleted",
-            "Create a DeletionPolicy named default with spec.alerts. See docs/operating.md#alerts",
+            "Create a DeletionPolicy named default with spec.alerts. See docs/alertmanager.md",
         ));
     }
     findings

@@ -134,7 +134,8 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     assert!(!office.verify("site-2").0 && !office.on_store(&["verify-erasure", "site-4711"]).0);
 
     // The store has the same history as the cluster, even after the request is deleted.
-    office.follow("auditor", "docs/audit.md", "");
+    office.follow("auditor", "docs/legal-hold.md", "kubectl reprieve history");
+    office.follow("auditor", "docs/legal-hold.md", "reprieve history");
     let listed = office.json("auditor", "history --since 1h");
     office.user("owner").kubectl("delete dreq leaving").expect_ok();
     let (is_ok, text) =

@@ -44,7 +44,7 @@ async fn an_emptied_store_raises_an_alert_and_stops_expiry_until_it_is_resolved(
     office.wait_for_metric(ALERT, true);
     office.wait_for_metric("reprieve_journal_gaps_total", true);
     office.wait_for_backup("False");
-    office.run("auditor", "doctor", 3, &["store was emptied", "bucket-emptied.md"]);
+    office.run("auditor", "doctor", 3, &["store was emptied", "store-emptied.md"]);
     office.run("oncall", &format!("{undo} --yes"), 3, &["because the backup store was emptied"]);
 
     step("no volume expires, also after a restart");
