@@ -44,6 +44,7 @@ const PURE_NAMES: [&str; 4] = ["facts", "job", "decision", "decide"];
 
 /// Other pure modules.
 const PURE: &[&str] = &[
+    "adoption/candidate",
     "adoption/contacts",
     "adoption/plan",
     "backup/claim",

@@ -3,7 +3,7 @@
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::plan::Candidate;
+use super::candidate::Candidate;
 use crate::cluster::objects::digest::digest_of;
 use crate::kinds::{Contact, Site, Tenant, names};
 

@@ -3,6 +3,7 @@
 
 pub mod act;
 pub mod auto;
+mod candidate;
 mod contact_updates;
 pub mod contacts;
 pub mod decide;

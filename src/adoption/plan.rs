@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::json;
 
+pub use super::candidate::Candidate;
 use crate::kinds::format::{counted, listed, quoted};
-use crate::kinds::{AdoptionRule, Site, Time, default_keep_seconds, names};
+use crate::kinds::{AdoptionRule, Site, default_keep_seconds, names};
 
 /// The maximum number of namespaces in a Site.
 pub const MAX_NAMESPACES: usize = 16;
@@ -17,16 +18,6 @@ const MAX_QUOTED_CHARS: usize = 64;
 pub struct Rules {
     pub rule: AdoptionRule,
     pub policy: String,
-}
-
-#[derive(Clone, Debug, Default)]
-pub struct Candidate {
-    pub name: String,
-    pub uid: String,
-    pub labels: BTreeMap<String, String>,
-    pub annotations: BTreeMap<String, String>,
-    pub terminating: bool,
-    pub created: Option<Time>,
 }
 
 /// Existing cluster state that can conflict with a new Site.

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use self::cluster::{KEYS_SECRET, STORE};
 use self::keys::{IDENTITY, KeyFiles, SIGNING_KEY};
-use self::store_access::StoreAccess;
+use self::store_access::{StoreAccess, Wanted};
 use super::Exit;
 use super::session::Session;
 use crate::cli::files::yaml;
@@ -108,7 +108,9 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     let mut values = values(args, &keys, copies)?;
     let mut new_settings = None;
     if let Some((url, provider)) = args.store.as_deref().zip(provider) {
-        let access = StoreAccess::find(session, args, provider, has_credentials).await?;
+        let wanted =
+            Wanted { workload_identity: args.workload_identity, read_only: args.read_only };
+        let access = StoreAccess::find(session, wanted, provider, has_credentials).await?;
         if args.skip_store_check {
             eprintln!(
                 "warning: the store was not checked. If it has backups, they need their old keys."

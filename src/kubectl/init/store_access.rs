@@ -3,11 +3,17 @@
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::Args;
 use super::cluster::{self, STORE};
 use super::credentials::{Provider, Variables};
 use crate::kinds::names::OPERATOR_NAMESPACE;
 use crate::kubectl::session::Session;
+
+/// The access that the user's flags ask for.
+#[derive(Clone, Copy)]
+pub struct Wanted {
+    pub workload_identity: bool,
+    pub read_only: bool,
+}
 
 pub struct StoreAccess {
     provider: &'static Provider,
@@ -23,7 +29,7 @@ impl StoreAccess {
     /// `is_in_use` means that an installed operator already has a bucket. A new Secret would override its credentials.
     pub async fn find(
         session: &Session,
-        args: &Args,
+        wanted: Wanted,
         provider: &'static Provider,
         is_in_use: bool,
     ) -> Result<Self> {
@@ -38,7 +44,7 @@ impl StoreAccess {
                 );
                 let all = cluster::operator_environment(session).await?;
                 if all.get("REPRIEVE_STORE_READ_ONLY").is_some_and(|it| it == "true")
-                    && !args.read_only
+                    && !wanted.read_only
                 {
                     eprintln!(
                         "warning: the operator is read-only, but these values let it write. To prevent that, add --read-only."
@@ -51,13 +57,13 @@ impl StoreAccess {
                 cluster::as_variables(secret)
             }
             None => {
-                let operator = provider.for_secret(&own, args.workload_identity)?;
+                let operator = provider.for_secret(&own, wanted.workload_identity)?;
                 return Ok(Self { provider, own, operator, is_new: true });
             }
         };
 
         let access = Self { provider, own, operator: provider.known(operator), is_new: false };
-        access.compare(args.workload_identity, is_in_use)?;
+        access.compare(wanted.workload_identity, is_in_use)?;
         Ok(access)
     }
 

@@ -22,9 +22,6 @@ use crate::store::error_hints;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRIES: usize = 5;
 
-/// A backend setting, named like its environment variable, for example `AWS_ENDPOINT`.
-pub type Setting = (String, String);
-
 /// Returns the client's own name for a variable that it knows. Aliases have the same one.
 pub fn setting_key(variable: &str) -> Option<String> {
     let name = variable.to_ascii_lowercase();

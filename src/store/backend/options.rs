@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::connect::Setting;
 use crate::store::crypto::encryption::Encryption;
 use crate::store::crypto::signing::Keys;
 
@@ -11,7 +10,7 @@ pub struct Options {
     pub url: String,
     /// Backend settings, named like their environment variables (`AWS_ENDPOINT`). They override the
     /// environment, so one process can open several stores.
-    pub settings: Vec<Setting>,
+    pub settings: Vec<(String, String)>,
     /// If false, only `settings` apply.
     pub reads_environment: bool,
     /// The time to wait for a response, or for its next part.
