@@ -19,6 +19,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const RELEASES: [&str; 6] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df1", "726ae27"];
 
 const FIRST_WITH_RECYCLE_BIN: usize = 4;
+const FIRST_WITH_CHANGES: usize = 5;
 
 /// The releases share most dependencies, so they take turns in one target directory.
 static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -164,8 +165,9 @@ async fn upgrade_from(commit: &str) {
     });
     request_deletion("open", 3, 10);
     let held = admin.get("site held");
-    let accident =
-        RELEASES[FIRST_WITH_RECYCLE_BIN..].contains(&commit).then(|| Accident::cause(&sandbox));
+    let accident = RELEASES[FIRST_WITH_RECYCLE_BIN..]
+        .contains(&commit)
+        .then(|| Accident::cause(&sandbox, RELEASES[FIRST_WITH_CHANGES..].contains(&commit)));
     drop(operator);
 
     // Upgrade. This version must read the state that the release stored.

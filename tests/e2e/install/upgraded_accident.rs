@@ -19,6 +19,7 @@ const NEXT_DELETION: &str = "delete secret password -n sued --dry-run=server";
 pub struct Accident {
     undo: String,
     volume_uids: [Value; 2],
+    has_change: bool,
 }
 
 fn volume_uid(admin: &User, site: &str) -> Value {
@@ -28,7 +29,8 @@ fn volume_uid(admin: &User, site: &str) -> Value {
 }
 
 impl Accident {
-    pub fn cause(sandbox: &Sandbox) -> Self {
+    /// With `has_change`, the accident also overwrites a Secret.
+    pub fn cause(sandbox: &Sandbox, has_change: bool) -> Self {
         let admin = User::admin(sandbox);
         let run = |line: &str| _ = admin.kubectl(line).expect_ok();
         let wait_for = |object: &str, type_: &str, fragment: &str| {
@@ -60,6 +62,17 @@ impl Accident {
             "undo --since={} --site first --site second --yes",
             Utc::now().format("%FT%TZ")
         );
+        if has_change {
+            run(r#"patch secret password -n second -p {"stringData":{"value":"wrong"}}"#);
+            admin.wait_until("site second", "a change in the journal", |_| {
+                let files = std::fs::read_dir(sandbox.store_dir().join("sites/site-12/bin"));
+                files
+                    .into_iter()
+                    .flatten()
+                    .flatten()
+                    .any(|it| it.file_name().to_string_lossy().contains("change"))
+            });
+        }
         run("delete secret/password pvc/data -n first");
         run("delete pvc/data -n second");
         wait_for("dpol default", "Tripped", "Frozen");
@@ -70,7 +83,7 @@ impl Accident {
             sandbox.store_dir().join("sites/site-11/bin").exists()
                 && !admin.kubectl(NEXT_DELETION).ok
         });
-        Self { undo, volume_uids }
+        Self { undo, volume_uids, has_change }
     }
 
     pub fn recover(self, sandbox: &Sandbox) {
@@ -86,6 +99,14 @@ impl Accident {
         oncall.expect_line(&self.undo, 0, &["2 of 2 sites"]);
         assert_eq!(DAMAGED.map(|site| volume_uid(&admin, site)), self.volume_uids);
         assert_eq!(admin.get("secret password -n first")["data"]["value"], "b2xk");
+        if self.has_change {
+            let value = || admin.get("secret password -n second")["data"]["value"].take();
+            assert_ne!(value(), "b2xk");
+            for _ in 0..2 {
+                oncall.expect_line(&format!("{} --changes", self.undo), 0, &[]);
+                assert_eq!(value(), "b2xk");
+            }
+        }
 
         admin.kubectl(NEXT_DELETION).expect_denied(&["frozen"]);
         owner.expect_line("unfreeze --reason=upgraded", 0, &[]);
