@@ -146,7 +146,7 @@ fn back_up(restic: &Restic, mount: Mount<'_>, args: &BackupArgs) -> Result<Repor
     let printed = restic.run(&options.into_iter().chain(excludes).collect::<Vec<_>>())?;
     let summary = printed.iter().rfind(|it| it["message_type"] == "summary");
     let mut content = content_of(summary.map(|it| (&it["snapshot_id"], it)))?;
-    // The check mostly waits for the key derivation and the store, so both can run at once.
+    // The check mostly waits for the store, so both can run at once.
     let (checked, after) = std::thread::scope(|threads| {
         let after = threads.spawn(inventory);
         (
