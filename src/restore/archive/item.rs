@@ -10,8 +10,8 @@ use crate::cluster::objects::defaults;
 use crate::cluster::objects::digest::{digest_of, object_digest};
 use crate::cluster::objects::disks::snapshots::is_reserved_name;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::readiness::ObjectState;
-use crate::kinds::{StatusRule, names};
+use crate::cluster::objects::readiness::{ObjectState, status_changed};
+use crate::kinds::{StatusRule, Time, names};
 use crate::store::RawEntry;
 
 pub type Digest = [u8; 32];
@@ -91,6 +91,8 @@ pub struct Item {
     pub runs: bool,
     /// The number of ready Pods, for a workload that was not ready.
     pub ready_pods: i64,
+    /// Since when a workload without a ready Pod had been in that state.
+    pub unready_since: Option<Time>,
     pub initial_revision: Option<Box<InitialRevision>>,
 }
 
@@ -119,6 +121,7 @@ impl Item {
             status: false,
             ended: false,
             ready_pods: 0,
+            unready_since: None,
             initial_revision: None,
         };
         item.inspect_status(entry, rules);
@@ -165,6 +168,11 @@ impl Item {
         }
         let Some(Live { status, .. }) = Live::of(entry) else { return };
         self.ready_pods = ready_pods(entry.state, &status);
+        if key.group == "apps" && entry.state == ObjectState::NotReady && self.ready_pods == 0 {
+            let live: Value = entry.live.as_ref().and_then(|it| it.read()).unwrap_or_default();
+            let created = serde_json::from_value(live["metadata"]["creationTimestamp"].clone());
+            self.unready_since = status_changed(&live).or(created.ok());
+        }
         self.ended = returns && rules::has_ended(key, &status, rules);
         let kept = rules::restorable_status(key, status);
         self.status = returns && kept.as_object().is_some_and(|status| !status.is_empty());

@@ -1,5 +1,7 @@
 //! Says what a restore or an undo expects of a tenant, and waits for it.
 
+use std::time::Duration;
+
 use super::attempt::{AttemptProgress, Created, Interrupted};
 use super::context::RestoreContext;
 use super::swap;
@@ -10,6 +12,12 @@ use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::failure;
 use crate::restore::serving::{self, Expected, Need, Problem, path_of};
+
+/// A workload may have been starting if its status had changed this shortly before the backup. This is
+/// a Deployment's default progress deadline.
+const STARTING_SECONDS: i64 = 600;
+/// How long a restore waits for such a workload.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl RestoreContext {
     /// Returns a failure for each problem, once waiting cannot help or the wait has expired.
@@ -32,6 +40,7 @@ impl RestoreContext {
             return Err(Interrupted::waiting(Reason::WaitingForReady, problem));
         }
 
+        self.await_starting(plan, created).await?;
         let describe = |problem: Problem| match problem.key.group.as_str() {
             "" => notice(&plan.name, &problem.key, "v1", Reason::WaitingForReady, problem.why),
             "apps" => {
@@ -40,6 +49,29 @@ impl RestoreContext {
             _ => failure(&plan.name, None, Reason::WaitingForReady, problem.to_string()),
         };
         Ok(problems.into_iter().map(describe).chain(remaining).collect())
+    }
+
+    /// Waits for the first Pod of each workload that the backup saw starting, as a backup on change
+    /// often does. It may have been broken instead, so the end of this wait is no failure.
+    async fn await_starting(&self, plan: &Plan, created: &Created) -> Result<(), Interrupted> {
+        // The archive of an undo already marks such a workload as ready.
+        if self.options.is_undo || created.at.is_none_or(|at| at.elapsed() > START_TIMEOUT) {
+            return Ok(());
+        }
+        let earliest = plan.index.time.map(|time| time.plus_seconds(-STARTING_SECONDS));
+        let mut expected = Expected::default();
+        for (key, item) in plan.items() {
+            if item.unready_since > earliest && created.is_new(key) && !plan.index.is_revision(key)
+            {
+                expected.namespaces.extend(key.namespace.clone());
+                expected.workloads.insert(path_of(key), Need::Ready);
+            }
+        }
+        let problems = serving::check(&self.cluster, &expected).await?;
+        match problems.iter().find(|it| it.may_pass && it.is_outage) {
+            Some(problem) => Err(Interrupted::waiting(Reason::WaitingForReady, problem)),
+            None => Ok(()),
+        }
     }
 
     fn expected(&self, plan: &Plan, created: &Created) -> Expected {

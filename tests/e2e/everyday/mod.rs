@@ -12,6 +12,7 @@ mod long_history;
 mod on_change;
 mod release;
 mod repair;
+mod starting;
 mod suggested_requests;
 mod tenants;
 mod tiers;
