@@ -74,11 +74,10 @@ impl Fixture {
         assert_eq!(states(&hooks["hooks"]), ["reconnect Succeeded", "check Succeeded"]);
         assert_eq!(hooks["restoreRef"]["name"], "back-2");
         assert!(self.admin.get("deployment web -n acme").to_string().contains("from-the-hook"));
-        assert_eq!(
-            self.created_jobs("acme").len(),
-            jobs_before + 2,
-            "each Job must be created once"
-        );
+        // The backup after the restore runs the hook `dump`.
+        let jobs = self.created_jobs("acme").into_iter().skip(jobs_before).map(|it| it.name);
+        let jobs: Vec<_> = jobs.filter(|name| !name.ends_with("-dump")).collect();
+        assert_eq!(jobs.len(), 2, "each Job must be created once: {jobs:?}");
         assert!(self.wait_for_event("HookFailed", "acme").contains("hook reconnect"));
         self.expect_no_hook_jobs_archived("acme", "site-2").await;
     }

@@ -73,7 +73,7 @@ async fn holds_the_backup_before_a_loss(fixture: &Fixture, expiry: &Housekeeper)
     fixture.restorer.expect_run(&["backup", "release", "night-4"], 1, &["night-4"]);
     fixture.restorer.expect_run(&["backup", "release", "good"], 0, &[]);
     fixture.until("site emptied", "LossDetected", "absent");
-    // As the Site's first backup, it is also a monthly one.
+    // A tier may keep it too.
     expiry.run_after_days(400).await;
     assert!(!fixture.has_archive(&good));
 }
@@ -178,8 +178,9 @@ fn restores_objects_pruned_during_the_hold(fixture: &Fixture) {
 /// the store alone.
 async fn expires_archives_without_backup_objects(fixture: &Fixture, expiry: &Housekeeper) {
     fixture.site("lawsuit", 1);
-    let (raised, plain) =
-        (fixture.back_up("lawsuit", "raised"), fixture.back_up("lawsuit", "plain"));
+    // The later one is also a monthly backup, until 30 days after the purge.
+    let (plain, raised) =
+        (fixture.back_up("lawsuit", "plain"), fixture.back_up("lawsuit", "raised"));
     fixture.patch("bkp", "raised", &json!({"spec": {"keepUntilTime": "2090-01-01T00:00:00Z"}}));
     fixture.cluster.admin.wait_until("bkp raised", "status.recordedKeepUntilTime", |it| {
         it["status"]["recordedKeepUntilTime"].is_string()
