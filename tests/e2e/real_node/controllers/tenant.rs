@@ -86,8 +86,13 @@ impl<'a> Tenant<'a> {
         self.wait_until("pvc -l cnpg.io/cluster=db", "none", |list| list["items"] == json!([]));
     }
 
-    /// Does what `kubectl cnpg promote` does.
+    /// Does what `kubectl cnpg promote` does, while the client pauses. The switchover itself would
+    /// lose rows if replication timed out during it, which takes a stall of five seconds.
     pub fn switch_to(&self, instance: &str) {
+        let pause = "lock table orders; revoke insert on orders from app";
+        eventually("a pause of the client", || self.sql("db-rw", pause).ok);
+        let rows = self.rows("db-rw");
+        eventually("every row on the replica", || self.rows("db-ro") == rows);
         let now = chrono::Utc::now().format("%FT%T%.6fZ").to_string();
         let patch = json!({"status": {
             "targetPrimary": instance, "targetPrimaryTimestamp": now, "phase": "Switchover in progress",
@@ -101,7 +106,10 @@ impl<'a> Tenant<'a> {
             live["status"]["currentPrimary"] == instance
         });
         self.wait_until_healthy();
+        let resume = "grant insert on orders to app";
+        eventually("the end of the pause", || self.sql("db-rw", resume).ok);
         self.client().wait_for_writes();
+        self.expect_rows(&self.client().committed(), "the switchover");
     }
 
     /// Runs the kubectl commands with this verb that a result advises.
@@ -150,6 +158,19 @@ impl<'a> Tenant<'a> {
         rows
     }
 
+    #[track_caller]
+    fn expect_rows(&self, acknowledged: &Rows, step: &str) {
+        assert!(!acknowledged.is_empty(), "the client has written nothing");
+        let lost = acknowledged - &self.rows("db-rw");
+        assert!(
+            lost.is_empty(),
+            "lost {} of {} rows in {step}, such as {:?}",
+            lost.len(),
+            acknowledged.len(),
+            lost.first()
+        );
+    }
+
     /// Checks that the tenant has all its data, and that its ordinary work goes on.
     #[track_caller]
     pub fn expect_recovered(&self) {
@@ -159,15 +180,7 @@ impl<'a> Tenant<'a> {
     /// Like [`Self::expect_recovered`], for a recovery that promises only these rows.
     #[track_caller]
     pub fn expect_recovered_with(&self, acknowledged: &Rows) {
-        assert!(!acknowledged.is_empty(), "the client has written nothing");
-        let lost = acknowledged - &self.rows("db-rw");
-        assert!(
-            lost.is_empty(),
-            "lost {} of {} rows, such as {:?}",
-            lost.len(),
-            acknowledged.len(),
-            lost.first()
-        );
+        self.expect_rows(acknowledged, "the recovery");
         assert_eq!(in_files(self.stage, self.site, "cat /files/text"), "first");
 
         let new = self.client().wait_for_writes();
