@@ -85,6 +85,10 @@ pub struct Index {
 }
 
 impl Index {
+    /// Returns the time of the backup from which this object comes.
+    pub fn time_of(&self, key: &ObjectKey) -> Option<Time> {
+        self.earlier_times.get(key).copied().or(self.time)
+    }
     /// Whether this is a ReplicaSet that a controller created as a revision of a workload.
     pub fn is_revision(&self, key: &ObjectKey) -> bool {
         let controlled = |item: &Item| item.owners.iter().any(|owner| owner["controller"] == true);

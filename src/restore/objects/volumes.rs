@@ -61,7 +61,7 @@ pub fn wanted(plan: &Plan, key: &ObjectKey) -> Wanted {
         uid: item.and_then(|it| text(&it.uid)),
         was_bound: item.is_some_and(|it| it.state == ObjectState::Ready),
         was_unused: !used.was_in_use,
-        time: plan.index.earlier_times.get(key).copied().or(plan.index.time),
+        time: plan.index.time_of(key),
         may_be_empty: plan.claims.allows(&claim, VolumeSource::Empty, false),
         controller: used.controller.filter(|_| !is_scratch).map(|it| it.to_string()),
         archived_snapshot: None,

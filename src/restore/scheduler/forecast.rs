@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::progress::{SiteProgress, SitesProgress, WAIT_TIMEOUT};
+use super::progress::{SiteProgress, SitesProgress};
 use crate::cluster::Metrics;
 use crate::kinds::{Reason, Restore, StageEstimate, Time};
 use crate::restore::estimate::{
@@ -14,6 +14,7 @@ use crate::restore::estimate::{
 };
 use crate::restore::job::Job;
 use crate::restore::metrics::RestoreMetrics;
+use crate::restore::site::attempt::WAIT_TIMEOUT;
 use crate::restore::site::stage::{SiteStage, Stages};
 use crate::store::timings::FORMAT;
 use crate::store::{CheckedEstimate, FillTiming, RunTimings, SiteTiming, Store};

@@ -9,12 +9,11 @@ use std::time::{Duration, Instant};
 use crate::kinds::{Reason, RestoreFailure, VerifiedSite};
 use crate::restore::estimate::Sample;
 use crate::restore::job::{Job, SitePhase, SiteReport};
-use crate::restore::site::attempt::{Attempt, AttemptProgress, Interrupted, Prepared};
+use crate::restore::site::attempt::{
+    Attempt, AttemptProgress, Interrupted, Prepared, WAIT_TIMEOUT,
+};
 use crate::restore::site::stage::SiteStage;
 
-/// How long to wait for workloads to become ready, for a create to succeed, or for a deletion to
-/// finish.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 /// The initial and the maximum delay between attempts at a waiting site.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(15));
 

@@ -17,6 +17,10 @@ use crate::restore::volume::facts::Stop;
 use crate::restore::volume::fills::Fills;
 use crate::store::StoreError;
 
+/// How long to wait for workloads to become ready, for a create to succeed, or for a deletion to
+/// finish.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// The outcome of one attempt. A verified site matches its backup, and its workloads are ready.
 pub type Attempt = Result<VerifiedSite, Interrupted>;
 
@@ -88,6 +92,8 @@ pub struct AttemptProgress {
     pub durations: Option<Sample>,
     /// Whether the wait has timed out. The site then continues without missing or unready objects.
     pub wait_expired: bool,
+    /// Since when only the workloads that the backup saw starting are left to wait for.
+    pub awaits_starting_since: Option<Instant>,
     /// The verification result and its notices. Set when only the hooks remain.
     pub verified: Option<(VerifiedSite, Vec<RestoreFailure>)>,
     pub hooks_started: Option<Instant>,
@@ -107,6 +113,7 @@ impl AttemptProgress {
             return false;
         }
         self.repeats += 1;
+        self.awaits_starting_since = None;
         self.created = None;
         self.read_back = None;
         true

@@ -245,7 +245,7 @@ impl RestoreContext {
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();
         let without_pods = operators::check(&writer, plan, &outcome, progress.wait_expired).await?;
-        let before = plan.notices.clone();
+        let mut before = plan.notices.clone();
         let checked = match recreated::check(self, &writer, job, plan, &outcome).await {
             // Each of these checks would report an operator that has created no Pod.
             Ok(none) if none.is_empty() && without_pods.is_empty() && verified.left_out == 0 => {
@@ -264,6 +264,13 @@ impl RestoreContext {
                     .for_each(|created| created.refused.extend(failures.clone()));
             }
             Err(waiting) => {
+                // The next check finds these objects in place, and would not report them again.
+                let written =
+                    plan.notices[before.len()..].iter().filter(|it| recreated::is_about_write(it));
+                before.extend(written.clone().cloned());
+                if let Some(created) = &mut progress.created {
+                    created.notices.extend(written.cloned());
+                }
                 progress.cache_read_back(verified, before);
                 return Err(waiting);
             }

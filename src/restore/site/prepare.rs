@@ -402,7 +402,7 @@ impl RestoreContext {
             let Some(id) = item.id.as_deref().filter(|_| !seen.contains_key(key)) else { continue };
             let purges = self.store.purges_of(id).await;
             let purges = purges.map_err(|e| Interrupted::waiting(Reason::StoreUnavailable, e))?;
-            let archived = plan.index.earlier_times.get(key).copied().or(plan.index.time);
+            let archived = plan.index.time_of(key);
             if purges.good.iter().any(|purge| Some(purge.time) > archived) {
                 purged.extend(plan.index.objects_of_app(key));
             }

@@ -112,6 +112,11 @@ pub async fn check(
     Ok(failures)
 }
 
+/// Whether a notice of [`check`] reports an object that it has restored.
+pub fn is_about_write(notice: &RestoreFailure) -> bool {
+    [Reason::Restored, Reason::RunsAgain].iter().any(|reason| notice.reason == reason.as_str())
+}
+
 /// Returns the derived objects whose owner this restore created. An owner that already existed may
 /// have changed since, and one that was skipped is reported separately.
 fn expected(plan: &Plan, created: &Created) -> Rooted {

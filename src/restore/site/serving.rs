@@ -1,8 +1,8 @@
 //! Says what a restore or an undo expects of a tenant, and waits for it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::attempt::{AttemptProgress, Created, Interrupted};
+use super::attempt::{AttemptProgress, Created, Interrupted, WAIT_TIMEOUT};
 use super::context::RestoreContext;
 use super::swap;
 use crate::cluster::objects::hold_record::can_be_marked;
@@ -27,7 +27,7 @@ impl RestoreContext {
         plan: &Plan,
         namespaces: Vec<String>,
         created: &Created,
-        progress: &AttemptProgress,
+        progress: &mut AttemptProgress,
     ) -> Result<Vec<RestoreFailure>, Interrupted> {
         let remaining = self.check_removed(&plan.name, created, progress.wait_expired).await?;
         let mut expected = self.expected(plan, created);
@@ -40,7 +40,10 @@ impl RestoreContext {
             return Err(Interrupted::waiting(Reason::WaitingForReady, problem));
         }
 
-        self.await_starting(plan, created).await?;
+        if progress.awaits_starting_since.get_or_insert_with(Instant::now).elapsed() < START_TIMEOUT
+        {
+            self.await_starting(plan, created).await?;
+        }
         let describe = |problem: Problem| match problem.key.group.as_str() {
             "" => notice(&plan.name, &problem.key, "v1", Reason::WaitingForReady, problem.why),
             "apps" => {
@@ -54,13 +57,15 @@ impl RestoreContext {
     /// Waits for the first Pod of each workload that the backup saw starting, as a backup on change
     /// often does. It may have been broken instead, so the end of this wait is no failure.
     async fn await_starting(&self, plan: &Plan, created: &Created) -> Result<(), Interrupted> {
+        let could_time_out =
+            created.at.is_none_or(|at| at.elapsed() + START_TIMEOUT > WAIT_TIMEOUT);
         // The archive of an undo already marks such a workload as ready.
-        if self.options.is_undo || created.at.is_none_or(|at| at.elapsed() > START_TIMEOUT) {
+        if self.options.is_undo || could_time_out {
             return Ok(());
         }
-        let earliest = plan.index.time.map(|time| time.plus_seconds(-STARTING_SECONDS));
         let mut expected = Expected::default();
         for (key, item) in plan.items() {
+            let earliest = plan.index.time_of(key).map(|time| time.plus_seconds(-STARTING_SECONDS));
             if item.unready_since > earliest && created.is_new(key) && !plan.index.is_revision(key)
             {
                 expected.namespaces.extend(key.namespace.clone());
