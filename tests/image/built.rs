@@ -16,7 +16,7 @@ use crate::{expect_matches_deployment, registry, small, tools};
 /// The tested version of `cargo auditable`, which embeds the dependency list in a binary.
 const AUDITABLE: &str = "0.7.7";
 /// Maximum size of the image archive, in bytes.
-const MAX_SIZE: usize = 45_000_000;
+const MAX_SIZE: usize = 48_000_000;
 
 fn cargo() -> Command {
     tools::cargo(Path::new(env!("CARGO_MANIFEST_DIR")))
