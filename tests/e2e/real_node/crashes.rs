@@ -22,11 +22,6 @@ const WRITES: [usize; 8] = [1, 1, 1, 1, 2, 1, 1, 5];
 const MORE_WRITES: usize = 3;
 /// Imitates a loaded machine.
 const SLOW_READ: Duration = Duration::from_millis(300);
-pub const SHORT_LEASE: [&str; 3] = [
-    "--leader-elect-lease-duration=3s",
-    "--leader-elect-renew-deadline=2s",
-    "--leader-elect-retry-period=1s",
-];
 
 /// Starts operators with these arguments, and kills them until the object satisfies `is_done`. Returns
 /// the object.
@@ -69,11 +64,8 @@ pub async fn with_crashes(
             proxy.add(Rule::new(Fault::Delay(SLOW_READ)).when(is_slow));
         }
         let earlier = proxy.writes().len();
-        let mut operator = stage
-            .sandbox
-            .start_operator_as(&kubeconfig, &[&SHORT_LEASE, args].concat())
-            .await
-            .expect("start the operator");
+        let mut operator =
+            stage.sandbox.start_operator_as(&kubeconfig, args).await.expect("start the operator");
         for _ in 0..300 {
             if proxy.until_held(Duration::from_millis(200)).await.is_ok()
                 || is_done(&stage.admin.try_get(what).unwrap_or_default())

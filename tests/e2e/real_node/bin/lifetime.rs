@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::POLICY;
 use crate::plugin::PluginUser;
-use crate::real_node::crashes::{SHORT_LEASE, with_crashes};
+use crate::real_node::crashes::with_crashes;
 use crate::real_node::stage::{Stage, eventually};
 use crate::real_node::tenant::{create_files, in_files, mount};
 use crate::support::install::install;
@@ -26,8 +26,7 @@ pub(super) fn tenant(stage: &Stage, site: &str) -> (String, String) {
 async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
     let (step, Some(stage)) = (steps(), Stage::bare(None).await) else { return };
     install(&stage.sandbox).await;
-    let start =
-        async || stage.sandbox.start_operator(&SHORT_LEASE).await.expect("start the operator");
+    let start = async || stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let operator = start().await;
     stage.set_bin(10);
     let [expiring, held] = ["acme", "bolt"].map(|site| tenant(&stage, site));
@@ -100,7 +99,7 @@ async fn a_volume_outlives_its_pvc_until_an_announced_or_ordered_release() {
 async fn no_volume_is_lost_if_the_operator_is_killed_at_each_write() {
     let Some(stage) = Stage::bare(None).await else { return };
     install(&stage.sandbox).await;
-    let operator = stage.sandbox.start_operator(&SHORT_LEASE).await.expect("start the operator");
+    let operator = stage.sandbox.start_operator(&[]).await.expect("start the operator");
     stage.set_bin(3600);
     let (volume, _) = tenant(&stage, "acme");
     stage.delete_files("acme");

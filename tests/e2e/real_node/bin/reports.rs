@@ -4,7 +4,6 @@ use serde_json::json;
 
 use super::POLICY;
 use crate::plugin::printed_commands;
-use crate::real_node::crashes::SHORT_LEASE;
 use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{claim, create_files, in_files, mount};
 use crate::support::user::{condition, http};
@@ -16,8 +15,7 @@ async fn the_printed_command_returns_every_file_that_was_deleted_during_downtime
     let Some(stage) = Stage::bare(None).await else { return };
     // The bin is turned on later, for volumes that are already bound.
     stage.sandbox.install().await.expect("install Reprieve");
-    let start =
-        async || stage.sandbox.start_operator(&SHORT_LEASE).await.expect("start the operator");
+    let start = async || stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let (operator, sites) = (start().await, ["acme", "bolt"]);
     sites.iter().for_each(|site| stage.create_site(site, &json!({})));
     create_files(&stage, "acme", "standard", "acme");
