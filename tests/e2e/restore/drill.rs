@@ -13,6 +13,7 @@ use crate::restore::new_cluster::{back_up, ready, start};
 use crate::support::user::{
     APP, SITE, Snapshot, User, all_steps, condition, expect_condition, http, request, sample,
 };
+use reprieve::cluster::objects::disks::claim_record::{ClaimRecord, stamp};
 use reprieve::kinds::names;
 use reprieve::sandbox::audit::AuditRecord;
 use reprieve::sandbox::{Operator, Sandbox};
@@ -167,6 +168,12 @@ impl Fixture {
         }
         ready(admin, "app --all -A");
         admin.kubectl("wait -n trip --timeout=120s --for=condition=Complete job/over").expect_ok();
+        // Binding can take 15 seconds. The recycle bin then writes to the volume, which a drill must not.
+        let claim =
+            admin.wait_until("pvc data -n trip", "bound", |it| it["status"]["phase"] == "Bound");
+        admin.wait_until("pv trip-data", "the recycle bin's record", |volume| {
+            ClaimRecord::of(volume).is_some_and(|record| record.stamp == stamp(&claim))
+        });
         for site in ["acme", "bolt", "trip"] {
             back_up(admin, &format!("{site}-1"), site);
         }
