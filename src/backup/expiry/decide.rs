@@ -1,5 +1,7 @@
 //! Decides what may be removed of everything that Reprieve keeps for a Site ID in the store and as snapshots. Pure.
 
+use std::collections::{BTreeSet, HashMap};
+
 use serde_json::Value;
 
 use super::facts::{Kept, Needs};
@@ -78,11 +80,12 @@ pub fn decide(kept: &Kept, needs: &Needs, now: Time) -> Vec<Removal> {
 
     let bin = kept.bin.iter().filter(|it| it.expiry < now || is_erased(&it.location));
     let mut all: Vec<Target> = bin.cloned().map(Target::BinFile).collect();
-    let mut remaining: Vec<&CatalogueEntry> = listing.entries.iter().collect();
+    let mut remaining = References::default();
+    listing.entries.iter().for_each(|entry| remaining.count(entry, 1));
     for generation in &kept.generations {
         let repository = &generation.repository;
         if needs.written.contains(&repository.generation)
-            || has_generation(&remaining, &repository.generation)
+            || remaining.has_generation(&repository.generation)
         {
             continue;
         }
@@ -94,7 +97,7 @@ pub fn decide(kept: &Kept, needs: &Needs, now: Time) -> Vec<Removal> {
     }
     let is_unused = |live: &&Value| {
         is_deletable(live, &needs.other_contents)
-            && Content::of(live).handle.is_none_or(|it| !has_snapshot(&remaining, &it))
+            && Content::of(live).handle.is_none_or(|it| !remaining.has_snapshot(&it))
     };
     all.extend(kept.snapshots.iter().filter(is_unused).cloned().map(Target::Snapshot));
     // The records of lost Apps are useless without a backup.
@@ -102,13 +105,13 @@ pub fn decide(kept: &Kept, needs: &Needs, now: Time) -> Vec<Removal> {
     all.extend(apps.cloned().map(Target::NewerApps));
     all.extend(verdict.leftovers.into_iter().map(Target::Archive));
     for entry in verdict.expired {
-        remaining.retain(|it| it.location != entry.location);
+        remaining.count(&entry, -1);
         let snapshots = entry
             .own_snapshots()
-            .filter(|it| !has_snapshot(&remaining, &it.handle))
+            .filter(|it| !remaining.has_snapshot(&it.handle))
             .cloned()
             .collect();
-        let data = entry.data.iter().filter(|it| !has_generation(&remaining, &it.generation));
+        let data = entry.data.iter().filter(|it| !remaining.has_generation(&it.generation));
         let generations = data.map(|it| Repository::new(&entry.site.id, &it.generation)).collect();
         all.push(Target::Backup { entry: Box::new(entry), snapshots, generations });
     }
@@ -123,17 +126,35 @@ fn erased_archives(archives: &SiteArchives, site: &PurgedSite) -> Verdict {
     // Delete references before the archive that they refer to.
     expired.sort_by_key(|entry| entry.objects_location.is_none());
     let files = archives.files.iter().map(|file| &file.location).chain(&archives.expired);
-    let unlisted =
-        files.filter(|at| !site.earlier.have(at) && entries.iter().all(|it| it.location != **at));
+    let listed: BTreeSet<_> = entries.iter().map(|it| &it.location).collect();
+    let unlisted = files.filter(|at| !site.earlier.have(at) && !listed.contains(at));
     Verdict { expired, leftovers: unlisted.cloned().collect() }
 }
 
-fn has_generation(entries: &[&CatalogueEntry], generation: &str) -> bool {
-    entries.iter().flat_map(|it| &it.data).any(|it| it.generation == generation)
+/// Counts how often backups refer to each generation and each snapshot handle.
+#[derive(Default)]
+struct References {
+    generations: HashMap<String, isize>,
+    snapshots: HashMap<String, isize>,
 }
 
-fn has_snapshot(entries: &[&CatalogueEntry], handle: &str) -> bool {
-    entries.iter().flat_map(|it| it.own_snapshots()).any(|it| it.handle == handle)
+impl References {
+    fn count(&mut self, entry: &CatalogueEntry, change: isize) {
+        for copy in &entry.data {
+            *self.generations.entry(copy.generation.clone()).or_default() += change;
+        }
+        for snapshot in entry.own_snapshots() {
+            *self.snapshots.entry(snapshot.handle.clone()).or_default() += change;
+        }
+    }
+
+    fn has_generation(&self, generation: &str) -> bool {
+        self.generations.get(generation).is_some_and(|count| *count > 0)
+    }
+
+    fn has_snapshot(&self, handle: &str) -> bool {
+        self.snapshots.get(handle).is_some_and(|count| *count > 0)
+    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::data::generations::is_given_up;
 use crate::kinds::{Backup, EntityPhase, Site, TargetKind, Time};
 use crate::snapshots::cleanup;
 use crate::store::expiry::archives::{self, Needed};
-use crate::store::expiry::{Owner, Purges, live_site, read_site};
+use crate::store::expiry::{Index, Owner, Purges, live_site, read_site};
 use crate::store::history::ScheduledRecord;
 use crate::store::pins::Pins;
 use crate::store::{Generation, Store, emptied, layout};
@@ -168,9 +168,10 @@ pub async fn site(
     let (Pass { ctx, store, purges, fleet }, entries) = (pass, &kept.archives.listing.entries);
     let site = read_site(&ctx.client, entries).await?;
     let owner = Owner::of(entries, site.as_ref().map(live_site), purges);
+    let index = Index::of(&kept.archives);
     // Entries that are not due are kept regardless of their Backups.
     let due = entries.iter().filter(|entry| {
-        let tiers = archives::tiers_until(entry, &kept.archives, &owner).map(|(_, until)| until);
+        let tiers = archives::tiers_until(entry, &index, &owner).map(|(_, until)| until);
         tiers.chain(entry.keep_until_time).all(|until| until < now)
     });
     let names = due.map(|entry| entry.backup.clone()).collect();

@@ -1,6 +1,8 @@
 //! Finds the reasons why a volume must stay retained. Any uncertainty is such a reason. Pure
 //! functions.
 
+use std::collections::BTreeSet;
+
 use kube::ResourceExt;
 
 use super::facts::{Facts, RetainedVolume, Used};
@@ -327,9 +329,10 @@ fn by_archives(
         return unknown(format!("archive {archive} is still being deleted"));
     }
     // An uncatalogued archive may be a backup whose entry was lost.
+    let listed: BTreeSet<_> = archives.listing.entries.iter().map(|it| &it.location).collect();
     let stray = archives.files.iter().find(|file| {
-        let listed = archives.listing.entries.iter().any(|e| e.location == file.location);
-        !listed && file.modified.seconds_since(until) < UPLOAD_MARGIN_SECONDS
+        !listed.contains(&file.location)
+            && file.modified.seconds_since(until) < UPLOAD_MARGIN_SECONDS
     });
     stray.and_then(|file| unknown(format!("archive {} has no catalogue entry", file.location)))
 }

@@ -80,6 +80,7 @@ pub async fn list(
     first = whole.unwrap_or(first);
     let generations = store.generations(Some(&id)).await.map_err(failed)?;
     let objects = backups_of(ctx, &id).await.map_err(waiting)?;
+    let index = expiry::Index::of(&stored);
     let mut files = store.file_check();
     for (at, entry) in all.iter().enumerate().skip(first).rev() {
         let is_its =
@@ -101,7 +102,7 @@ pub async fn list(
 
         tally.backups.push(ReportedBackup {
             loss: describe(&all[..at], entry),
-            keep_until_time: archives::kept_until(entry, &stored, &owner, &needed),
+            keep_until_time: archives::kept_until(entry, &index, &owner, &needed),
             held: has_legal_hold || reasons[at].contains(&archives::KeptFor::Loss),
             kept_for,
             damage,

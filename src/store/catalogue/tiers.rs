@@ -22,7 +22,7 @@ pub enum Tier {
 
 impl Tier {
     /// Returns the first day of the period that contains this time.
-    pub(super) fn period(self, time: Time) -> NaiveDate {
+    pub(in crate::store) fn period(self, time: Time) -> NaiveDate {
         let date = time.utc().date_naive();
         match self {
             Self::Daily => date,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::index::Index;
 use super::owner::Owner;
 use crate::cluster::clock_skew;
 use crate::kinds::{BackupPurpose, Time};
@@ -82,14 +83,15 @@ pub fn reasons(
     needed: &Needed,
     now: Time,
 ) -> Vec<Vec<KeptFor>> {
+    let index = &Index::of(archives);
     let entries = &archives.listing.entries;
     let is_targeted = entries.iter().any(|entry| needed.ids.contains(&entry.site.id));
     // An unreadable entry might be the newest backup.
     let has_unreadable = !archives.listing.refused.is_empty();
 
     // Neither a safety backup nor a partial one takes the place of the last complete backup.
-    let mut last = last_backups(archives, owner, |it| it.safety.is_none());
-    last.extend(last_backups(archives, owner, |it| it.safety.is_none() && it.failed.is_empty()));
+    let mut last = last_backups(index, owner, |it| it.safety.is_none());
+    last.extend(last_backups(index, owner, |it| it.safety.is_none() && it.failed.is_empty()));
 
     // Later backups of such a PVC find its data only through a backup that has the snapshot.
     let mut awaited = BTreeSet::new();
@@ -100,7 +102,7 @@ pub fn reasons(
     }
 
     let is_due = |entry: &CatalogueEntry| {
-        retained_until(entry, archives, owner, needed).is_some_and(|until| until < now)
+        retained_until(entry, index, owner, needed).is_some_and(|until| until < now)
     };
     // An approved deletion ends the holds when the backup that it relied on expires.
     let newest = entries.iter().max_by_key(|entry| entry.time);
@@ -117,7 +119,7 @@ pub fn reasons(
             (KeptFor::PendingClaim, awaited.contains(location)),
             (KeptFor::Unreadable, has_unreadable || needed.extra.unreadable.contains(location)),
         ];
-        let tiers = tiers_until(entry, archives, owner)
+        let tiers = tiers_until(entry, index, owner)
             .map(|(tier, until)| (KeptFor::Tier(tier), until >= now));
         rules
             .into_iter()
@@ -167,7 +169,8 @@ pub fn expired(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Tim
         all.filter(|(_, reasons)| reasons.is_empty()).map(|(entry, _)| entry.clone()).collect();
     // Delete references before the archive that they refer to.
     expired.sort_by_key(|entry| entry.objects_location.is_none());
-    let leftovers = archives.files.iter().filter(|file| is_leftover(file, archives, now));
+    let listed = entries.iter().flat_map(|it| [&it.location, it.objects_archive()]).collect();
+    let leftovers = archives.files.iter().filter(|file| is_leftover(file, archives, &listed, now));
     // A crash can leave the mark of an archive that is gone.
     let marks = archives.expired.iter().filter(|at| {
         archives.files.iter().all(|it| it.location != **at)
@@ -181,14 +184,12 @@ pub fn expired(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Tim
 /// archive. A Site that was purged and restored has no backup under its new UID yet, so the newest
 /// backup of its ID is kept.
 fn last_backups<'a>(
-    archives: &'a SiteArchives,
+    index: &Index<'a>,
     owner: &Owner,
     counts: impl Fn(&CatalogueEntry) -> bool,
 ) -> BTreeSet<&'a str> {
-    let is_complete = |entry: &CatalogueEntry| has_archive(entry, archives);
     let mut last: BTreeMap<&str, &CatalogueEntry> = BTreeMap::new();
-    for entry in archives.listing.entries.iter().filter(|entry| is_complete(entry) && counts(entry))
-    {
+    for entry in index.complete.iter().filter(|entry| counts(entry)) {
         let newest = last.entry(&entry.site.uid).or_insert(entry);
         if newest.time <= entry.time {
             *newest = entry;
@@ -215,71 +216,56 @@ fn last_backups<'a>(
     });
     let mut last: BTreeSet<&str> = last.values().map(|entry| entry.location.as_str()).collect();
     // If a Site has no complete archive left, keep all of its catalogue entries.
-    for entry in &archives.listing.entries {
-        let not_purged = !owner.purged.contains(&entry.site.uid);
-        let of_site = |other: &&CatalogueEntry| other.site.uid == entry.site.uid;
-        if not_purged && !archives.listing.entries.iter().filter(of_site).any(is_complete) {
+    let restorable: BTreeSet<&String> = index.complete.iter().map(|it| &it.site.uid).collect();
+    for entry in index.entries {
+        if !owner.purged.contains(&entry.site.uid) && !restorable.contains(&entry.site.uid) {
             last.insert(&entry.location);
         }
     }
     last
 }
 
-fn has_archive(entry: &CatalogueEntry, archives: &SiteArchives) -> bool {
-    let objects = |f: &ArchiveFile| f.location == entry.objects_archive() && f.size == entry.bytes;
-    let own = |f: &ArchiveFile| f.location == entry.location;
-    archives.files.iter().any(objects) && archives.files.iter().any(own)
-}
-
 /// A backup was current until the change that caused the next one, so it lasts as long as that one.
-fn kept_by_successor(
-    entry: &CatalogueEntry,
-    archives: &SiteArchives,
-    owner: &Owner,
-) -> Option<Time> {
+fn kept_by_successor(entry: &CatalogueEntry, index: &Index, owner: &Owner) -> Option<Time> {
     let is_regular = |it: &&CatalogueEntry| it.safety.is_none() && it.failed.is_empty();
-    let entries = &archives.listing.entries;
-    let next =
-        entries[entries.partition_point(|it| it.time <= entry.time)..].iter().find(is_regular)?;
-
     let is_purged = owner.last_purge.is_some_and(|purge| entry.time <= purge);
-    next.keep_until_time.filter(|_| next.keeps_previous && is_regular(&entry) && !is_purged)
+    if is_purged || !is_regular(&entry) {
+        return None;
+    }
+
+    let later = &index.entries[index.entries.partition_point(|it| it.time <= entry.time)..];
+    let next = later.iter().find(is_regular)?;
+    next.keep_until_time.filter(|_| next.keeps_previous)
 }
 
 /// Returns the latest of all retention times that apply to a backup. `None` means forever.
 pub fn kept_until(
     entry: &CatalogueEntry,
-    archives: &SiteArchives,
+    index: &Index,
     owner: &Owner,
     needed: &Needed,
 ) -> Option<Time> {
-    let retained = retained_until(entry, archives, owner, needed)?;
-    Some(tiers_until(entry, archives, owner).map(|(_, until)| until).fold(retained, Time::max))
+    let retained = retained_until(entry, index, owner, needed)?;
+    Some(tiers_until(entry, index, owner).map(|(_, until)| until).fold(retained, Time::max))
 }
 
 /// Returns until when each of its tiers keeps a backup.
 pub fn tiers_until(
     entry: &CatalogueEntry,
-    archives: &SiteArchives,
+    index: &Index,
     owner: &Owner,
 ) -> impl Iterator<Item = (Tier, Time)> {
     let purge = owner.last_purge.filter(|purge| entry.time <= *purge);
     let end = purge.map(|purge| purge.plus_seconds(TIERS_AFTER_PURGE_SECONDS));
-    // The next backup is usually the one that displaces it.
-    let entries = &archives.listing.entries;
-    let (earlier, later) = entries.split_at(entries.partition_point(|it| it.time <= entry.time));
-    let is_displaced = move |tier| {
-        later.iter().chain(earlier).any(|it| it.displaces(entry, tier) && has_archive(it, archives))
-    };
-
-    let tiers = entry.tiers.keep_until.iter().filter(move |(tier, _)| !is_displaced(**tier));
+    let tiers =
+        entry.tiers.keep_until.iter().filter(|(tier, _)| !index.is_displaced(entry, **tier));
     tiers.map(move |(tier, until)| (*tier, end.unwrap_or(*until).min(*until)))
 }
 
 /// Returns until when a backup would be kept without its tiers. `None` means forever.
 fn retained_until(
     entry: &CatalogueEntry,
-    archives: &SiteArchives,
+    index: &Index,
     owner: &Owner,
     needed: &Needed,
 ) -> Option<Time> {
@@ -288,7 +274,7 @@ fn retained_until(
     // A purge extends the time in the Backup object, which may have been lost before the store
     // recorded the extension. The backup was created to outlast its purge, so its whole retention
     // period, counted from the purge, is enough.
-    let is_known = backup.is_some() || archives.expired.contains(&entry.location);
+    let is_known = backup.is_some() || index.marked_expired.contains(entry.location.as_str());
     if entry.purpose == BackupPurpose::BeforeDeletion && !is_known {
         let span = entry.keep_until_time?.seconds_since(entry.time);
         let purge = owner.purge_times.as_ref()?.get(&entry.site.uid);
@@ -301,18 +287,17 @@ fn retained_until(
         .into_iter()
         .flatten()
         .max()?;
-    kept_by_successor(entry, archives, owner).max(Some(own))
+    kept_by_successor(entry, index, owner).max(Some(own))
 }
 
 /// Returns whether an archive is from a failed attempt or is partly deleted.
-fn is_leftover(file: &ArchiveFile, archives: &SiteArchives, now: Time) -> bool {
-    let listed = |location: &str| {
-        archives
-            .listing
-            .entries
-            .iter()
-            .any(|e| e.location == location || e.objects_archive() == location)
-    };
+fn is_leftover(
+    file: &ArchiveFile,
+    archives: &SiteArchives,
+    listed: &BTreeSet<&str>,
+    now: Time,
+) -> bool {
+    let listed = |location: &str| listed.contains(location);
     if listed(&file.location) || now.seconds_since(file.modified) < LEFTOVER_MIN_AGE_SECONDS {
         return false;
     }

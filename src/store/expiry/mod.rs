@@ -1,6 +1,7 @@
 //! The rule that says which backups have expired, and why the others are kept. `backup::expiry` acts on it.
 
 pub mod archives;
+mod index;
 mod owner;
 #[cfg(test)]
 mod tiers_tests;
@@ -11,6 +12,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 
 use self::archives::Needed;
+pub use self::index::Index;
 pub use self::owner::{Owner, Purges};
 use crate::cluster::{
     Context, During, Error, Result, api_server_time, by_name, escape_selector_value,

@@ -157,7 +157,8 @@ fn a_tier_never_shortens_the_retention() {
     );
     add(&mut store, POLICY, entry("u1", day(2)));
 
-    let until = |entry| kept_until(entry, &store, &Owner::default(), &Needed::default());
+    let until =
+        |entry| kept_until(entry, &super::Index::of(&store), &Owner::default(), &Needed::default());
     let all: Vec<_> = store.listing.entries.iter().map(until).collect();
     assert_eq!(all, [None, Some(day(900)), Some(day(368))]);
 }
