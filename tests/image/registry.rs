@@ -10,10 +10,9 @@ use serde_json::Value;
 use crate::archive::Image;
 use crate::tools;
 
-/// The path of crane, or `None` if it cannot be built. The reason is logged.
+/// The path of crane, or `None` if it cannot be downloaded. The reason is logged.
 static CRANE: LazyLock<Option<std::path::PathBuf>> = LazyLock::new(|| {
-    let package = "github.com/google/go-containerregistry/cmd/crane";
-    tools::prerequisites::require("crane", tools::go_program("crane", package, ""))
+    tools::prerequisites::require("crane", tools::conda_program("crane=0.21.6", "crane"))
 });
 
 struct Registry {

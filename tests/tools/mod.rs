@@ -1,5 +1,5 @@
-//! Builds the external tools that tests need from the pinned modules in `tools/`. Each is built
-//! once and kept in the user's cache directory, like the control plane.
+//! Downloads the external tools that tests need, or builds them from the pinned modules in `tools/`.
+//! Each is kept in the user's cache directory, like the control plane.
 
 #![allow(dead_code, reason = "each test uses only some of the helpers")]
 
@@ -20,7 +20,23 @@ pub fn go_program(dir: &str, package: &str, tags: &str) -> Result<PathBuf, Strin
 
 /// Returns Helm, or reports that the test is skipped.
 pub fn helm() -> Option<PathBuf> {
-    prerequisites::require("Helm", go_program("helm", "helm.sh/helm/v4/cmd/helm", ""))
+    prerequisites::require("Helm", conda_program("kubernetes-helm=4.2.0", "helm"))
+}
+
+/// Downloads `package`, which is `NAME=VERSION`, from conda-forge unless it is cached. Returns the
+/// path of one of its programs, which must need no other package.
+pub fn conda_program(package: &str, program: &str) -> Result<PathBuf, String> {
+    let prefix = cached("conda", &[], package, "prefix", |_, partial| {
+        let is_installed = |name: &&str| Command::new(name).arg("--version").output().is_ok();
+        let conda = ["micromamba", "mamba", "conda"].into_iter().find(is_installed);
+        let mut create = Command::new(conda.ok_or("install micromamba, mamba or conda")?);
+
+        let _ = fs::remove_dir_all(partial);
+        create.args(["create", "--yes", "--quiet", "--no-deps", "--override-channels"]);
+        create.args(["--channel", "conda-forge", "--prefix"]).arg(partial).arg(package);
+        run(create)
+    })?;
+    Ok(prefix.join("bin").join(program))
 }
 
 /// Builds `tools/<dir>/main.go`, with the same caching as [`go_program`].
@@ -42,8 +58,9 @@ pub fn go_source(dir: &str, module: &str) -> PathBuf {
 fn build(dir: &str, pins: &[&str], package: &str, tags: &str) -> Result<PathBuf, String> {
     let name = package.rsplit('/').next().unwrap_or(package);
     cached(dir, pins, tags, name, |module, partial| {
-        let mut go = Command::new("go");
-        go.arg("build")
+        // The build must not starve the clusters of other tests.
+        let mut go = Command::new("nice");
+        go.args(["-n", "5", "go", "build"])
             .args(COMPILE_FLAGS)
             .args(["-ldflags", &ldflags(module), "-tags", tags, "-o"])
             .arg(partial)

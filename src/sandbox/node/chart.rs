@@ -59,7 +59,7 @@ impl Sandbox {
     /// # Errors
     /// Fails if the sandbox has no real node.
     pub fn helm(&self) -> Result<Command> {
-        let helm = self.node_directories()?.parts.join("bin/helm");
+        let helm = self.node_directories()?.parts.join("conda/bin/helm");
         Ok(self.command(helm, &self.admin_kubeconfig()))
     }
 

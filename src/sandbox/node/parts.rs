@@ -4,7 +4,7 @@
 //! ```text
 //! conda/    the packages in tools/node/conda.lock
 //! debian/   the packages in tools/node/debian.lock, unpacked
-//! bin/      the programs of the Go modules tools/csi, tools/helm and tools/s3
+//! bin/      the programs of the Go modules tools/csi and tools/s3
 //! *.tar     the images pause and postgres
 //! ```
 
@@ -25,8 +25,7 @@ use crate::sandbox::process::output;
 use crate::sandbox::progress::Progress;
 
 /// The Go modules below `tools/`, and the packages to build from each.
-const GO_MODULES: [(&str, &[&str]); 3] =
-    [("csi", &[".", "tool"]), ("helm", &["tool"]), ("s3", &["tool"])];
+const GO_MODULES: [(&str, &[&str]); 2] = [("csi", &[".", "tool"]), ("s3", &["tool"])];
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(30)];
 /// Written last. The directory cannot be renamed instead, because conda packages contain its path.
 const COMPLETE: &str = "complete";

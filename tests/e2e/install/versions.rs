@@ -1,6 +1,7 @@
 //! Tests the oldest supported Kubernetes version and one intermediate version.
 
 use std::os::unix::fs::symlink;
+use std::path::PathBuf;
 use std::process::Command;
 
 use reprieve::sandbox::binaries::{Program, locate};
@@ -19,13 +20,13 @@ const VERSIONED_COMPONENTS: [Program; 3] =
 #[test]
 #[ignore = "cargo test-all kubernetes-1.33"]
 fn demo_passes_on_the_oldest_kubernetes() {
-    run_demo("kubernetes-1.33");
+    run_demo(oldest);
 }
 
 #[test]
 #[ignore = "cargo test-all kubernetes-1.35"]
 fn demo_passes_on_an_intermediate_kubernetes() {
-    run_demo("kubernetes-1.35");
+    run_demo(intermediate);
 }
 
 /// The fields of these workloads have defaults that depend on the version.
@@ -62,7 +63,7 @@ spec:
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all kubernetes-1.33"]
 async fn a_site_moves_from_the_oldest_kubernetes_to_the_newest_and_back() {
-    let oldest = tokio::task::block_in_place(|| control_plane("kubernetes-1.33"));
+    let oldest = tokio::task::block_in_place(|| control_plane(oldest));
     let start_oldest = async || {
         let started =
             Sandbox::start_with_binaries(Options::new(super::REPRIEVE), oldest.path().to_owned());
@@ -107,16 +108,25 @@ async fn a_site_moves_from_the_oldest_kubernetes_to_the_newest_and_back() {
     }
 }
 
-/// Builds the control plane of a module in `tools/`, and returns a directory with links to it.
-fn control_plane(module: &str) -> tempfile::TempDir {
+/// Returns the path of a server in one version of Kubernetes.
+type Version = fn(Program) -> Result<PathBuf, String>;
+
+fn oldest(server: Program) -> Result<PathBuf, String> {
+    tools::conda_program("kubernetes-server=1.33.4", server.name())
+}
+
+fn intermediate(server: Program) -> Result<PathBuf, String> {
+    tools::go_program("kubernetes-1.35", &format!("k8s.io/kubernetes/cmd/{}", server.name()), "")
+}
+
+/// Returns a directory with links to the control plane of a version.
+fn control_plane(version: Version) -> tempfile::TempDir {
     let binaries = locate(Progress::Quiet).expect("a control plane");
     let dir = tempfile::tempdir().expect("a directory");
     for program in Program::ALL {
         // A newer controller manager or scheduler needs kinds that an older API server lacks.
         let from = if VERSIONED_COMPONENTS.contains(&program) {
-            let package = format!("k8s.io/kubernetes/cmd/{}", program.name());
-            let built = tools::go_program(module, &package, "");
-            built.unwrap_or_else(|why| panic!("{module}: {why}"))
+            version(program).unwrap_or_else(|why| panic!("{}: {why}", program.name()))
         } else {
             binaries.path(program)
         };
@@ -126,8 +136,8 @@ fn control_plane(module: &str) -> tempfile::TempDir {
 }
 
 /// The demo covers the whole deletion lifecycle and verifies each step.
-fn run_demo(module: &str) {
-    let dir = control_plane(module);
+fn run_demo(version: Version) {
+    let dir = control_plane(version);
     let output = Command::new(super::REPRIEVE)
         .args(["demo", "--quick"])
         .env("REPRIEVE_ASSETS", dir.path())
@@ -135,6 +145,6 @@ fn run_demo(module: &str) {
         .expect("the command starts");
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text);
-    assert!(output.status.success(), "{module}: {text}");
-    println!("{module}:\n{text}");
+    assert!(output.status.success(), "{text}");
+    println!("{text}");
 }

@@ -85,7 +85,7 @@ impl Tenant<'_> {
     }
 
     pub fn install_three_revisions(&self, name_template: &str) {
-        let helm = crate::tools::go_program("helm", "helm.sh/helm/v4/cmd/helm", "").expect("Helm");
+        let helm = crate::tools::helm().expect("Helm");
         let chart = tempfile::tempdir().expect("a directory");
         let named = json!({"name": name_template});
         let hook = json!({"name": "migrate", "annotations": {"helm.sh/hook": "pre-install,pre-upgrade", "helm.sh/hook-delete-policy": "hook-succeeded"}});

@@ -17,7 +17,7 @@ use crate::tools;
 
 /// Runs the export in the guide, with the store's directory and the age identity but without Reprieve.
 fn export(stage: &Stage, id: &str) -> tempfile::TempDir {
-    let age = tools::go_program("age", "filippo.io/age/cmd/age", "").expect("build age");
+    let age = tools::conda_program("age=1.3.1", "age").expect("download age");
     let programs = [("age", age), ("restic", binaries::restic().expect("build restic"))];
     let programs = programs.map(|(name, path)| (name, format!("exec {} \"$@\"", path.display())));
     let dir = tempfile::tempdir().expect("a directory");
