@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use crate::sandbox::wait::WAIT_TIMEOUT;
 use anyhow::{Context as _, Result};
 use kube::api::{Api, DynamicObject, Patch, PatchParams, TypeMeta};
 use kube::core::GroupVersionKind;
@@ -12,8 +13,6 @@ use serde_json::Value;
 
 /// The field manager for server-side apply.
 const MANAGER: &str = "reprieve-sandbox";
-/// How long an applied object may take to become effective.
-pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Applies objects of any kind with server-side apply, and caches discovery.
 pub(super) struct Applier {
@@ -43,7 +42,7 @@ impl Applier {
         let (group, version) = api_version.split_once('/').unwrap_or(("", &api_version));
         let gvk = GroupVersionKind::gvk(group, version, &kind);
 
-        let deadline = Instant::now() + APPLY_TIMEOUT;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             match self.try_apply(&gvk, &name, &object).await {
                 Ok(()) => return Ok(()),

@@ -14,12 +14,12 @@ use kube::runtime::wait::await_condition;
 use kube::{Client, ResourceExt as _};
 use serde_json::json;
 
-use super::apply::{APPLY_TIMEOUT, Applier};
+use super::apply::Applier;
 use super::cluster::Sandbox;
 use super::components::ADMIN;
 use super::kubeconfig::Credential;
 use super::manifests::documents;
-use super::wait::wait_until;
+use super::wait::{WAIT_TIMEOUT, wait_until};
 use crate::cli::install;
 use crate::guard;
 use crate::journal::record;
@@ -47,7 +47,7 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
     for crd in &crds {
         let name = crd.name_any();
         let established = await_condition(api.clone(), &name, is_crd_established());
-        tokio::time::timeout(APPLY_TIMEOUT, established)
+        tokio::time::timeout(WAIT_TIMEOUT, established)
             .await
             .with_context(|| format!("{name} is not established"))??;
     }
@@ -101,7 +101,7 @@ async fn token(client: &Client, namespace: &str, name: &str) -> Result<String> {
 /// Waits until the guard is enforced, by deleting a Reprieve CRD in dry-run mode until that is
 /// denied.
 async fn wait_for_guard(crds: &Api<CustomResourceDefinition>, crd: &str) -> Result<()> {
-    let deadline = Instant::now() + APPLY_TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let probe = DeleteParams { dry_run: true, ..Default::default() };
     loop {
         match crds.delete(crd, &probe).await {
@@ -122,7 +122,7 @@ async fn wait_for_guard(crds: &Api<CustomResourceDefinition>, crd: &str) -> Resu
 /// Waits until a DeletionRequest can be created. The mutating policy needs the kind's schema, which
 /// the API server publishes a few seconds after the CRD is established.
 async fn wait_for_requests(client: &Client) -> Result<()> {
-    let deadline = Instant::now() + APPLY_TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let requests: Api<DeletionRequest> = Api::all(client.clone());
     let probe: DeletionRequest = serde_json::from_value(json!({
         // Before Kubernetes 1.36, no admission policy fills in the requester.

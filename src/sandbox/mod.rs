@@ -54,3 +54,4 @@ pub use self::ports::free_address;
 pub use self::process::Process;
 pub use self::progress::{Progress, skipped};
 pub use self::proxy::Proxy;
+pub use self::wait::WAIT_TIMEOUT;

@@ -9,9 +9,9 @@ use kube::api::{Api, ListParams};
 use super::binaries::Program;
 use super::process::Process;
 
-/// How long a component may take to become ready. An idle machine needs only seconds, but a real
-/// node beside four other clusters on two cores needs over a minute.
-pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(240);
+/// The deadline of each wait in a sandbox, the demo and the tests. It only detects a hang, so it
+/// allows for five clusters on two slow cores.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// Installs the TLS provider, which tests cannot do in `main`. See the note on TLS in Cargo.toml.
 pub(super) fn install_tls_provider() {
@@ -66,7 +66,7 @@ async fn wait_for_all<F: Future<Output = bool>>(
     mut processes: Vec<&mut Process>,
     ready: impl Fn() -> F,
 ) -> Result<()> {
-    let deadline = Instant::now() + READY_TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         if ready().await {
             return Ok(());
@@ -80,7 +80,7 @@ async fn wait_for_all<F: Future<Output = bool>>(
             let logs: String = processes.iter().map(|process| process.log_tail(5)).collect();
             bail!(
                 "timed out waiting for {what} after {} s. Last lines of the logs:\n{logs}",
-                READY_TIMEOUT.as_secs()
+                WAIT_TIMEOUT.as_secs()
             );
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::{User, condition, expect_condition};
 use reprieve::kinds::names;
@@ -130,7 +131,7 @@ fn objects(live: &Value) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn app_applies_manifests_and_reports_its_status() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let mut operator = sandbox.start_operator(&[]).await.expect("start the operator");
     let fixture = Fixture { admin: User::admin(&sandbox) };

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::{
     APP, REPRIEVE, SITE, Snapshot, User, expect_condition, http, request, sample,
@@ -230,7 +231,7 @@ fn waits_for_an_unavailable_api_server() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn invalid_input_is_reported_and_changes_nothing() {
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     waits_for_missing_crds(&sandbox);
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("start the operator");
@@ -240,9 +241,9 @@ async fn invalid_input_is_reported_and_changes_nothing() {
     for number in 1..=12 {
         admin.apply(&sample(SITE, &format!("s{number}"), number)).expect_ok();
     }
-    admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     admin.apply(&sample(APP, "s1", 1)).expect_ok();
-    admin.kubectl("wait --for=condition=Ready app shop -n s1 --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready app shop -n s1").expect_ok();
     let mut before = vec![];
     for number in 1..=12 {
         before.push(Snapshot::take(&sandbox, &format!("s{number}")).await);
@@ -353,7 +354,7 @@ fn typos_change_nothing(admin: &User) {
         admin.kubectl("get configmap shop -n s1").expect_ok();
     }
     admin.apply(&app).expect_ok();
-    admin.kubectl("wait --for=condition=Ready app shop -n s1 --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready app shop -n s1").expect_ok();
 
     // A duplicate ID is reported with the name of the other Site, and no namespace is created.
     admin.apply(&sample(SITE, "twin", 1)).expect_ok();
@@ -384,7 +385,7 @@ fn large_app(name: &str, count: usize, bytes: usize) -> String {
 
 fn handles_empty_and_large_apps(admin: &User) {
     admin.apply(&sample(SITE, "large", 113)).expect_ok();
-    admin.kubectl("wait --for=condition=Ready site large --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site large").expect_ok();
     let app =
         sample(APP, "large", 78).replace("name: shop\n  namespace", "name: typo\n  namespace");
     let (head, _) = app.split_once("  manifests:").expect("the sample has manifests");
@@ -413,12 +414,12 @@ fn handles_empty_and_large_apps(admin: &User) {
     }
     // An App with 1 MB of manifests works normally.
     admin.apply(&large_app("large", 10, 100_000)).expect_ok();
-    admin.kubectl("wait --for=condition=Ready app large -n large --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready app large -n large").expect_ok();
     let live = admin.get("configmap large-9 -n large");
     assert_eq!(live["data"]["text"].as_str().map(str::len), Some(100_000));
     // The schema allows at most 500 manifests.
     admin.apply(&large_app("many", 500, 10)).expect_ok();
-    admin.kubectl("wait --for=condition=Ready app many -n large --timeout=120s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready app many -n large").expect_ok();
     let live = admin.get("app many -n large");
     assert_eq!(live["status"]["objects"].as_array().map(Vec::len), Some(500));
     // The condition names an object that is too large.
@@ -547,7 +548,7 @@ fn rejects_the_digest_of_another_request(alice: &User, bob: &User) {
     let live = alice.wait_for_state("again", "Refused");
     expect_condition(&live, "ScopeValid", &["False InOtherRequest", "Site s2", "one"]);
     for name in ["one", "other"] {
-        alice.kubectl(&format!("delete dreq {name} --timeout=30s")).expect_ok();
+        alice.kubectl(&format!("delete dreq {name}")).expect_ok();
     }
 }
 
@@ -570,5 +571,5 @@ fn backup_survives_a_store_outage(sandbox: &Sandbox, admin: &User) {
     expect_condition(&live, "Succeeded", &["cannot read", &sandbox.store_url()]);
     fs::remove_file(&store).expect("remove the file");
     fs::rename(&away, &store).expect("move the store back");
-    admin.kubectl("wait --for=condition=Verified bkp/hard --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Verified bkp/hard").expect_ok();
 }

@@ -236,9 +236,9 @@ async fn commands_run_in_a_shared_cluster() {
     let TestCluster { sandbox, operator, admin, alice, .. } = &cluster;
     // The pages assume this Site and App. The later ones also assume a Backup and a request.
     admin.apply(include_str!("../../deploy/samples/site.yaml")).expect_ok();
-    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
     admin.apply(include_str!("../../deploy/samples/app.yaml")).expect_ok();
-    admin.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready app/shop -n acme").expect_ok();
 
     let directory = tempfile::tempdir().expect("a temporary directory");
     // Simulated Pods have no logs, so return the log of the operator's process.
@@ -273,7 +273,7 @@ async fn commands_run_in_a_shared_cluster() {
         "spec": {"siteRef": {"name": "acme"}},
     });
     admin.create(&backup).expect_ok();
-    admin.kubectl("wait --for=condition=Verified bkp/acme-nightly --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Verified bkp/acme-nightly").expect_ok();
     alice.create(&request("contract-ended", "Site", &["site-4711".to_owned()])).expect_ok();
     alice.wait_for_state("contract-ended", "AwaitingApproval");
     for page in SHARED {

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::TestCluster;
-use crate::support::user::{SITE, sample};
+use crate::support::user::{SITE, WAIT_TIMEOUT, sample};
 use chrono::{SecondsFormat, Utc};
 use reprieve::sandbox::free_address;
 use serde_json::{Value, json};
@@ -67,7 +67,7 @@ impl PluginUser {
         let watch = Watch(command.stdout(shown).spawn().expect("the plugin runs"), file.to_owned());
         let start_time = Instant::now();
         while watch.output().is_empty() {
-            assert!(start_time.elapsed() < Duration::from_secs(20), "watch printed nothing");
+            assert!(start_time.elapsed() < WAIT_TIMEOUT, "watch printed nothing");
             std::thread::sleep(Duration::from_millis(100));
         }
         watch
@@ -96,7 +96,7 @@ async fn requests_approves_and_restores_from_the_command_line() {
     for n in 1..=3 {
         stage.admin.set_up(&sample(SITE, &format!("acme-{n}"), n));
     }
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
 
     // `plan` leaves no request behind.
     alice.expect_run(&["plan", "site", "site-1", "site-2"], 0, &["Acme Corp", "2 Sites", "0 Apps"]);

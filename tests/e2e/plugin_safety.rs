@@ -11,11 +11,10 @@ use serde_json::{Value, json};
 
 use crate::notify::receivers::Hooks;
 use crate::support::cluster::TestCluster;
-use crate::support::user::{SITE, expect_condition, sample};
+use crate::support::user::{SITE, WAIT_TIMEOUT, expect_condition, sample};
 
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 const KEY: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
-const TIMEOUT: Duration = Duration::from_secs(60);
 const CTRL_C: &str = "\u{3}";
 const CTRL_D: &str = "\u{4}";
 
@@ -23,7 +22,7 @@ const CTRL_D: &str = "\u{4}";
 fn wait_for(mut is_done: impl FnMut() -> bool, failure: impl Fn() -> String) {
     let start = Instant::now();
     while !is_done() {
-        assert!(start.elapsed() < TIMEOUT, "{}", failure());
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{}", failure());
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -117,7 +116,7 @@ async fn nothing_happens_until_the_requester_confirms() {
     let kubeconfig = |name: &str| stage.sandbox.user(name, &[]).expect("a kubeconfig");
     let (alice, carol) = (kubeconfig("alice"), kubeconfig("carol"));
     admin.set_up(&sample(SITE, "acme", 1));
-    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "reprieve.dev/notifier",
         "metadata": {"name": "events", "namespace": "reprieve-system"}, "stringData": {"key": KEY},
@@ -132,7 +131,7 @@ async fn nothing_happens_until_the_requester_confirms() {
         });
         admin.create(&notifier).expect_ok();
     }
-    admin.kubectl("wait --for=condition=Ready ntf --all --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready ntf --all").expect_ok();
     let no_requests = || assert_eq!(admin.kubectl("get dreq -o name").expect_ok(), "");
 
     // A draft cannot be approved, and every way of declining deletes it.
@@ -191,7 +190,7 @@ async fn nothing_happens_until_the_requester_confirms() {
     let kept = admin.get("dreq progressed");
     assert!(kept["metadata"]["deletionTimestamp"].is_null() && kept["status"]["state"] == "Held");
     stage.cancel("progressed");
-    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
 
     // Answering yes submits the request, and Ctrl-C only stops the wait.
     let flags = "--wait --retention-seconds=600 --ticket=OPS-99 --expect-alert=SiteDown --tenant-message=Goodbye";

@@ -5,14 +5,13 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use crate::support::checks::GRACE;
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
-use crate::support::user::{User, all_steps, condition, expect_condition, http};
+use crate::support::user::{User, WAIT_TIMEOUT, all_steps, condition, expect_condition, http};
 use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
-
-/// Timeout for a reaction that normally takes a second or two, with a margin for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Fixture {
     sandbox: Sandbox,
@@ -45,7 +44,7 @@ impl Fixture {
     /// Waits until the object's `Ready` condition contains all the fragments.
     #[track_caller]
     fn ready(&self, what: &str, fragments: &[&str]) -> Value {
-        self.ready_within(TIMEOUT, what, fragments)
+        self.ready_within(GRACE, what, fragments)
     }
 
     #[track_caller]
@@ -68,7 +67,7 @@ impl Fixture {
     fn retry_kubectl(&self, args: &str) {
         let started = Instant::now();
         while !self.admin.kubectl(args).ok {
-            assert!(started.elapsed() < TIMEOUT, "{args}: did not succeed within {TIMEOUT:?}");
+            assert!(started.elapsed() < GRACE, "{args}: did not succeed within {GRACE:?}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -90,7 +89,7 @@ impl Fixture {
                 return;
             }
             assert!(
-                started.elapsed() < TIMEOUT,
+                started.elapsed() < GRACE,
                 "expected an event with {fragments:?}; seen: {texts:?}"
             );
             std::thread::sleep(Duration::from_millis(50));
@@ -101,7 +100,7 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn site_manages_namespaces_and_reports_its_status() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("start the operator");
     let admin = User::admin(&sandbox);
@@ -349,7 +348,7 @@ fn reports_duplicate_ids(fixture: &Fixture) {
         admin.kubectl(&format!("delete {what} --wait=false")).expect_denied(&["DeletionRequest"]);
     }
     for what in ["app four -n own", "app three -n own", "site twin"] {
-        admin.kubectl(&format!("delete {what} --timeout=30s")).expect_ok();
+        admin.kubectl(&format!("delete {what}")).expect_ok();
     }
     for what in ["site own", "site taker", "app one -n own"] {
         fixture.ready(what, &["True"]);
@@ -426,7 +425,7 @@ async fn reports_lost_namespaces(fixture: &mut Fixture) {
             "spec": {"siteRef": {"name": "gone"}},
         });
         admin.create(&backup).expect_ok();
-        admin.kubectl(&format!("wait --for=condition=Verified bkp/{n} --timeout=60s")).expect_ok();
+        admin.kubectl(&format!("wait --for=condition=Verified bkp/{n}")).expect_ok();
         // Timestamps have a resolution of one second.
         std::thread::sleep(Duration::from_millis(1100));
     }
@@ -436,15 +435,12 @@ async fn reports_lost_namespaces(fixture: &mut Fixture) {
     // The API server enforces a deleted binding for about another second.
     let started = Instant::now();
     while !admin.kubectl("delete namespace gone --wait=false").ok {
-        assert!(
-            started.elapsed() < Duration::from_secs(20),
-            "timed out waiting for the guard to be removed"
-        );
+        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out waiting for the guard to be removed");
         std::thread::sleep(Duration::from_millis(200));
     }
     let command = r#""source":{"backupRefs":[{"name":"b2"}]}}}' | kubectl create -f -"#;
     let lost = ["False NamespaceLost", "namespace gone", command];
-    fixture.ready_within(Duration::from_secs(15), "site gone", &lost);
+    fixture.ready("site gone", &lost);
     fixture.expect_event("gone", &["Warning", "NamespaceLost", "backupRefs"]);
     let (_, metrics) = http(fixture.operator.listen(), "/metrics").expect("metrics");
     let line = r#"reprieve_warnings_total{kind="Site",reason="NamespaceLost"} 1"#;
@@ -487,7 +483,7 @@ async fn reports_lost_namespaces(fixture: &mut Fixture) {
     };
     restore("early", json!({"sites": {"ids": ["gone"], "atTime": "2020-01-01T00:00:00Z"}}));
     let failed = ["early", "id gone", "2020-01-01", command];
-    fixture.ready_within(Duration::from_secs(20), "site gone", &failed);
+    fixture.ready("site gone", &failed);
     // The start-empty annotation accepts the loss.
     admin.kubectl("annotate site gone reprieve.dev/start-empty=true").expect_ok();
     fixture.ready("site gone", &["True Ready"]);

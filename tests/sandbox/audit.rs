@@ -2,15 +2,12 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Api, DeleteParams, PostParams};
-use reprieve::sandbox::{AuditLog, Sandbox, audit};
+use reprieve::sandbox::{AuditLog, Sandbox, WAIT_TIMEOUT, audit};
 use serde_json::json;
-
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn records_users_and_outcomes(sandbox: &Sandbox) {
     let mut log = sandbox.audit_from_now().expect("an audit log");
@@ -38,7 +35,7 @@ pub async fn records_users_and_outcomes(sandbox: &Sandbox) {
 
     // `find` returns the first match and leaves later records for the next read.
     let denied =
-        log.find(TIMEOUT, |record| record.code == 403).await.expect("the denial is logged");
+        log.find(WAIT_TIMEOUT, |record| record.code == 403).await.expect("the denial is logged");
     assert_eq!(
         (&*denied.user.name, &*denied.verb, &*denied.name),
         ("mallory", "delete", "audited")
@@ -50,7 +47,7 @@ pub async fn records_users_and_outcomes(sandbox: &Sandbox) {
     let secret = |record: &audit::AuditRecord| {
         record.name == "quiet" && record.is_delete() && !record.dry_run
     };
-    let last = log.find(TIMEOUT, secret).await.expect("the deletion is logged");
+    let last = log.find(WAIT_TIMEOUT, secret).await.expect("the deletion is logged");
     assert!(last.is_carried_out() && last.user.name == "admin");
 
     // `deletes` excludes dry runs and denied requests.
@@ -117,8 +114,9 @@ async fn reads_a_growing_log_across_rotation_and_truncation() {
     // Follow the file as a stream.
     let mut from_end = Box::pin(AuditLog::open_at_end(&path).expect("it exists").follow());
     append(&line(6));
-    let next =
-        tokio::time::timeout(TIMEOUT, from_end.next()).await.expect("a record arrives in time");
+    let next = tokio::time::timeout(WAIT_TIMEOUT, from_end.next())
+        .await
+        .expect("a record arrives in time");
     assert_eq!(next.expect("the stream continues").expect("an event").id, "6");
     assert_eq!(ids(&mut log), ["6"]);
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use reprieve::sandbox::{binaries, process};
+use reprieve::sandbox::{WAIT_TIMEOUT, binaries, process};
 
 use crate::{REPRIEVE, wait_for};
 
@@ -181,7 +181,7 @@ fn logs(machine: &Machine) {
     let output = BufReader::new(child.0.stdout.take().expect("an output"));
     let log = machine.dir("one").join("logs/etcd.log");
     // There is no signal that the command has opened the log, so append until a line appears.
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let (send, lines) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         for line in output.lines().map_while(Result::ok) {

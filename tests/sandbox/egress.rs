@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::Service;
 use kube::Client;
 use kube::api::Api;
 use reprieve::sandbox::Sandbox;
+use reprieve::sandbox::WAIT_TIMEOUT;
 use serde_json::{Value, json};
 
 use crate::sockets;
@@ -44,7 +45,7 @@ pub async fn reaches_loopback_only(sandbox: &Sandbox) {
         let mut first = [0];
         stream.read_exact(&mut first).map(|()| first[0])
     });
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !greeting.is_finished() {
         assert!(Instant::now() < deadline, "the webhook was not called");
         post(&client, MAPS, config_map("local"))
@@ -217,7 +218,7 @@ async fn until<F: Future<Output = Result<String, String>>>(
     expected: &str,
     send: impl Fn() -> F,
 ) -> String {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let begin = Instant::now();
         let response = send().await.unwrap_or_else(|error| error);

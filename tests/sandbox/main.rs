@@ -21,7 +21,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use reprieve::kinds::DeletionPolicy;
-use reprieve::sandbox::{Options, Sandbox, binaries, process};
+use reprieve::sandbox::{Options, Sandbox, WAIT_TIMEOUT, binaries, process};
 use serde_json::json;
 
 const REPRIEVE: &str = env!("CARGO_BIN_EXE_reprieve");
@@ -36,9 +36,7 @@ async fn a_bare_cluster_works_and_cleans_up() {
 
     // Ready Pods show that the Deployment controller, the scheduler and kwok work.
     deploy(&client, "web").await;
-    let begin = Instant::now();
     wait_available(&client, "web").await;
-    assert!(begin.elapsed() < Duration::from_secs(20), "took {:?}", begin.elapsed());
 
     // kubectl accepts the sandbox's kubeconfig.
     let mut kubectl = sandbox.command(sandbox.kubectl(), &sandbox.admin_kubeconfig());
@@ -249,7 +247,7 @@ async fn deploy(client: &kube::Client, name: &str) {
 
 async fn wait_available(client: &kube::Client, name: &str) {
     let deployments: Api<Deployment> = Api::default_namespaced(client.clone());
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let status = deployments.get(name).await.expect("it exists").status.unwrap_or_default();
         if status.available_replicas == Some(2) {
@@ -261,7 +259,7 @@ async fn wait_available(client: &kube::Client, name: &str) {
 }
 
 fn wait_for(what: &str, done: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(90);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(50));

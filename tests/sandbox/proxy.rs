@@ -9,13 +9,11 @@ use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use reprieve::sandbox::Sandbox;
 use reprieve::sandbox::proxy::{Fault, Proxy, Rule, Verb};
+use reprieve::sandbox::{Sandbox, WAIT_TIMEOUT};
 use serde_json::json;
 
 use crate::REPRIEVE;
-
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A proxy, a client that uses it, and a direct client for comparison.
 struct Fixture {
@@ -63,7 +61,7 @@ impl Fixture {
         // The RoleBinding takes effect after a short delay.
         let started = Instant::now();
         while fixture.maps.list(&ListParams::default()).await.is_err() {
-            assert!(started.elapsed() < TIMEOUT, "the RoleBinding did not take effect");
+            assert!(started.elapsed() < WAIT_TIMEOUT, "the RoleBinding did not take effect");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         fixture
@@ -275,7 +273,7 @@ async fn holds_and_freezes(fixture: &Fixture) {
     for (fault, name, there) in [(Fault::Hold, "held", false), (Fault::HoldAnswer, "done", true)] {
         fixture.proxy.add(Rule::new(fault).verb(Verb::Create).name(name));
         let watcher = async {
-            let call = fixture.proxy.until_held(TIMEOUT).await.expect("the request is held");
+            let call = fixture.proxy.until_held(WAIT_TIMEOUT).await.expect("the request is held");
             assert_eq!(call.name, name);
             assert_eq!(fixture.exists(name).await, there, "while it is held");
             // Other requests pass in the meantime.
@@ -293,11 +291,11 @@ async fn holds_and_freezes(fixture: &Fixture) {
     let (first, late, frozen) = tokio::join!(
         fixture.create("first"),
         async {
-            fixture.proxy.until_held(TIMEOUT).await.expect("the proxy freezes");
+            fixture.proxy.until_held(WAIT_TIMEOUT).await.expect("the proxy freezes");
             fixture.create("too-late").await
         },
         async {
-            let call = fixture.proxy.until_held(TIMEOUT).await.expect("the proxy freezes");
+            let call = fixture.proxy.until_held(WAIT_TIMEOUT).await.expect("the proxy freezes");
             let get = tokio::time::timeout(Duration::from_millis(300), fixture.maps.get("plain"));
             assert!(get.await.is_err(), "nothing passes");
             fixture.proxy.heal();

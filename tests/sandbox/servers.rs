@@ -1,10 +1,8 @@
 //! Tests two API servers on one etcd.
 
-use std::time::Duration;
-
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, PostParams};
-use reprieve::sandbox::Sandbox;
+use reprieve::sandbox::{Sandbox, WAIT_TIMEOUT};
 use serde_json::json;
 
 pub async fn share_one_etcd(sandbox: &Sandbox) {
@@ -26,7 +24,7 @@ pub async fn share_one_etcd(sandbox: &Sandbox) {
         let read = reader.get(&name).await.expect("the other server has the object");
         assert_eq!(read.metadata.uid, created.metadata.uid);
         // Both write to one audit log.
-        let found = log.find(Duration::from_secs(10), |record| {
+        let found = log.find(WAIT_TIMEOUT, |record| {
             record.verb == "get" && record.name == name && record.user.name == "alice"
         });
         found.await.expect("the other server recorded it");

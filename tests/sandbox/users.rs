@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::authentication::v1::{SelfSubjectReview, TokenRequest};
 use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use kube::api::{Api, PostParams};
-use reprieve::sandbox::Sandbox;
+use reprieve::sandbox::{Sandbox, WAIT_TIMEOUT};
 use serde_json::json;
 
 pub async fn authenticate_as_expected(sandbox: &Sandbox) {
@@ -58,7 +58,7 @@ async fn kubelets_get_tokens_for_their_own_pods(sandbox: &Sandbox) {
         let params = PostParams::default();
         let request_token = || accounts.create_token_request(account, &params, &request);
         // The node authorizer picks up a new Pod with a delay.
-        let deadline = Instant::now() + Duration::from_secs(10);
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut response = request_token().await;
         while allowed && response.is_err() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(50)).await;

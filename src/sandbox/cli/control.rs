@@ -234,13 +234,13 @@ pub(super) fn restart(target: &Target<'_>, names: &[String]) -> Result<()> {
 async fn wait_until_ready(dir: &Path) -> Result<()> {
     let layout = Layout { root: dir.to_owned() };
     let client = kubeconfig::client(&layout.admin()).await?;
-    let deadline = Instant::now() + wait::READY_TIMEOUT;
+    let deadline = Instant::now() + wait::WAIT_TIMEOUT;
     while !wait::is_ready(&client).await {
         if Instant::now() > deadline {
             let log = process::log_tail(&layout.logs().join("kube-apiserver.log"), 10);
             bail!(
                 "kube-apiserver is not ready after {} s. Last lines of {log}",
-                wait::READY_TIMEOUT.as_secs()
+                wait::WAIT_TIMEOUT.as_secs()
             );
         }
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -219,6 +219,8 @@ fn controller_manager(layout: &Layout) -> Vec<OsString> {
         flag("concurrent-namespace-syncs", "50"),
         flag("concurrent-deployment-syncs", "50"),
         flag("concurrent-replicaset-syncs", "50"),
+        // After a conflict, a PVC is bound only at the next sync. The default period is 15 s.
+        flag("pvclaimbinder-sync-period", "2s"),
         flag("kube-api-qps", "2000"),
         flag("kube-api-burst", "4000"),
     ]

@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 use crate::sandbox::cluster::Sandbox;
 use crate::sandbox::ports::free_address;
 use crate::sandbox::process::{Process, Spec, flag};
+use crate::sandbox::wait::WAIT_TIMEOUT;
 
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A short lease, so that tests do not wait long after killing the operator.
 const LEASE: [&str; 3] = [
     "--leader-elect-lease-duration=8s",
@@ -50,10 +50,10 @@ impl Operator {
     /// Waits until `/readyz` returns 200.
     ///
     /// # Errors
-    /// Fails if the operator exits or is not ready within 30 s. The error includes the end of its
+    /// Fails if the operator exits or is not ready in time. The error includes the end of its
     /// log.
     pub async fn wait_until_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + READY_TIMEOUT;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if !self.process.is_running() {
                 bail!("the operator exited. Last lines of {}", self.process.log_tail(15));
@@ -65,7 +65,7 @@ impl Operator {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                let seconds = READY_TIMEOUT.as_secs();
+                let seconds = WAIT_TIMEOUT.as_secs();
                 let tail = self.process.log_tail(15);
                 bail!("the operator is not ready after {seconds} s. Last lines of {tail}");
             }
@@ -132,8 +132,8 @@ impl Sandbox {
     /// store, and waits until it is ready. Each call starts another instance.
     ///
     /// # Errors
-    /// Fails if [`Sandbox::install`] has not run, or if the operator exits or is not ready within
-    /// 30 s. The error includes the end of its log.
+    /// Fails if [`Sandbox::install`] has not run, or if the operator exits or is not ready in
+    /// time. The error includes the end of its log.
     pub async fn start_operator(&self, args: &[&str]) -> Result<Operator> {
         start(self, &self.operator_kubeconfig(), args).await
     }

@@ -1,7 +1,7 @@
 //! Demo steps 1 to 4: create the fleet, replay the mistake of April 2022, approve a valid request,
 //! and cancel it. Nothing is deleted.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Namespace;
@@ -31,9 +31,8 @@ pub(super) async fn fleet(stage: &mut Scenario<'_>) -> Result<()> {
         .command("admin", "kubectl apply --server-side -f deploy/samples/   # for each tenant");
     let started = Instant::now();
     let sites = stage.sites();
-    let limit = Duration::from_secs(60 + 3 * total as u64);
     let create = fleet::create(&stage.admin, &stage.tenants);
-    let ready = stage.ready("sites ready", &sites, limit);
+    let ready = stage.ready("sites ready", &sites);
     tokio::try_join!(create, ready)?;
     let took = started.elapsed();
     let site = stage.five_tenants()[0].site.clone();
@@ -74,9 +73,8 @@ pub(super) async fn wrong_ids(stage: &mut Scenario<'_>) -> Result<()> {
         "reason": "remove the legacy app from the sites that have it",
     });
     stage.create_request(name, spec).await?;
-    let limit = Duration::from_secs(60);
     let is_done = |s: &crate::kinds::DeletionRequestStatus| s.state == Some(RequestState::Refused);
-    let status = stage.until(name, "the request is refused", limit, is_done, |_| (0, 1)).await?;
+    let status = stage.until(name, "the request is refused", is_done, |_| (0, 1)).await?;
     let took = started.elapsed();
     let scope = status.conditions.get(ConditionType::ScopeValid);
     let mismatch = Reason::EntityTypeMismatch.as_str();
@@ -195,10 +193,9 @@ pub(super) async fn valid_request(stage: &mut Scenario<'_>, name: &str) -> Resul
     )?;
 
     stage.run_plugin("alice", &["approve", name, &format!("--digest={digest}")]).await?;
-    let limit = Duration::from_secs(30);
     let counted = |n: usize| move |s: &crate::kinds::DeletionRequestStatus| s.approvals.len() >= n;
     let what = "the approval is counted";
-    let status = stage.until(name, what, limit, counted(1), |s| (s.approvals.len(), 2)).await?;
+    let status = stage.until(name, what, counted(1), |s| (s.approvals.len(), 2)).await?;
     stage.show.check(
         status.state == Some(RequestState::AwaitingApproval)
             && status.approvals_required == Some(2),
@@ -270,12 +267,11 @@ pub(super) async fn cancel(stage: &mut Scenario<'_>, name: &str) -> Result<()> {
     let started = Instant::now();
     stage.run_plugin("rita", &["cancel", name]).await?;
     let five = stage.five.len();
-    let limit = Duration::from_secs(60);
     let is_done =
         |s: &crate::kinds::DeletionRequestStatus| s.state == Some(RequestState::Cancelled);
     let released =
         |s: &crate::kinds::DeletionRequestStatus| (phases(s, EntityPhase::Released), five);
-    let status = stage.until(name, "sites released", limit, is_done, released).await?;
+    let status = stage.until(name, "sites released", is_done, released).await?;
     stage.wait_for_sites(SiteState::Active).await?;
     let released = status.progress.clone().unwrap_or_default().released;
     stage.show.check(

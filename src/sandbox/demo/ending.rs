@@ -26,7 +26,6 @@ pub(super) async fn purge(stage: &mut Scenario<'_>, name: &str) -> Result<Durati
     let (digest, _) = stage.planned(name).await?;
     stage.approved_by_two(name, &digest).await?;
     stage.held(name).await?;
-    let limit = Duration::from_secs(60);
     let is_purging = |s: &DeletionRequestStatus| {
         matches!(s.state, Some(RequestState::Purging | RequestState::Completed))
     };
@@ -34,17 +33,16 @@ pub(super) async fn purge(stage: &mut Scenario<'_>, name: &str) -> Result<Durati
         let left = s.conditions.get(ConditionType::RetentionElapsed);
         (usize::from(left.is_some() && s.retention.is_some()), 2)
     };
-    stage.until(name, "waiting for the retention window", limit, is_purging, passed).await?;
+    stage.until(name, "waiting for the retention window", is_purging, passed).await?;
 
     let started = Instant::now();
     let mut max_concurrent = 0;
-    let limit = Duration::from_secs(360);
     let is_done = |s: &DeletionRequestStatus| s.state == Some(RequestState::Completed);
     let purged = |s: &DeletionRequestStatus| {
         max_concurrent = phases(s, EntityPhase::Purging).max(max_concurrent);
         (phases(s, EntityPhase::Purged), five)
     };
-    let status = stage.until(name, "sites purged", limit, is_done, purged).await?;
+    let status = stage.until(name, "sites purged", is_done, purged).await?;
     let took = started.elapsed();
     let plan = status.plan.clone().unwrap_or_default();
     let end = status.retention.as_ref().map(|w| w.end_time);
@@ -112,10 +110,9 @@ pub(super) async fn restore(stage: &mut Scenario<'_>, request: &str) -> Result<D
     let named = format!("--name={name}");
     stage.run_plugin("carol", &["restore", "request", request, &named, "--no-wait"]).await?;
     let restores: Api<Restore> = Api::all(stage.people.carol.clone());
-    let limit = Duration::from_secs(240);
     let status = stage
         .show
-        .wait("objects restored and verified", limit, async || {
+        .wait("objects restored and verified", async || {
             let live = restores.get(name).await?.status.unwrap_or_default();
             let succeeded = live.conditions.get(ConditionType::Succeeded);
             let counts = live.objects.clone().unwrap_or_default();
@@ -147,8 +144,7 @@ pub(super) async fn restore(stage: &mut Scenario<'_>, request: &str) -> Result<D
         describe_restore(name, &status),
     )?;
     stage.wait_for_sites(SiteState::Active).await?;
-    let limit = Duration::from_secs(60);
-    stage.ready("apps ready", &stage.five, limit).await?;
+    stage.ready("apps ready", &stage.five).await?;
     stage.show.check(true, "The five Sites are Active and their Apps are Ready", "", "")?;
 
     let now = stage.snapshot().await?;

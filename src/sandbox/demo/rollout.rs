@@ -11,8 +11,9 @@ use kube::Client;
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
+use crate::sandbox::wait::WAIT_TIMEOUT;
+
 const NAME: &str = "checkout";
-const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of ready Pods per image.
 pub(super) type Serving = BTreeMap<String, usize>;
@@ -60,7 +61,7 @@ async fn until(client: &Client, namespace: &str, wanted: &[(u8, usize)]) -> Resu
         if seen == wanted {
             return Ok(seen);
         }
-        if started.elapsed() > ROLLOUT_TIMEOUT {
+        if started.elapsed() > WAIT_TIMEOUT {
             bail!("Deployment {namespace}/{NAME}: expected Pods {wanted:?}, found {seen:?}");
         }
         tokio::time::sleep(Duration::from_millis(200)).await;

@@ -158,5 +158,5 @@ async fn when_ready(stage: &Scenario<'_>, objects: &[Value]) -> Result<Vec<Value
         }
         Ok(Polled::Done(all))
     };
-    stage.show.wait("objects ready", Duration::from_secs(120), poll).await
+    stage.show.wait("objects ready", poll).await
 }

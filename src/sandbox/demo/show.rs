@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::sandbox::progress::Progress;
+use crate::sandbox::wait::WAIT_TIMEOUT;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum length of a quoted message, in characters.
@@ -126,22 +127,26 @@ impl Narrator {
     /// Polls until a condition is met, and shows progress meanwhile.
     ///
     /// # Errors
-    /// Returns a failed check with the last state if the limit passes or the condition can never be
+    /// Returns a failed check with the last state if progress stops or the condition can never be
     /// met. Errors from polling are passed through.
     pub async fn wait<T>(
         &self,
         what: &str,
-        limit: Duration,
         mut poll: impl AsyncFnMut() -> Result<Polled<T>>,
     ) -> Result<T> {
-        let begin = Instant::now();
+        let mut most_done = 0;
+        let mut progressed = Instant::now();
         let mut step = Progress::Visible.wait(what);
         loop {
             let (seen, expected) = match poll().await? {
                 Polled::Done(value) => return Ok(value),
                 Polled::Pending(done, total, seen) => {
                     step.update(&format!("{what}: {done} of {total}"));
-                    (seen, format!("within {} s", limit.as_secs()))
+                    if done > most_done {
+                        most_done = done;
+                        progressed = Instant::now();
+                    }
+                    (seen, format!("progress within {} s", WAIT_TIMEOUT.as_secs()))
                 }
                 Polled::Failed(seen) => {
                     return Err(FailedCheck {
@@ -152,7 +157,7 @@ impl Narrator {
                     .into());
                 }
             };
-            if begin.elapsed() > limit {
+            if progressed.elapsed() > WAIT_TIMEOUT {
                 return Err(FailedCheck { claim: what.to_owned(), expected, seen }.into());
             }
             tokio::time::sleep(POLL_INTERVAL).await;

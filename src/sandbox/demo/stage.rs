@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt as _;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
@@ -103,10 +102,10 @@ impl Scenario<'_> {
     }
 
     /// Waits until these Sites are Active, each with a Ready App.
-    pub async fn ready(&self, what: &str, sites: &BTreeSet<String>, limit: Duration) -> Result<()> {
+    pub async fn ready(&self, what: &str, sites: &BTreeSet<String>) -> Result<()> {
         let total = sites.len();
         self.show
-            .wait(what, limit, async || {
+            .wait(what, async || {
                 let (done, seen) = fleet::ready(&self.admin, sites).await?;
                 Ok(if done == total {
                     Polled::Done(())
@@ -185,12 +184,11 @@ impl Scenario<'_> {
         &self,
         name: &str,
         what: &str,
-        limit: Duration,
         is_done: impl Fn(&DeletionRequestStatus) -> bool,
         mut done: impl FnMut(&DeletionRequestStatus) -> (usize, usize),
     ) -> Result<DeletionRequestStatus> {
         self.show
-            .wait(what, limit, async || {
+            .wait(what, async || {
                 let status = self.status(name).await?;
                 if is_done(&status) {
                     return Ok(Polled::Done(status));
@@ -210,8 +208,7 @@ impl Scenario<'_> {
         let is_done = |s: &DeletionRequestStatus| {
             s.state == Some(RequestState::AwaitingApproval) && digest(s).is_some()
         };
-        let limit = Duration::from_secs(30);
-        let status = self.until(name, "waiting for the plan", limit, is_done, |_| (0, 1)).await?;
+        let status = self.until(name, "waiting for the plan", is_done, |_| (0, 1)).await?;
         Ok((digest(&status).unwrap_or_default(), status))
     }
 
@@ -224,8 +221,7 @@ impl Scenario<'_> {
             let all = s.plan.iter().flat_map(|p| &p.entities);
             (all.filter(|e| e.backup.is_some()).count(), self.five.len())
         };
-        let limit = Duration::from_secs(120);
-        self.until(name, "sites backed up and held", limit, is_done, backed_up).await
+        self.until(name, "sites backed up and held", is_done, backed_up).await
     }
 
     /// Waits until the five Sites are in this state.
@@ -233,7 +229,7 @@ impl Scenario<'_> {
         let sites: Api<Site> = Api::all(self.admin.clone());
         let what = format!("the {} Sites are {state:?}", self.five.len());
         self.show
-            .wait(&what, Duration::from_secs(60), async || {
+            .wait(&what, async || {
                 let mut done = 0;
                 let mut last = String::new();
                 for name in &self.five {

@@ -16,12 +16,12 @@ use super::keep_logs;
 use super::show::{FailedCheck, Narrator, Polled, number, seconds};
 use crate::kinds::names;
 use crate::sandbox::process::output;
+use crate::sandbox::wait::WAIT_TIMEOUT;
 use crate::sandbox::{Options, Progress, RealNode, Sandbox};
 
 /// Each tenant, and the number of rows that it starts with.
 const TENANTS: [(&str, usize); 3] = [("acme", 50_000), ("bolt", 20_000), ("cork", 1000)];
 const APP: &str = include_str!("postgres.yaml");
-const TIMEOUT: Duration = Duration::from_secs(600);
 
 type Rows = BTreeSet<String>;
 
@@ -127,7 +127,7 @@ async fn retry(
         tokio::time::sleep(Duration::from_secs(1)).await;
         Ok(Polled::Pending(0, 1, format!("{error:#}")))
     };
-    show.wait(what, TIMEOUT, poll).await
+    show.wait(what, poll).await
 }
 
 /// The directory with the disks, the bucket and the keys. It outlives the first cluster.
@@ -203,7 +203,7 @@ impl Cluster {
         // The binary acts as the plugin when it is invoked under the plugin's name.
         plugin.arg0("kubectl-reprieve");
         let _waiting = Progress::Visible.wait("waiting for the command");
-        let result = tokio::time::timeout(TIMEOUT, finish(plugin, args)).await;
+        let result = tokio::time::timeout(WAIT_TIMEOUT, finish(plugin, args)).await;
         result.context("the command did not finish")?.map(drop)
     }
 }

@@ -70,10 +70,9 @@ async fn back_up(stage: &mut Scenario<'_>) -> Result<()> {
         }))?;
         backups.create(&PostParams::default(), &backup).await?;
     }
-    let limit = Duration::from_secs(60 + 2 * total as u64);
     let verified = stage
         .show
-        .wait("backups verified", limit, async || {
+        .wait("backups verified", async || {
             let all = backups.list(&ListParams::default().match_any()).await?;
             let done = all.iter().filter(|backup| backup.is_verified()).count();
             Ok(if done == total {
@@ -122,11 +121,10 @@ async fn delete_fleet(stage: &mut Scenario<'_>) -> Result<Duration> {
     });
     stream::iter(all).buffer_unordered(IN_FLIGHT).try_collect::<()>().await?;
     let names = stage.sites();
-    let limit = Duration::from_secs(60 + total as u64);
     let admin = &stage.admin;
     stage
         .show
-        .wait("sites deleted", limit, async || {
+        .wait("sites deleted", async || {
             let left = fleet::survivors(admin, &names).await?;
             Ok(match left.first() {
                 None => Polled::Done(()),
@@ -192,8 +190,7 @@ async fn restore(stage: &mut Scenario<'_>) -> Result<(Duration, Board)> {
         format!("{total} sites verified"),
         ending::describe_restore(name, &status),
     )?;
-    let limit = Duration::from_secs(60 + total as u64);
-    stage.ready("apps ready", &stage.sites(), limit).await?;
+    stage.ready("apps ready", &stage.sites()).await?;
     let now = stage.snapshot().await?;
     let claim =
         format!("All {} objects have their original content and a new UID", number(now.objects()));

@@ -17,13 +17,13 @@ use super::mounts::{self, HOME, Shared};
 use super::options::{ADDRESS, API_SOCKET, Inputs, NODE_NAME};
 use crate::sandbox::components::egress::{self, Reach};
 use crate::sandbox::process::{log_tail, output};
+use crate::sandbox::wait::WAIT_TIMEOUT;
 
 /// Marks that the kubelet's mount namespace has the memory cgroup.
 const KUBELET_WAITS: &str = "/run/kubelet-waits";
 /// Marks that all other processes have started and the images are imported.
 const KUBELET_MAY_START: &str = "/run/kubelet-may-start";
 const KUBELET_STARTS: u32 = 3;
-const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// An entry of `services.yaml`.
 #[derive(Deserialize)]
@@ -147,7 +147,7 @@ fn start(name: &str, command: &[String]) -> Result<Child> {
 }
 
 fn wait_for(path: &Path) -> Result<()> {
-    let deadline = Instant::now() + START_TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !path.exists() {
         ensure!(Instant::now() < deadline, "timed out waiting for {}", path.display());
         std::thread::sleep(Duration::from_millis(20));

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::{delete_crd, install};
 use reprieve::cluster::objects::apply_order::rank;
 use reprieve::cluster::objects::discovery::discover;
@@ -36,9 +37,7 @@ impl Fixture {
     }
 
     fn wait_until_verified(&self, name: &str) -> Value {
-        self.admin
-            .kubectl(&format!("wait --for=condition=Verified bkp/{name} --timeout=60s"))
-            .expect_ok();
+        self.admin.kubectl(&format!("wait --for=condition=Verified bkp/{name}")).expect_ok();
         self.admin.get(&format!("bkp {name}"))
     }
 
@@ -73,9 +72,7 @@ impl Fixture {
     }
 
     fn wait_until_served(&self, kind: &str) {
-        self.admin
-            .kubectl(&format!("wait --for=condition=Established crd/{kind} --timeout=30s"))
-            .expect_ok();
+        self.admin.kubectl(&format!("wait --for=condition=Established crd/{kind}")).expect_ok();
         let started = std::time::Instant::now();
         while !self.admin.kubectl(&format!("get {kind}")).ok {
             assert!(
@@ -319,7 +316,7 @@ async fn fails_when_objects_cannot_be_listed(fixture: &Fixture) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
 async fn archive_contains_the_whole_site_in_restore_order() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let identity = std::fs::read_to_string(IDENTITY).unwrap();
     let recipient = identity.lines().find_map(|l| l.strip_prefix("# public key: ")).unwrap();
@@ -328,7 +325,7 @@ async fn archive_contains_the_whole_site_in_restore_order() {
     let operator = sandbox.start_operator(&flags).await.expect("start the operator");
     let fixture = Fixture { admin: User::admin(&sandbox), sandbox, operator };
     fixture.admin.set_up(&sample(SITE, "acme", 4711));
-    fixture.admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    fixture.admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
     create_objects(&fixture);
     archives_all_objects_in_restore_order(&fixture).await;
     does_not_leak_secret_values(&fixture);

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use reprieve::sandbox::proxy::{Call, Fault, Rule, Verb};
 use reprieve::sandbox::{Operator, Proxy, Sandbox};
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::restore::new_cluster::{ended, restore};
 use crate::support::user::{
-    REPRIEVE, SITE, Snapshot, User, WAIT_TIMEOUT, condition, expect_condition, http, sample,
+    SITE, Snapshot, User, WAIT_TIMEOUT, condition, expect_condition, http, sample,
 };
 use crate::tools::run_checked;
 
@@ -68,7 +69,7 @@ async fn operator(sandbox: &Sandbox, proxy: &Proxy, flags: &[&str]) -> Operator 
 
 impl Fleet {
     async fn start() -> Option<Self> {
-        let sandbox = Sandbox::for_test(REPRIEVE).await?;
+        let sandbox = new_sandbox().await?;
         install(&sandbox).await;
         let (proxy, admin) =
             (sandbox.start_proxy().expect("start the proxy"), User::admin(&sandbox));
@@ -252,7 +253,7 @@ impl Fleet {
         self.admin.create(&request).expect_ok();
         expect_condition(&ended(&self.admin, "back"), "Succeeded", &["True"]);
         assert_eq!(self.admin.get("configmap text-0 -n acme-9")["data"]["of"], "acme-9");
-        self.admin.kubectl("wait --for=condition=Drilled drill/one --timeout=120s").expect_ok();
+        self.admin.kubectl("wait --for=condition=Drilled drill/one").expect_ok();
     }
 
     /// The shared list also fails in this step.

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use crate::backup::verification::{
     condition, create, create_completed_request, install_crds, until, wait_for_backup,
 };
+use crate::support::cluster::new_sandbox;
 use crate::support::user::all_steps;
 
 async fn site(client: &Client, name: &str, backup: Value) -> Site {
@@ -397,7 +398,7 @@ async fn keeps_the_backup_of_a_finished_request(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_run_on_schedule_and_expire() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     let client = sandbox.admin();
     install_crds(&client).await;
     crate::writes::rejects_writes_to_stale_objects(&client).await;

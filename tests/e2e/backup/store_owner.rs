@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
@@ -31,7 +32,7 @@ fn stop(mut operator: Operator) {
 
 /// Starts a second cluster that uses the store of `first`.
 async fn start_sharing_store(first: &Sandbox) -> Sandbox {
-    let second = Sandbox::for_test(REPRIEVE).await.expect("start a second cluster");
+    let second = new_sandbox().await.expect("start a second cluster");
     fs::remove_dir(second.store_dir()).expect("remove its empty store");
     std::os::unix::fs::symlink(first.store_dir(), second.store_dir()).expect("link the store");
     install(&second).await;
@@ -88,7 +89,7 @@ async fn set_up_with_backup(sandbox: &Sandbox) -> (User, Operator) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rehearsal_cluster_writes_only_after_a_takeover() {
-    let Some(first) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(first) = new_sandbox().await else { return };
     let (production, owner) = set_up_with_backup(&first).await;
     let second = start_sharing_store(&first).await;
     let rehearsal = User::admin(&second);
@@ -140,7 +141,7 @@ async fn rehearsal_cluster_writes_only_after_a_takeover() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
 async fn new_cluster_signs_archives_restores_and_takes_over_automatically() {
-    let Some(first) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(first) = new_sandbox().await else { return };
     stop(set_up_with_backup(&first).await.1);
     let second = start_sharing_store(&first).await;
     let key = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/keys/test-signing-key.pem");

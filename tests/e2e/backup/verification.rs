@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::core::{DynamicObject, GroupVersionKind};
@@ -17,11 +18,9 @@ use reprieve::cluster::objects::pages::Freshness;
 use reprieve::cluster::objects::site_objects::{Collection, collect};
 use reprieve::cluster::{Context, shutdown};
 use reprieve::kinds::{Backup, ConditionType, Conditions, DeletionRequest, Restore, Site, crds};
-use reprieve::sandbox::Sandbox;
+use reprieve::sandbox::WAIT_TIMEOUT;
 use reprieve::store::Store;
 use serde_json::{Value, json};
-
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Polls until `poll` returns a value.
 pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, poll: impl Fn() -> F) -> T {
@@ -30,7 +29,7 @@ pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, poll: impl Fn()
         if let Some(value) = poll().await {
             return value;
         }
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -521,7 +520,7 @@ async fn round_trip(client: &Client, store_dir: &Path) {
     let merge = Patch::Merge(&account);
     while accounts.patch("default", &PatchParams::default(), &merge).await.is_err() {
         assert!(
-            started.elapsed() < Duration::from_secs(30),
+            started.elapsed() < WAIT_TIMEOUT,
             "timed out waiting for the default ServiceAccount"
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -663,7 +662,7 @@ async fn restore_in_process() {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let _ =
         tracing_subscriber::fmt().with_env_filter("reprieve=info").with_test_writer().try_init();
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     let client = sandbox.admin();
     install_crds(&client).await;
     // Run the controllers with exactly the operator's permissions.

@@ -8,8 +8,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::support::alertmanager::{self, Alertmanager, Mode, Stub};
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
-use crate::support::user::{Snapshot, User, condition, expect_condition, http, request};
+use crate::support::user::{
+    Snapshot, User, WAIT_TIMEOUT, condition, expect_condition, http, request,
+};
 use reprieve::sandbox::{Operator, Sandbox, audit};
 use serde_json::{Value, json};
 
@@ -53,7 +56,7 @@ async fn run_scenarios<const N: usize>(
     scenarios: [fn(&Stage); N],
 ) -> Option<(Sandbox, Operator, Stage)> {
     alertmanager::binary()?;
-    let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
+    let sandbox = new_sandbox().await?;
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let stage = Stage::new(&sandbox);
@@ -64,7 +67,7 @@ async fn run_scenarios<const N: usize>(
     // The metric exists only while an open request queries Alertmanager.
     let (up, started) = ("reprieve_alert_source_up{url=\"http://", Instant::now());
     while !http(operator.listen(), "/metrics").is_some_and(|(_, text)| text.contains(up)) {
-        assert!(started.elapsed() < Duration::from_secs(120), "no {up} in /metrics");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "no {up} in /metrics");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     for scenario in threads {
@@ -121,7 +124,7 @@ impl Stage {
             self.admin.create(&kind("Site", name, spec)).expect_ok();
         }
         for name in &names {
-            let wait = format!("wait --for=condition=Ready site {name} --timeout=60s");
+            let wait = format!("wait --for=condition=Ready site {name}");
             self.admin.kubectl(&wait).expect_ok();
             let map = format!("create configmap precious -n {name} --from-literal=of={name}");
             self.admin.kubectl(&map).expect_ok();
@@ -269,7 +272,7 @@ fn alerts_cancel_held_requests(stage: &Stage) {
     let ids = [format!("id-{}", sites[3])];
     stage.alice.create(&request("held-told", "Site", &ids)).expect_ok();
     stage.until_alerts("held-told", "False UnexpectedAlert");
-    stage.alice.kubectl("delete dreq held-told --timeout=30s").expect_ok();
+    stage.alice.kubectl("delete dreq held-told").expect_ok();
 }
 
 /// Alerts from another cluster on the same Alertmanager are ignored, and so are inhibited info

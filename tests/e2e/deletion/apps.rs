@@ -55,7 +55,7 @@ fn wiki() -> Value {
 
 fn build(stage: &TestCluster) {
     stage.admin.set_up(&sample(SITE, "acme", 1));
-    stage.admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site acme").expect_ok();
     let volume = |name: &str, claim: &str| {
         json!({
             "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
@@ -72,7 +72,7 @@ fn build(stage: &TestCluster) {
     stage.admin.create(&volume("disk-run", "data-run-0")).expect_ok();
     stage.admin.set_up(&sample(APP, "acme", 1));
     stage.admin.with_input("apply --server-side -f -", &wiki().to_string()).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready app --all -A").expect_ok();
     // This ConfigMap has the App's label, but the App did not create it.
     let foreign = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
@@ -175,11 +175,11 @@ fn late_app(maps: &[&str]) -> String {
 async fn change_scope(stage: &TestCluster) -> Value {
     stage.admin.set_up(&sample(SITE, "grows", 8));
     stage.admin.set_up(&sample(SITE, "wide", 9));
-    stage.admin.kubectl("wait --for=condition=Ready site grows wide --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site grows wide").expect_ok();
     stage.admin.set_up(&late_app(&["one"]));
     // A user creates this ConfigMap, so it does not belong to the App.
     stage.admin.kubectl("create configmap three -n grows --from-literal=by=hand").expect_ok();
-    stage.admin.kubectl("wait --for=condition=Ready app late -n grows --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready app late -n grows").expect_ok();
 
     let before = stage.request_deletion("late", "App", &["app-late"], 10)["status"]["plan"].clone();
     assert_eq!(before["entities"][0]["applied"]["count"], 1, "{before}");
@@ -256,7 +256,7 @@ fn overlapping_requests_are_refused(stage: &TestCluster) {
         let live = stage.request_deletion("two", second.0, &[second.1], 10);
         expect("state", "Refused", &live["status"]["state"], &live);
         expect_condition(&live, "ScopeValid", &["InOtherRequest", "DeletionRequest one"]);
-        stage.alice.kubectl("delete dreq one two --timeout=30s").expect_ok();
+        stage.alice.kubectl("delete dreq one two").expect_ok();
     }
 }
 
@@ -348,7 +348,7 @@ async fn purged(stage: &TestCluster) {
     let backup = stage.admin.get(&format!("bkp {backup}"));
     expect("the Backup's Site", "acme", &backup["spec"]["siteRef"]["name"], &backup);
     for what in ["sts run", "secret run", "pvc data-run-0"] {
-        stage.admin.kubectl(&format!("wait --for=delete {what} -n acme --timeout=60s")).expect_ok();
+        stage.admin.kubectl(&format!("wait --for=delete {what} -n acme")).expect_ok();
     }
     // The Site, the other App and the unrelated ConfigMap are unchanged. So are the PVCs of the
     // App's StatefulSet.
@@ -398,13 +398,13 @@ async fn restore_app(stage: &TestCluster, before: &Snapshot) {
     // Delete one of the PVCs that the App left behind. Its volume is retained.
     let volume_name = stage.admin.get("pvc data-wiki-db-1 -n acme")["spec"]["volumeName"].clone();
     assert_eq!(volume_name, "disk-wiki-1");
-    stage.admin.kubectl("delete pvc data-wiki-db-1 -n acme --timeout=60s").expect_ok();
+    stage.admin.kubectl("delete pvc data-wiki-db-1 -n acme").expect_ok();
     let patch = r#"{"data":{"whose":"changed after the purge"}}"#;
     stage.admin.run(&["patch", "configmap", "foreign", "-n", "acme", "-p", patch], "").expect_ok();
     let after_purge = stage.snapshot("acme").await;
     let live = stage.restore("back", &json!({"deletionRequestRef": {"name": "gone"}}));
     assert_eq!(live["status"]["failures"], Value::Null, "{}", live["status"]);
-    stage.admin.kubectl("wait --for=condition=Ready app wiki -n acme --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready app wiki -n acme").expect_ok();
     let now = stage.snapshot("acme").await;
     let restored =
         [&PURGED[..], &GARBAGE_COLLECTED, &["PersistentVolumeClaim/acme/data-wiki-db-1"]].concat();

@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use chrono::{DateTime, TimeDelta, Utc};
 use futures::StreamExt;
@@ -19,7 +20,7 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Client, ResourceExt};
 use reprieve::kinds::{App, DeletionRequest, EntityPhase, RequestState, names};
-use reprieve::sandbox::{Sandbox, audit};
+use reprieve::sandbox::audit;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -32,7 +33,7 @@ const APPS: usize = 5;
 /// No new race starts after this time.
 const RACE_DURATION: Duration = Duration::from_secs(70);
 /// All requests advance together, so each step takes long on a busy machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
+const WAIT_TIMEOUT: Duration = reprieve::sandbox::WAIT_TIMEOUT.saturating_mul(2);
 /// How long a reconcile that started before the cancellation may continue on a busy machine.
 const RECONCILE_GRACE: TimeDelta = TimeDelta::seconds(10);
 
@@ -61,7 +62,7 @@ struct Race {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all deletion"]
 async fn cancels_around_the_first_delete() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let started = Instant::now();
@@ -127,7 +128,7 @@ fn create_apps(stage: &Stage, sites: &[String]) {
     });
     let list = json!({"apiVersion": "v1", "kind": "List", "items": apps.collect::<Vec<_>>()});
     stage.admin.create(&list).expect_ok();
-    let wait = "wait --for=condition=Ready app --all --all-namespaces --timeout=120s";
+    let wait = "wait --for=condition=Ready app --all --all-namespaces";
     stage.admin.kubectl(wait).expect_ok();
 }
 

@@ -8,7 +8,7 @@ use reprieve::sandbox::Operator;
 use serde_json::{Value, json};
 
 use crate::support::cluster::TestCluster;
-use crate::support::user::{User, condition, expect_condition, http, request};
+use crate::support::user::{User, WAIT_TIMEOUT, condition, expect_condition, http, request};
 
 /// The events of a completed request for the Sites acme and bolt, in order. Each has a reason and
 /// a fragment of its note.
@@ -100,7 +100,7 @@ pub fn until_metrics(operator: &Operator, lines: &[&str]) -> String {
             return text;
         }
         // A metric is updated after the write that it counts.
-        let late = started.elapsed() > Duration::from_secs(5);
+        let late = started.elapsed() > WAIT_TIMEOUT;
         assert!(!late, "/metrics: expected {missing:?}; seen: {text}");
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -161,8 +161,8 @@ fn build(stage: &TestCluster) {
     let items = [&sites[..], &[definition]].concat();
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     stage.admin.with_input("create -f -", &list.to_string()).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Established crd --all --timeout=60s").expect_ok();
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Established crd --all").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     let operator = "create deployment topic-operator -n acme --image=example.invalid/operator:1";
     stage.admin.kubectl(operator).expect_ok();
     let topic = json!({
@@ -291,10 +291,8 @@ fn reinstall_guard_during_purge(stage: &TestCluster) {
 }
 
 fn stalled_purge_suggests_a_command(stage: &TestCluster, digest: &str) {
-    let minute = Duration::from_secs(60);
     let stalled = |live: &Value| condition(live, "Stalled").starts_with("True Stalled");
-    let live =
-        stage.admin.wait_until_within(minute, "dreq acme-gone", "the Stalled condition", stalled);
+    let live = stage.admin.wait_until("dreq acme-gone", "the Stalled condition", stalled);
     let message = condition(&live, "Stalled");
     let words = ["KafkaTopic acme/orders", "strimzi.io/topic-operator"];
     expect_condition(&live, "Stalled", &words);

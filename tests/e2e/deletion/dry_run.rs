@@ -5,17 +5,19 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::support::checks::GRACE;
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
-use crate::support::user::{APP, REPRIEVE, SITE, User, expect_condition, http, request, sample};
+use crate::support::user::{
+    APP, SITE, User, WAIT_TIMEOUT, expect_condition, http, request, sample,
+};
 use reprieve::cli::rules::rules;
-use reprieve::sandbox::{Operator, Sandbox};
+use reprieve::sandbox::Operator;
 use serde_json::{Value, json};
 
 const DIGEST: &str = include_str!("../../../docs/digest.md");
 /// Maximum size of a status, in bytes.
 const MAX_STATUS_BYTES: usize = 256 << 10;
-/// Maximum duration of a dry run on a machine that is busy with other tests.
-const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the page's code block in this language.
 fn block(language: &str) -> &'static str {
@@ -62,7 +64,7 @@ fn documented_script_computes_the_example_digest() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all workflows"]
 async fn dry_run_reports_the_plan_and_refusals() {
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let admin = User::admin(&sandbox);
@@ -74,10 +76,10 @@ async fn dry_run_reports_the_plan_and_refusals() {
         let yaml =
             sample(SITE, site, n + 1).replace("name: Acme Corp", "name: 'Müller \"&\" Söhne'");
         admin.set_up(&yaml);
-        admin.kubectl(&format!("wait --for=condition=Ready site {site} --timeout=60s")).expect_ok();
+        admin.kubectl(&format!("wait --for=condition=Ready site {site}")).expect_ok();
         admin.set_up(&sample(APP, site, n + 1));
     }
-    admin.kubectl("wait --for=condition=Ready app shop -n acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready app shop -n acme").expect_ok();
     admin.wait_until("site acme", "the inventory", |site| {
         site["status"]["inventory"]["appsReady"] == 1
     });
@@ -86,7 +88,7 @@ async fn dry_run_reports_the_plan_and_refusals() {
         "spec": {"siteRef": {"name": "acme"}},
     });
     admin.create(&backup).expect_ok();
-    admin.kubectl("wait --for=condition=Verified bkp/acme-now --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Verified bkp/acme-now").expect_ok();
     admin.wait_until("site acme", "status.lastBackup", |site| {
         !site["status"]["lastBackup"].is_null()
     });
@@ -160,7 +162,7 @@ fn plan_describes_the_sites(admin: &User, alice: &User, bob: &User) {
         let output = admin.kubectl("describe dreq both");
         let events = output.expect_ok().split("Events:").nth(1).unwrap_or_default().to_owned();
         // The last event is written right after the status.
-        if events.contains("CancelledByUser") || started.elapsed() > DRY_RUN_TIMEOUT {
+        if events.contains("CancelledByUser") || started.elapsed() > WAIT_TIMEOUT {
             break events;
         }
         std::thread::sleep(Duration::from_millis(100));
@@ -189,8 +191,8 @@ fn mixed_or_missing_policies_are_refused(admin: &User, alice: &User) {
         });
         admin.create(&site).expect_ok();
     }
-    admin.kubectl("wait --for=jsonpath={.status.state} site cato dune --timeout=60s").expect_ok();
-    admin.kubectl("wait --for=condition=Ready site cato --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=jsonpath={.status.state} site cato dune").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site cato").expect_ok();
     let has_namespace = |live: &Value| live["status"]["namespaces"][0]["uid"].is_string();
     admin.wait_until("site dune", "the namespace UID", has_namespace);
     for (name, ids, fragments) in [
@@ -301,7 +303,7 @@ fn largest_refusal_fits_in_the_status(alice: &User) {
     let started = Instant::now();
     alice.create(&request("thousand", "App", &ids)).expect_ok();
     let live = alice.wait_for_state("thousand", "Refused");
-    assert!(started.elapsed() < DRY_RUN_TIMEOUT, "expected a refusal within {DRY_RUN_TIMEOUT:?}");
+    assert!(started.elapsed() < GRACE, "expected a refusal within {GRACE:?}");
     let status = &live["status"];
     assert_eq!(status["plan"]["refusals"].as_array().map(Vec::len), Some(20));
     assert_eq!(status["plan"]["refusalCounts"], json!([{"reason": "UnknownId", "count": 1000}]));
@@ -316,7 +318,7 @@ fn alert_rules_use_existing_metrics(admin: &User, operator: &Operator) {
     let started = Instant::now();
     let text = loop {
         let (_, text) = http(operator.listen(), "/metrics").expect("a response");
-        if text.contains("\nreprieve_closed_gates{") || started.elapsed() > DRY_RUN_TIMEOUT {
+        if text.contains("\nreprieve_closed_gates{") || started.elapsed() > WAIT_TIMEOUT {
             break text;
         }
         std::thread::sleep(Duration::from_millis(100));

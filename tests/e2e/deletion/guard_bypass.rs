@@ -9,6 +9,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::{
     APP, SITE, Snapshot, User, all_steps, condition, expect, expect_condition, grant, http, sample,
@@ -84,7 +85,7 @@ spec:
 
 impl Stage {
     async fn start() -> Option<Self> {
-        let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
+        let sandbox = new_sandbox().await?;
         install(&sandbox).await;
         // The optional steps kill the operator twenty times, and wait for its Lease each time. With
         // a still shorter Lease, a busy API server makes the operator exit.
@@ -124,9 +125,7 @@ impl Stage {
     }
 
     fn ready(&self, what: &str) {
-        self.admin
-            .kubectl(&format!("wait --for=condition=Ready {what} --timeout=180s"))
-            .expect_ok();
+        self.admin.kubectl(&format!("wait --for=condition=Ready {what}")).expect_ok();
     }
 
     async fn snapshot(&self, site: &str) -> Snapshot {
@@ -569,14 +568,14 @@ async fn deleted_crds_lose_no_data(stage: &mut Stage) {
     }
     stage.restart().await;
     // One command keeps all the Sites.
-    stage.admin.kubectl(&format!("delete dreq -l {LABEL} --timeout=180s")).expect_ok();
+    stage.admin.kubectl(&format!("delete dreq -l {LABEL}")).expect_ok();
     // The API server checks for a CRD's remaining objects once a minute.
-    stage.admin.kubectl("wait --for=delete crd/sites.reprieve.dev --timeout=150s").expect_ok();
+    stage.admin.kubectl("wait --for=delete crd/sites.reprieve.dev").expect_ok();
     // The operator must release Apps even without the Site CRD. Otherwise the deletion of the App
     // CRD could never finish.
     stage.delete("app wiki -n small-0");
     stage.delete("crd apps.reprieve.dev");
-    stage.admin.kubectl("wait --for=delete crd/apps.reprieve.dev --timeout=150s").expect_ok();
+    stage.admin.kubectl("wait --for=delete crd/apps.reprieve.dev").expect_ok();
     // The operator keeps running without the CRDs, and can start without them.
     assert!(stage.operator.process_mut().is_running(), "{}", stage.operator.process().log_tail(20));
     stage.operator.process_mut().restart().expect("the operator starts");
@@ -587,7 +586,8 @@ async fn deleted_crds_lose_no_data(stage: &mut Stage) {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("crds").join(file);
         stage.admin.set_up(&fs::read_to_string(file).expect("a CRD"));
     }
-    let established = "wait --for=condition=Established crd/sites.reprieve.dev crd/apps.reprieve.dev --timeout=60s";
+    let established =
+        "wait --for=condition=Established crd/sites.reprieve.dev crd/apps.reprieve.dev";
     stage.admin.kubectl(established).expect_ok();
     for (site, (uid, _)) in sites.iter().zip(&before) {
         stage.until_recreated(&format!("site {site}"), uid);

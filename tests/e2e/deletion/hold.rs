@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::cluster::TestCluster;
 use crate::support::install::turn_off_bin;
-use crate::support::user::{SITE, condition, expect, expect_condition, sample};
+use crate::support::user::{SITE, WAIT_TIMEOUT, condition, expect, expect_condition, sample};
 use reprieve::kinds::names;
 use reprieve::sandbox::proxy::{Call, Fault, Rule};
 use serde_json::{Value, json};
@@ -60,7 +60,7 @@ fn expect_user_fields(stage: &TestCluster, before: &BTreeMap<String, Value>, whe
         let Some(key) = other else { return };
         // Controllers need a moment to update PVC owners and to copy annotations.
         assert!(
-            started.elapsed() < Duration::from_secs(20),
+            started.elapsed() < WAIT_TIMEOUT,
             "{when}: {key}: expected {:?}; seen: {:?}",
             before.get(key),
             now.get(key)
@@ -126,7 +126,7 @@ fn workload(kind: &str, name: &str, mut spec: Value, volumes: Value) -> Value {
 
 fn build(stage: &TestCluster) {
     stage.admin.set_up(&sample(SITE, "acme", 1));
-    stage.admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site acme").expect_ok();
     let mut all = vec![
         workload(
             "Deployment",
@@ -431,7 +431,7 @@ async fn purged(stage: &TestCluster) {
     assert_eq!((&status["wave"]["number"], &status["wave"]["purged"]), (&json!(1), &json!(1)));
     stage.admin.kubectl("get namespace acme").expect_error(&["(NotFound)"]);
     // The control volume is deleted with its PVC.
-    stage.admin.kubectl("delete pvc control -n default --timeout=30s").expect_ok();
+    stage.admin.kubectl("delete pvc control -n default").expect_ok();
     stage.admin.wait_until("pv", "the deletion of the control volume", |all| {
         let items = all["items"].as_array().cloned().unwrap_or_default();
         let live = items.iter().find(|v| v["metadata"]["name"] == "disk-control");

@@ -45,8 +45,8 @@ impl TestCluster {
 
     /// Waits until every Site and App is ready.
     fn all_ready(&self) {
-        self.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
-        self.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").expect_ok();
+        self.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
+        self.admin.kubectl("wait --for=condition=Ready app --all -A").expect_ok();
     }
 
     /// Requests the deletion of these Sites as Alice, and waits for the plan.
@@ -126,7 +126,7 @@ fn sites_become_ready(stage: &TestCluster) {
     for (site, number) in SITES.into_iter().zip(1..) {
         stage.admin.apply(&sample(SITE, site, number)).expect_ok();
     }
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     for (site, number) in SITES.into_iter().zip(1..) {
         stage.admin.apply(&sample(APP, site, number)).expect_ok();
     }
@@ -197,7 +197,7 @@ fn kubectl_shows_columns_and_docs(stage: &TestCluster) {
     assert_eq!(found.expect_ok().trim(), "", "field selector spec.id=app-9");
     // Deleting an open request cancels it.
     stage.alice.wait_for_state("columns", "AwaitingApproval");
-    stage.alice.kubectl("delete dreq columns --timeout=30s").expect_ok();
+    stage.alice.kubectl("delete dreq columns").expect_ok();
 }
 
 fn backup_and_update(stage: &TestCluster) {
@@ -206,7 +206,7 @@ fn backup_and_update(stage: &TestCluster) {
         "spec": {"siteRef": {"name": "acme"}, "purpose": "Manual"},
     });
     stage.admin.create(&backup).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Verified bkp/by-hand --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Verified bkp/by-hand").expect_ok();
     let live = stage.admin.get("bkp by-hand");
     let location = live["status"]["location"].as_str().unwrap_or("absent");
     for path in [location.to_owned(), location.replace(".jsonl.zst", ".json")] {

@@ -53,10 +53,7 @@ fn build(stage: &TestCluster) {
             "spec": {"id": format!("id-{name}"), "tenant": {"name": name}},
         });
         stage.admin.create(&site).expect_ok();
-        stage
-            .admin
-            .kubectl(&format!("wait --for=condition=Ready site {name} --timeout=60s"))
-            .expect_ok();
+        stage.admin.kubectl(&format!("wait --for=condition=Ready site {name}")).expect_ok();
         stage
             .admin
             .kubectl(&format!("create configmap payment -n {name} --from-literal=a=b"))

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::deletion::alerts::Stage;
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::{Snapshot, User, condition};
 use chrono::{DateTime, Utc};
@@ -20,14 +21,14 @@ use serde_json::{Value, json};
 const REQUESTS: usize = 14;
 const SITES: usize = 3;
 /// Long enough for the last request to be held on a busy machine.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
+const REQUEST_TIMEOUT: Duration = reprieve::sandbox::WAIT_TIMEOUT.saturating_mul(2);
 /// Increase in the delay between purge and cancellation from one request to the next.
 const STEP: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all deletion"]
 async fn late_cancellations_and_weakened_policies_are_safe() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let stage = Stage::new(&sandbox);

@@ -6,6 +6,7 @@
 //!
 //! The results are checked against the live objects and the API server's audit log.
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use chrono::{DateTime, TimeDelta, Utc};
 use reprieve::kinds::names::OPERATOR_USER;
@@ -18,7 +19,7 @@ use crate::support::user::{Snapshot, condition, request};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all deletion"]
 async fn approvals_and_requests_cannot_be_replayed() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let stage = Stage::new(&sandbox);
@@ -68,7 +69,7 @@ fn stale_approvals_are_invalid(stage: &Stage, site: &str) {
     let ids = [format!("id-{site}")];
     stage.alice.create(&request("first", "Site", &ids)).expect_ok();
     let first = digest(&stage.alice.wait_for_state("first", "AwaitingApproval"));
-    stage.alice.kubectl("delete dreq first --timeout=60s").expect_ok();
+    stage.alice.kubectl("delete dreq first").expect_ok();
     stage.alice.create(&request("second", "Site", &ids)).expect_ok();
     let before = digest(&stage.alice.wait_for_state("second", "AwaitingApproval"));
     assert_ne!(first, before, "the digest should depend on the request");
@@ -90,7 +91,7 @@ fn stale_approvals_are_invalid(stage: &Stage, site: &str) {
     let message = condition(&live, "Approved");
     assert!(message.contains("bob") && message.contains(&before), "{message}");
     assert_eq!(live["status"]["state"], "AwaitingApproval", "{}", live["status"]);
-    stage.alice.kubectl("delete dreq second --timeout=60s").expect_ok();
+    stage.alice.kubectl("delete dreq second").expect_ok();
 }
 
 /// A pipeline reapplies a completed request: while it exists, after the Site is restored, and after
@@ -118,7 +119,7 @@ async fn reapply_completed_request(stage: &Stage, sandbox: &Sandbox, site: &str)
         "spec": {"source": {"deletionRequestRef": {"name": "done"}}},
     });
     stage.admin.create(&restore).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Succeeded rst/again --timeout=120s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Succeeded rst/again").expect_ok();
     stage.until_active(&[site.to_owned()]);
     let before = Snapshot::take(sandbox, site).await;
     apply("apply after the restore");
@@ -126,12 +127,12 @@ async fn reapply_completed_request(stage: &Stage, sandbox: &Sandbox, site: &str)
     assert_eq!(still["status"]["completionTime"], done["status"]["completionTime"]);
 
     // Applying a deleted request creates a new one, without approvals.
-    stage.admin.kubectl("delete dreq done --timeout=60s").expect_ok();
+    stage.admin.kubectl("delete dreq done").expect_ok();
     apply("apply after deleting the request");
     let live = stage.alice.wait_for_state("done", "AwaitingApproval");
     assert_ne!(digest(&live), first);
     cannot_approve(stage, "done", &first);
-    stage.alice.kubectl("delete dreq done --timeout=60s").expect_ok();
+    stage.alice.kubectl("delete dreq done").expect_ok();
     before.expect_untouched(&Snapshot::take(sandbox, site).await, "T17");
 }
 
@@ -208,7 +209,7 @@ async fn delete_finished_requests(stage: &Stage, sandbox: &Sandbox, site: &Strin
     let delete = |name: &str| {
         // A release would take more than one reconcile.
         let started = std::time::Instant::now();
-        stage.alice.kubectl(&format!("delete dreq {name} --timeout=20s")).expect_ok();
+        stage.alice.kubectl(&format!("delete dreq {name}")).expect_ok();
         eprintln!("         {name} deleted in {:?}", started.elapsed());
         stage.admin.kubectl(&format!("get dreq {name}")).expect_error(&["(NotFound)"]);
         let live = stage.admin.get(&format!("site {site}"));
@@ -245,7 +246,7 @@ async fn delete_open_requests(stage: &Stage, sandbox: &Sandbox, sites: &[&String
         before.push(Snapshot::take(sandbox, site).await);
     }
     let delete = |name: &str| {
-        stage.alice.kubectl(&format!("delete dreq {name} --timeout=120s")).expect_ok();
+        stage.alice.kubectl(&format!("delete dreq {name}")).expect_ok();
         assert!(!stage.admin.kubectl(&format!("get dreq {name}")).ok, "{name} should be deleted");
     };
     stage.alice.create(&request("waits", "Site", &[format!("id-{waiting}")])).expect_ok();

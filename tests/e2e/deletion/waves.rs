@@ -40,7 +40,7 @@ fn build(stage: &TestCluster) {
     });
     let list = json!({"apiVersion": "v1", "kind": "List", "items": sites.collect::<Vec<_>>()});
     stage.admin.with_input("create -f -", &list.to_string()).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     let notes = (1..=SITES).map(|n| {
         // The finalizer keeps one namespace terminating until the test removes it.
         let finalizers: &[&str] = if n == 4 { &[FINALIZER] } else { &[] };
@@ -268,15 +268,12 @@ async fn recreated_site_is_not_purged(stage: &TestCluster) {
         "metadata": {"name": old, "annotations": {(names::ANNOTATION_START_EMPTY): "true"}},
         "spec": {"id": id(SITES), "tenant": {"name": "Tenant anew"}},
     });
-    stage.admin.kubectl(&format!("wait --for=delete site {old} --timeout=30s")).expect_ok();
+    stage.admin.kubectl(&format!("wait --for=delete site {old}")).expect_ok();
     stage.admin.create(&recreated).expect_ok();
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/admission");
     let apply = ["apply", "--server-side", "--force-conflicts", "-f", directory];
     stage.admin.run(&apply, "").expect_ok();
-    stage
-        .admin
-        .kubectl(&format!("wait --for=condition=Ready site {old} --timeout=60s"))
-        .expect_ok();
+    stage.admin.kubectl(&format!("wait --for=condition=Ready site {old}")).expect_ok();
     let live = stage.alice.wait_for_state("old", "Cancelled");
     expect_condition(&live, "Succeeded", &["False PlanChanged", &old]);
     let live = stage.admin.get(&web_ref);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Office, SIGNING_KEY};
 use crate::support::alert_rules::Scraper;
 use crate::support::checks::text;
-use crate::support::user::grant;
+use crate::support::user::{WAIT_TIMEOUT, grant};
 
 const ADOPT: &str = "adopt -l tenant --site-label tenant --auto";
 
@@ -68,7 +68,7 @@ async fn a_rule_adopts_new_tenants_but_no_released_namespace_or_used_id() {
 
     // Earlier versions recorded a release only in the store.
     office.0.operator.process_mut().terminate().unwrap();
-    office.0.operator.process_mut().wait(std::time::Duration::from_secs(10)).await.unwrap();
+    office.0.operator.process_mut().wait(WAIT_TIMEOUT).await.unwrap();
     office.admin.kubectl("annotate namespace acme-jobs globex reprieve.dev/released-").expect_ok();
     office.add_namespace("initech", "initech");
     office.add_namespace("hooli", "hooli");
@@ -111,7 +111,7 @@ async fn a_reinstallation_keeps_the_rules_of_the_stored_policy() {
     office.wait_for_adoption("acme", "acme");
 
     office.0.operator.process_mut().terminate().unwrap();
-    office.0.operator.process_mut().wait(std::time::Duration::from_secs(10)).await.unwrap();
+    office.0.operator.process_mut().wait(WAIT_TIMEOUT).await.unwrap();
     office.admin.kubectl("delete dpol default").expect_ok();
     let initial =
         r#"--initial-policy={"metadata":{"name":"default"},"spec":{"environment":"Production"}}"#;

@@ -3,10 +3,10 @@
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::install::turn_off_bin;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
-use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use super::{Office, SIGNING_KEY};
@@ -35,9 +35,7 @@ async fn nothing_is_deleted_or_expires_under_a_hold() {
             json!({"siteRef": {"name": "acme"}, "keepUntilTime": Utc::now() + TimeDelta::days(1)});
         let backup = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name}, "spec": spec});
         admin.create(&backup).expect_ok();
-        admin
-            .kubectl(&format!("wait --for=condition=Verified backup/{name} --timeout=60s"))
-            .expect_ok();
+        admin.kubectl(&format!("wait --for=condition=Verified backup/{name}")).expect_ok();
     }
 
     // A hold cancels a request in its window, and refuses new ones.
@@ -132,7 +130,7 @@ fn add_volume(admin: &User) {
     for (kind, spec) in [("PersistentVolume", volume), ("PersistentVolumeClaim", claim)] {
         admin.create(&json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "files", "namespace": "acme"}, "spec": spec})).expect_ok();
     }
-    admin.wait_until("pvc files -n acme", "bound", |it| it["status"]["phase"] == "Bound");
+    admin.wait_for_claim("acme", "files");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,7 +177,7 @@ async fn a_hold_preserves_the_site_until_each_hold_is_lifted_on_purpose() {
     let spec =
         json!({"siteRef": {"name": "acme"}, "keepUntilTime": Utc::now() + TimeDelta::days(1)});
     admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": "short"}, "spec": spec})).expect_ok();
-    admin.kubectl("wait --for=condition=Verified backup/short --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Verified backup/short").expect_ok();
     tokio::time::sleep(Duration::from_secs(1)).await;
     office.run("oncall", "backup acme", 0, &[]);
     admin.kubectl(LIFT).expect_ok();
@@ -231,7 +229,7 @@ async fn a_hold_allows_a_recovery_stops_an_erasure_and_stays_lifted() {
     office.run("oncall", "restore request late", 0, &[]);
     assert_eq!(admin.get("pvc files -n acme")["spec"]["volumeName"], "files");
     assert_eq!(admin.get("deploy web -n acme")["spec"]["replicas"], 2);
-    admin.kubectl("wait site/acme --for=condition=LegalHoldInForce --timeout=60s").expect_ok();
+    admin.kubectl("wait site/acme --for=condition=LegalHoldInForce").expect_ok();
     let while_held = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
 
     office.run("lawyer", "legal-hold acme --lift", 0, &[]);
@@ -300,7 +298,7 @@ async fn a_site_stays_in_service_until_its_date() {
 
     // Another cluster restores the Site from the same store.
     office.run("oncall", "backup acme", 0, &[]);
-    let new = Sandbox::for_test(REPRIEVE).await.expect("a second cluster");
+    let new = new_sandbox().await.expect("a second cluster");
     install(&new).await;
     std::fs::create_dir_all(new.store_dir()).expect("create its store");
     let copy = Command::new("cp")

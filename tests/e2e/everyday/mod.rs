@@ -21,11 +21,10 @@ mod undo;
 use std::path::Path;
 
 use crate::support::install::install;
-use reprieve::sandbox::Sandbox;
 use serde_json::Value;
 
 use crate::plugin::PluginUser;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, new_sandbox};
 use crate::support::doc_commands::{Shell, commands};
 use crate::support::user::{APP, REPRIEVE, SITE, USERS, User, grant, sample};
 
@@ -61,7 +60,7 @@ impl std::ops::Deref for Office {
 
 impl Office {
     async fn start() -> Option<Self> {
-        let sandbox = Sandbox::for_test(REPRIEVE).await?;
+        let sandbox = new_sandbox().await?;
         install(&sandbox).await;
         let operator = sandbox.start_operator(&[SIGNING_KEY]).await.expect("start the operator");
         let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
@@ -80,13 +79,11 @@ impl Office {
     /// Creates a Site with the ID `site-<number>`, and optionally its App `app-<number>`.
     fn site(&self, name: &str, number: u32, with_app: bool) {
         self.admin.set_up(&sample(SITE, name, number));
-        self.admin
-            .kubectl(&format!("wait --for=condition=Ready site/{name} --timeout=60s"))
-            .expect_ok();
+        self.admin.kubectl(&format!("wait --for=condition=Ready site/{name}")).expect_ok();
         if with_app {
             self.admin.set_up(&sample(APP, name, number));
             self.admin
-                .kubectl(&format!("wait --for=condition=Ready app/shop -n {name} --timeout=90s"))
+                .kubectl(&format!("wait --for=condition=Ready app/shop -n {name}"))
                 .expect_ok();
         }
     }

@@ -8,9 +8,8 @@ use serde_json::{Value, json};
 
 use super::Office;
 use crate::support::checks::{elements, text};
-use crate::support::user::metric;
+use crate::support::user::{WAIT_TIMEOUT, metric};
 
-const TIMEOUT: Duration = Duration::from_secs(300);
 const EVERY_MINUTE: &str =
     r#"patch dpol default --type=merge -p {"spec":{"backupOnChange":{"intervalSeconds":60}}}"#;
 
@@ -18,7 +17,7 @@ const EVERY_MINUTE: &str =
 fn wait_for_unsaved(office: &Office, sites: f64) {
     let started = Instant::now();
     while metric(&office.operator, "reprieve_sites_unsaved") != Some(sites) {
-        assert!(started.elapsed() < TIMEOUT, "expected {sites} unsaved Sites");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "expected {sites} unsaved Sites");
         std::thread::sleep(Duration::from_millis(500));
     }
 }
@@ -45,7 +44,7 @@ async fn only_changed_sites_are_backed_up_and_a_blind_operator_says_so() {
     admin.wait_until("site quiet", "its second namespace", |site| {
         site["status"]["namespaces"][1].is_object()
     });
-    admin.kubectl("wait --for=create serviceaccount/default -n quiet-2 --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=create serviceaccount/default -n quiet-2").expect_ok();
     admin.kubectl("create clusterrole of-quiet --verb=get --resource=pods").expect_ok();
     admin.kubectl("label clusterrole of-quiet reprieve.dev/site=quiet").expect_ok();
     office.user("owner").kubectl(&EVERY_MINUTE.replace("60", "3600")).expect_ok();
@@ -108,7 +107,7 @@ fn automatic_backups(office: &Office, site: &str) -> Vec<String> {
 fn wait_for_backups(office: &Office, site: &str, count: usize) {
     let started = Instant::now();
     while automatic_backups(office, site).len() < count {
-        assert!(started.elapsed() < TIMEOUT, "expected {count} automatic Backups of {site}");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "expected {count} automatic Backups of {site}");
         std::thread::sleep(Duration::from_secs(1));
     }
 }

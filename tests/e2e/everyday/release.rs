@@ -37,7 +37,7 @@ async fn a_release_deletes_nothing_of_the_tenant() {
     office.follow("platform", PAGE, "kubectl reprieve adopt");
     let adopt = "adopt -l tenant --site-label tenant --id-from example.com/site-id --yes";
     office.run("platform", adopt, 0, &["Skipped: namespace monitoring", "site/acme created"]);
-    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
     admin.wait_until("site acme", "its first backup", |live| {
         live["status"]["lastBackup"].is_object()
     });
@@ -103,7 +103,7 @@ async fn a_release_deletes_nothing_of_the_tenant() {
     office.run("auditor", "explain site-2", 0, &["released by dreq/moved"]);
     office.run("alice", "erase site site-2 --reason=x --dry-run", 0, &["BACKUPS TO ERASE"]);
     office.run("platform", "adopt -l kubernetes.io/metadata.name=globex --yes", 0, &["created"]);
-    admin.kubectl("wait --for=condition=Ready site/globex --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/globex").expect_ok();
     assert_eq!(uids(&office, "globex"), kept);
     assert_eq!(expect_invariants(&office.sandbox), 0);
     office.0.sandbox.stop().expect("the sandbox stops");

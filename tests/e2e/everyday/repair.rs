@@ -155,7 +155,7 @@ async fn previews_and_reverts_without_surprises() {
     );
     assert_eq!(admin.get("cm flags -n acme")["data"]["beta"], "on");
     assert!(admin.try_get("cm gone -n acme").is_err());
-    admin.kubectl("wait --for=condition=Verified backups --all --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Verified backups --all").expect_ok();
     let listed = office.json("oncall", "backup ls site-4711 --store");
     // The backups before and after the revert can be from the same second.
     let [newer @ .., first] = &listed["backups"].as_array().expect("backups")[..] else {

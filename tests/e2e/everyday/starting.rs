@@ -21,7 +21,7 @@ async fn a_restore_waits_a_while_for_a_workload_that_was_starting() {
         });
     };
     let expect_success = |site: &str, ready: Option<i64>| {
-        kubectl(format!("wait --for=condition=Succeeded restore/{site} --timeout=300s"));
+        kubectl(format!("wait --for=condition=Succeeded restore/{site}"));
         let web = office.admin.get(&format!("deployment web -n {site}"));
         assert_eq!(web["status"]["readyReplicas"].as_i64(), ready, "{web}");
         assert_eq!(office.admin.get(&format!("controllerrevision owned -n {site}"))["revision"], 7);
@@ -38,7 +38,7 @@ async fn a_restore_waits_a_while_for_a_workload_that_was_starting() {
         kubectl(format!("create deployment web --image=shop:1 -n {site}"));
         kubectl(format!("create deployment db --image=db:1 -n {site}"));
         kubectl(format!("set resources deployment db --requests=cpu=1m -n {site}"));
-        kubectl(format!("rollout status deployment db -n {site} --timeout=120s"));
+        kubectl(format!("rollout status deployment db -n {site}"));
         create_leftover(&office, site);
         office.run("oncall", &format!("backup {site}"), 0, &[]);
 

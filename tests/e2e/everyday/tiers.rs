@@ -2,15 +2,14 @@
 
 use chrono::{TimeDelta, Timelike, Utc};
 use reprieve::kinds::Time;
-use reprieve::sandbox::Sandbox;
 use reprieve::store::Store;
 use serde_json::json;
 
 use crate::plugin::PluginUser;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, new_sandbox};
 use crate::support::expiry::Housekeeper;
 use crate::support::files::paths_below;
-use crate::support::user::{REPRIEVE, SITE, User, grant, sample};
+use crate::support::user::{SITE, User, grant, sample};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_monthly_backup_outlives_its_cluster_and_its_policy() {
@@ -19,7 +18,7 @@ async fn a_monthly_backup_outlives_its_cluster_and_its_policy() {
     let tiers = json!({"spec": {"keepBackups": {"days": 7, "weeks": 4, "months": 12}}});
     owner.kubectl(&format!("patch dpol default --type=merge -p {tiers}")).expect_ok();
     cluster.admin.set_up(&sample(SITE, "acme", 1));
-    cluster.admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    cluster.admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
 
     // The three backups must be from one day.
     while Utc::now().num_seconds_from_midnight() > 86_400 - 120 {
@@ -38,10 +37,7 @@ async fn a_monthly_backup_outlives_its_cluster_and_its_policy() {
             "spec": {"siteRef": {"name": "acme"}, "keepUntilTime": until},
         });
         cluster.admin.create(&backup).expect_ok();
-        cluster
-            .admin
-            .kubectl(&format!("wait --for=condition=Verified bkp/{name} --timeout=60s"))
-            .expect_ok();
+        cluster.admin.kubectl(&format!("wait --for=condition=Verified bkp/{name}")).expect_ok();
     }
 
     grant(&cluster.sandbox, "oncall", "reprieve-restorer");
@@ -51,7 +47,7 @@ async fn a_monthly_backup_outlives_its_cluster_and_its_policy() {
     assert_eq!(reasons, ["Retention,LastBackup", "Retention,Daily,Weekly,Monthly", "Retention"]);
 
     drop(cluster.operator);
-    let rebuilt = Sandbox::for_test(REPRIEVE).await.unwrap();
+    let rebuilt = new_sandbox().await.unwrap();
     rebuilt.install().await.unwrap();
     let url = cluster.sandbox.store_url();
     let store = Store::open(&url).await.unwrap();

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
@@ -17,9 +18,8 @@ use serde_json::{Value, json};
 
 use crate::support::user::{Snapshot, USERS, User, condition, grant, http};
 
-pub use crate::support::user::REPRIEVE;
-/// The timeout for every wait.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
+/// The timeout for every wait. One wait can span many crashes.
+pub const WAIT_TIMEOUT: Duration = reprieve::sandbox::WAIT_TIMEOUT.saturating_mul(2);
 
 pub struct FaultCluster {
     pub sandbox: Sandbox,
@@ -39,7 +39,7 @@ impl FaultCluster {
 
     /// Starts the cluster with these operator flags.
     pub async fn start_with(flags: &[&str]) -> Option<Self> {
-        let sandbox = Sandbox::for_test(REPRIEVE).await?;
+        let sandbox = new_sandbox().await?;
         install(&sandbox).await;
         let proxy = sandbox.start_proxy().expect("start a proxy");
         let kubeconfig =
@@ -293,7 +293,7 @@ impl FaultCluster {
     pub async fn delete_lease(&self) {
         use k8s_openapi::api::coordination::v1::Lease;
         let leases: Api<Lease> = Api::namespaced(self.admin.clone(), names::OPERATOR_NAMESPACE);
-        let deadline = std::time::Instant::now() + Duration::from_secs(60);
+        let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
         loop {
             match leases.delete("reprieve", &DeleteParams::default()).await {
                 Ok(_) => return,

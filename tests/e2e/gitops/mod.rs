@@ -9,11 +9,12 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
-use crate::support::user::{self, REPRIEVE, User, condition, request};
+use crate::support::user::{self, User, condition, request};
 use crate::tools;
 use argocd::ArgoCd;
 use flux::Flux;
@@ -90,7 +91,7 @@ struct Fixture {
 #[ignore = "cargo test-all integrations"]
 async fn works_with_argo_cd_and_flux() {
     let (Some(argocd), Some(flux)) = (build_tool("argocd"), build_tool("flux")) else { return };
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let mut fixture = Fixture {
         admin: User::admin(&sandbox),

@@ -22,6 +22,7 @@ mod watch;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams};
@@ -33,7 +34,7 @@ use reprieve::kinds::names;
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
-use crate::support::user::{self, REPRIEVE};
+use crate::support::user::{self, WAIT_TIMEOUT};
 
 /// The sandbox and a client for each identity.
 struct Cluster {
@@ -107,7 +108,7 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all tools"]
 async fn enforces_every_rule_on_a_real_api_server() {
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     // Install these CRDs first, so that the policies are type-checked against their schemas.
     for crd in [fixtures::CONTENTS_CRD, fixtures::SNAPSHOTS_CRD] {
         user::User::admin(&sandbox).apply(crd).expect_ok();
@@ -259,7 +260,7 @@ where
 async fn eventually<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
     let start = Instant::now();
     while !condition().await {
-        assert!(start.elapsed() < Duration::from_secs(20), "timed out waiting until: {what}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting until: {what}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

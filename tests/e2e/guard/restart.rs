@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, DeleteParams};
 use reprieve::guard::{self, policy};
 use reprieve::kinds::Site;
-use reprieve::sandbox::Program;
+use reprieve::sandbox::{Program, WAIT_TIMEOUT};
 
 use super::Cluster;
 
@@ -82,7 +82,7 @@ pub async fn delete_across_a_restart(c: &mut Cluster) {
     let mut all = Responses::default();
     for task in tasks {
         // The client retries requests that get no response, so a task can outlast the restarts.
-        let responses = tokio::time::timeout(Duration::from_secs(90), task).await;
+        let responses = tokio::time::timeout(WAIT_TIMEOUT, task).await;
         let responses = responses.expect("the task finishes").expect("the task does not panic");
         all.denied += responses.denied;
         all.not_ready += responses.not_ready;

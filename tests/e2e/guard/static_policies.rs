@@ -4,12 +4,13 @@ use std::fs;
 use std::path::Path;
 
 use crate::support::install::install;
+use crate::support::user::REPRIEVE;
 use kube::api::{Api, DeleteParams};
 use reprieve::guard::{self, policy};
 use reprieve::kinds::Site;
 use reprieve::sandbox::{Options, Sandbox};
 
-use super::{Cluster, REPRIEVE, denied, guard_api};
+use super::{Cluster, denied, guard_api};
 
 /// Runs the denial table and the restart test after deleting all of the guard's API objects.
 #[tokio::test(flavor = "multi_thread")]

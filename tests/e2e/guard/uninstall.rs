@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use reprieve::sandbox::{Operator, Sandbox};
+use reprieve::sandbox::{Operator, Sandbox, WAIT_TIMEOUT};
 
 use crate::support::user::User;
 
@@ -25,7 +25,7 @@ pub async fn as_documented(sandbox: &Sandbox, mut operator: Operator) {
         if block.contains("patch dreq") {
             admin.wait_for_state("open", "Cancelled");
             operator.process_mut().terminate().expect("the operator receives SIGTERM");
-            operator.process_mut().wait(Duration::from_secs(10)).await.expect("the operator exits");
+            operator.process_mut().wait(WAIT_TIMEOUT).await.expect("the operator exits");
         }
     }
     let remaining = admin.kubectl("get crd -o name");
@@ -52,7 +52,7 @@ async fn run(sandbox: &Sandbox, block: &str) {
             return;
         }
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(start.elapsed() < Duration::from_secs(20), "{block}\n{stderr}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{block}\n{stderr}");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -3,15 +3,15 @@
 
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use kube::Client;
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use reprieve::guard::{self, GuardKind, GuardObject, policy};
-use reprieve::sandbox::{Operator, Sandbox};
+use reprieve::sandbox::Operator;
 use serde_json::{Value, json};
 
-use super::REPRIEVE;
 use crate::support::user::{User, condition, http, request};
 
 /// The time within which the operator must detect a change.
@@ -169,7 +169,7 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn detects_changes_to_the_guard() {
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let mut fixture = Fixture {

@@ -328,7 +328,7 @@ spec: {policyName: not-now, validationActions: [Deny]}
                 "spec": {"terminationGracePeriodSeconds": 1, "containers": [{"name": "main", "image": "example.com/web:1"}]}}},
         });
         self.admin.create(&deployment).expect_ok();
-        self.admin.kubectl("rollout status deployment web -n acme --timeout=60s").expect_ok();
+        self.admin.kubectl("rollout status deployment web -n acme").expect_ok();
         let jobs = self.created_jobs("acme").len();
         let mut deletion = request("gone", "Site", &["site-2".to_owned()]);
         deletion["spec"]["retentionSeconds"] = json!(20);

@@ -10,6 +10,7 @@ mod restores;
 
 use std::time::Instant;
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::{SITE, USERS, User, WAIT_TIMEOUT, all_steps, condition, http, sample};
 use reprieve::kinds::names;
@@ -92,7 +93,7 @@ fn states(statuses: &Value) -> Vec<String> {
 
 impl Fixture {
     async fn start() -> Option<Self> {
-        let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
+        let sandbox = new_sandbox().await?;
         install(&sandbox).await;
         let proxy = sandbox.start_proxy().expect("start the proxy");
         let kubeconfig =
@@ -106,9 +107,7 @@ impl Fixture {
     fn site(&self, name: &str, number: u32, hooks: &Value) {
         let hooks = format!("  hooks: {hooks}\n  priority:");
         self.admin.set_up(&sample(SITE, name, number).replace("  priority:", &hooks));
-        self.admin
-            .kubectl(&format!("wait --for=condition=Ready site/{name} --timeout=60s"))
-            .expect_ok();
+        self.admin.kubectl(&format!("wait --for=condition=Ready site/{name}")).expect_ok();
     }
 
     /// Replaces the Site's hooks.

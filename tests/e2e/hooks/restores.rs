@@ -24,7 +24,7 @@ impl Fixture {
         let job = self.wait_for_running_hook("site acme", HOOKS, "reconnect");
         assert_eq!(live["status"]["sites"]["verified"], 0);
         assert_ne!(self.admin.get("site acme")["status"]["state"], "Active");
-        self.admin.kubectl("rollout status deployment web -n acme --timeout=60s").expect_ok();
+        self.admin.kubectl("rollout status deployment web -n acme").expect_ok();
         self.end_pod(&job, 1);
         let live = ended(&self.admin, "back-1");
         assert_eq!(live["status"]["failures"][0]["reason"], "HookFailed", "{}", live["status"]);

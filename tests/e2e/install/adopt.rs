@@ -96,7 +96,7 @@ pub fn after_a_reinstallation(sandbox: &Sandbox, admin: &User) {
     let created = ["site/globex created", "site/initech created"];
     expect(adopt(sandbox, &format!("{BY_TENANT} --auto --yes")), 0, &created);
 
-    admin.kubectl("wait --for=condition=Ready site/globex site/initech --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/globex site/initech").expect_ok();
     admin.wait_until("site globex", "a backup", |site| site["status"]["lastBackup"].is_object());
     assert_eq!(admin.get("namespace globex-web")["metadata"]["uid"], before);
 }

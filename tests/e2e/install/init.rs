@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::plugin::PluginUser;
 use crate::support::checks::text;
+use crate::support::cluster::new_sandbox;
 use crate::support::s3::{S3, settings};
 use crate::support::s3_variants::{Habit, with_habit};
 use crate::support::user::{REPRIEVE, SITE, User};
@@ -67,7 +68,7 @@ impl Laptop<'_> {
 #[ignore = "cargo test-all operations"]
 async fn init_never_replaces_a_key_and_recognizes_backups() {
     let Some(s3) = S3::start() else { return };
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     let laptop = Laptop { sandbox: &sandbox, s3: &s3, home, variables: vec![] };
@@ -168,7 +169,7 @@ async fn checks_what_the_operator_gets(laptop: &Laptop<'_>, admin: &User) {
 #[ignore = "cargo test-all workflows"]
 async fn doctor_says_what_a_store_without_conditions_cannot_guarantee() {
     let Some(s3) = S3::start() else { return };
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     sandbox.install().await.unwrap();
 
     let listen = reprieve::sandbox::free_address().unwrap().to_string();
@@ -189,7 +190,7 @@ async fn doctor_says_what_a_store_without_conditions_cannot_guarantee() {
 
 /// Takes a backup with these keys in another cluster, and copies its store into the bucket.
 async fn back_up(s3: &S3, keys: &Path, values: &Value) {
-    let sandbox = Sandbox::for_test(REPRIEVE).await.unwrap();
+    let sandbox = new_sandbox().await.unwrap();
     sandbox.install().await.unwrap();
     let flags = [
         format!("--age-recipient={}", text(&values["settings"]["REPRIEVE_AGE_RECIPIENTS"])),
@@ -200,7 +201,7 @@ async fn back_up(s3: &S3, keys: &Path, values: &Value) {
 
     let admin = User::admin(&sandbox);
     admin.apply(SITE).expect_ok();
-    admin.kubectl("wait --for=condition=Ready site/acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
     PluginUser(sandbox.admin_kubeconfig()).expect_line("backup site/acme", 0, &[]);
 
     let mut copy = Command::new("cp");

@@ -15,8 +15,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::doc_commands;
-use crate::support::user::{self, REPRIEVE, User};
+use crate::support::user::{self, REPRIEVE, User, WAIT_TIMEOUT};
 use crate::tools;
 use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
@@ -304,7 +305,7 @@ impl Pod {
             if output.status.success() && output.stdout == b"ok\n" {
                 return;
             }
-            if start.elapsed() > Duration::from_secs(60) {
+            if start.elapsed() > WAIT_TIMEOUT {
                 let log = fs::read_to_string(sandbox.dir().join("pod.log")).unwrap_or_default();
                 panic!("not ready: {output:?}\n{log}");
             }
@@ -326,14 +327,14 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     if HELM.is_none() {
         return;
     }
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     let admin = User::admin(&sandbox);
     let store = sandbox.store_url();
     all_methods_produce_the_same_objects(&sandbox, &store);
     rejects_invalid_values(&sandbox, &store);
     needs_an_administrator(&sandbox, &store);
 
-    let set = format!("--set store.url={store} --wait --timeout 120s");
+    let set = format!("--set store.url={store} --wait --timeout {WAIT_TIMEOUT:?}");
     let install = format!("install {RELEASE} {CHART} --create-namespace {set}");
     let output = helm(&sandbox, &install).expect("the chart installs");
     assert!(output.contains("REPRIEVE_AGE_RECIPIENTS"), "{output}");
@@ -365,7 +366,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     let changed = admin.get("restoredrill monthly");
     assert_eq!(changed["metadata"]["uid"], drill["metadata"]["uid"]);
     assert_eq!(changed["spec"]["sample"]["sites"], 3);
-    let rollback = format!("rollback {RELEASE} 1 --wait --timeout 120s");
+    let rollback = format!("rollback {RELEASE} 1 --wait --timeout {WAIT_TIMEOUT:?}");
     let operator = operator.replace_during(&sandbox, &rollback);
     let expect_site_unchanged = |what: &str| {
         let live = admin.get("site acme");

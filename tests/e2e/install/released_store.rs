@@ -7,7 +7,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use reprieve::api;
-use reprieve::sandbox::Sandbox;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -15,8 +14,9 @@ use super::upgrade::install_release;
 use crate::plugin::PluginUser;
 use crate::restore::new_cluster::{back_up, ended, ready, restore};
 use crate::support::checks::{elements, text};
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
-use crate::support::user::{APP, REPRIEVE, SITE, USERS, User, copy_dir, grant, request, sample};
+use crate::support::user::{APP, SITE, USERS, User, copy_dir, grant, request, sample};
 
 const SITES: [(&str, u32); 3] = [("acme", 1), ("bolt", 2), ("gone", 3)];
 const TENANT_KINDS: &str = "secrets,configmaps,services,deployments,rolebindings";
@@ -66,7 +66,7 @@ fn content(admin: &User, namespace: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_of_release_0_5_0_restores_in_a_new_cluster() {
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let admin = User::admin(&sandbox);
     copy_dir(&fixture("store"), &sandbox.store_dir());
@@ -102,7 +102,7 @@ async fn the_objects_of_release_0_5_0_keep_every_field() {
         T::deserialize(object).unwrap_or_else(|error| panic!("{error}: {object:#}"));
     }
 
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     let admin = User::admin(&sandbox);
     let crds = concat!(env!("CARGO_MANIFEST_DIR"), "/crds");
     admin.kubectl(&format!("apply --server-side -f {crds}")).expect_ok();
@@ -182,7 +182,7 @@ async fn write_fixture() {
     let drill = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "RestoreDrill",
         "metadata": {"name": "once"}, "spec": {"sample": {"backupRefs": [{"name": "bolt-1"}]}}});
     admin.create(&drill).expect_ok();
-    run("wait --for=condition=Drilled drill/once --timeout=180s");
+    run("wait --for=condition=Drilled drill/once");
 
     let tenants = json!(std::collections::BTreeMap::from(
         SITES.map(|(site, _)| (site, content(&admin, site)))

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::upgraded_accident::Accident;
 use super::{Pod, REPRIEVE};
+use crate::support::cluster::new_sandbox;
 use crate::support::user::{SITE, USERS, User, condition, expect_condition, request, sample};
 use crate::tools::{cargo, prerequisites, run_checked};
 
@@ -21,9 +22,6 @@ const RELEASES: [&str; 6] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df
 const FIRST_WITH_RECYCLE_BIN: usize = 4;
 const FIRST_WITH_CHANGES: usize = 5;
 
-/// The releases share most dependencies, so they take turns in one target directory.
-static BUILDING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-
 /// Returns a checkout of the release and its binary, which is built once and cached. Returns `None`
 /// if the repository lacks the commit.
 fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
@@ -31,8 +29,12 @@ fn released(commit: &str) -> Option<(PathBuf, PathBuf)> {
     git.args(["cat-file", "-e", commit]).current_dir(ROOT);
     prerequisites::command(&format!("the commit {commit}"), &mut git)?;
 
-    let _turn = BUILDING.lock();
     let cache = cache_folder().expect("a cache directory").join("released");
+    fs::create_dir_all(&cache).expect("a directory");
+    // The releases share most dependencies, so they take turns in one target directory.
+    let turn = fs::File::create(cache.join("lock")).expect("a lock file");
+    turn.lock().expect("the lock");
+
     let binary_of = |commit: &str| cache.join(commit).join("bin/reprieve");
     let (dir, target) = (cache.join(commit), cache.join("target"));
     let (source, binary) = (dir.join("source"), binary_of(commit));
@@ -118,7 +120,7 @@ async fn upgrades_from_the_sixth_release() {
 /// Starts a cluster with the manifests and the operator of a release.
 pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(Sandbox, Pod)> {
     let (source, binary) = released(commit)?;
-    let sandbox = Sandbox::for_test(REPRIEVE).await?;
+    let sandbox = new_sandbox().await?;
     let admin = User::admin(&sandbox);
     let install = |dir: &str| {
         let dir = source.join(dir);
@@ -143,7 +145,7 @@ async fn upgrade_from(commit: &str) {
     let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
     for (site, number) in [("purged", 1), ("held", 2), ("asked", 3)] {
         admin.apply(&sample(SITE, site, number)).expect_ok();
-        admin.kubectl(&format!("wait --for=condition=Ready site {site} --timeout=60s")).expect_ok();
+        admin.kubectl(&format!("wait --for=condition=Ready site {site}")).expect_ok();
         admin.with_input("create -f -", &volume_and_claim(site).to_string()).expect_ok();
         let bound = |claim: &Value| claim["status"]["phase"] == "Bound";
         admin.wait_until(&format!("pvc data -n {site}"), "bound", bound);

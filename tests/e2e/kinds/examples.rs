@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use reprieve::kinds::{crds, names};
-use reprieve::sandbox::Sandbox;
 use serde_json::Value;
 
-use crate::support::user::{REPRIEVE, User, condition};
+use crate::support::user::{User, condition};
 
 /// A file in `examples/`, as text and parsed.
 struct Example {
@@ -82,7 +82,7 @@ async fn every_example_has_its_documented_result() {
     let site_policy = site_policy.unwrap_or(names::DEFAULT_POLICY);
     assert_ne!(site_policy, policy.name(), "the operator would contact the example's Alertmanager");
 
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
     let admin = User::admin(&sandbox);

@@ -19,7 +19,7 @@ use kube::discovery::{ApiResource, Scope, pinned_kind};
 use reprieve::kinds::{
     App, Backup, DeletionPolicy, DeletionRequest, Notifier, Restore, RestoreDrill, Site, crds,
 };
-use reprieve::sandbox::{Options, Sandbox};
+use reprieve::sandbox::{Options, Sandbox, WAIT_TIMEOUT};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -255,7 +255,7 @@ impl Server {
                 objects.push(changed(&kind, &cases::volume("monday")));
             }
             for object in objects {
-                let deadline = Instant::now() + Duration::from_secs(30);
+                let deadline = Instant::now() + WAIT_TIMEOUT;
                 // The API server starts to serve a kind shortly after its CRD is established.
                 let live = loop {
                     match create(&api, &object, false).await {
@@ -406,7 +406,7 @@ async fn create(
 
 async fn wait_until_served(client: &kube::Client, kind: &str) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk("reprieve.dev", "v1alpha1", kind);
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let found: kube::Result<(ApiResource, _)> = pinned_kind(client, &kind).await;
         match found {

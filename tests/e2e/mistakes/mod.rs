@@ -6,11 +6,10 @@
 //! sequence.
 
 use crate::support::install::install;
-use reprieve::sandbox::Sandbox;
 
 use crate::support::checks;
-use crate::support::cluster::TestCluster;
-use crate::support::user::{REPRIEVE, USERS, User, grant};
+use crate::support::cluster::{TestCluster, new_sandbox};
+use crate::support::user::{USERS, User, grant};
 
 mod deletions;
 mod keyring;
@@ -105,7 +104,7 @@ impl Drop for Seed {
 async fn random_actions_and_mistakes_lose_no_data() {
     let seed = Seed::from_environment();
     print_uncaptured(&format!("mistakes: {SEED_VARIABLE}={}", seed.0));
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let keyring = Keyring::new(&sandbox.dir().join("keys"));
     let operator = keyring.start_operator(&sandbox).await;

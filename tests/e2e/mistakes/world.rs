@@ -180,14 +180,14 @@ impl World {
 
         let started = Instant::now();
         while self.tenants[site].newest_backup().objects != self.tenants[site].objects {
-            assert!(started.elapsed() < Duration::from_secs(240), "the edit was not backed up");
+            assert!(started.elapsed() < WAIT_TIMEOUT, "the edit was not backed up");
             std::thread::sleep(Duration::from_millis(500));
             self.scan_catalogue(site);
         }
 
         set_interval(self, 3600);
         next_second();
-        let all = "wait backups -l reprieve.dev/on-change --for=jsonpath={.status.completionTime} --timeout=60s";
+        let all = "wait backups -l reprieve.dev/on-change --for=jsonpath={.status.completionTime}";
         self.cluster.admin.kubectl(all).expect_ok();
         (0..self.tenants.len()).for_each(|site| self.scan_catalogue(site));
     }

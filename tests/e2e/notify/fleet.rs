@@ -6,15 +6,15 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use chrono::{DateTime, Utc};
-use reprieve::sandbox::Sandbox;
 use reprieve::sandbox::proxy::{Fault, Rule, Verb};
 use serde_json::{Value, json};
 
 use super::receivers::{Hooks, Mail};
 use super::{KEY, event, mail_to, notifier, secret, site, until};
-use crate::support::user::{REPRIEVE, User, all_steps, copy_dir};
+use crate::support::user::{REPRIEVE, User, WAIT_TIMEOUT, all_steps, copy_dir};
 
 /// The keyword in the e-mail subject, and the event name.
 const BEGAN: [&str; 2] = ["being", "RestoreBegan"];
@@ -38,7 +38,7 @@ fn states(pages: &Path) -> BTreeMap<String, String> {
 #[ignore = "cargo test-all operations"]
 async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
     let (sites, cadence) = if all_steps() { (400, 30) } else { (24, 10) };
-    let Some(first) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(first) = new_sandbox().await else { return };
     let step = crate::support::user::steps();
     install(&first).await;
     let pages = tempfile::tempdir().expect("a temporary directory");
@@ -54,7 +54,7 @@ async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
         |name: &String| json!([format!("{name}@acme.example"), hooks.url(&format!("/{name}"))]);
     let all = names.iter().map(|name| site(name, contacts(name))).collect();
     admin.with_input("create -f -", &list(all)).expect_ok();
-    admin.kubectl("wait --for=condition=Ready site --all --timeout=300s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     let backup = |name: &String| {
         json!({
             "apiVersion": "reprieve.dev/v1alpha1", "kind": "Backup", "metadata": {"name": name},
@@ -62,7 +62,7 @@ async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
         })
     };
     admin.with_input("create -f -", &list(names.iter().map(backup).collect())).expect_ok();
-    admin.kubectl("wait --for=condition=Verified bkp --all --timeout=300s").expect_ok();
+    admin.kubectl("wait --for=condition=Verified bkp --all").expect_ok();
     step("backed up");
     // The contacts must be available from the backup store alone.
     let list =
@@ -78,7 +78,7 @@ async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
     };
     let before = wait_for_pages("InService");
     drop(operator);
-    let second = Sandbox::for_test(REPRIEVE).await.expect("another cluster");
+    let second = new_sandbox().await.expect("another cluster");
     copy_dir(&first.store_dir(), &second.store_dir());
     drop(first);
     install(&second).await;
@@ -154,7 +154,10 @@ async fn notifies_every_tenant_of_a_fleet_restore_despite_crashes() {
     proxy.heal();
     wait_for_emails(RESTORED[0], sites / 4);
     kill();
-    admin.kubectl("wait --for=condition=Succeeded restore back --timeout=600s").expect_ok();
+    // The wait spans several crashes.
+    admin.wait_until_within(2 * WAIT_TIMEOUT, "restore back", "success", |it| {
+        crate::support::user::condition(it, "Succeeded").starts_with("True")
+    });
     step("restored");
     wait_for_pages("InService");
     let token = before.keys().find(|token| update.body.contains(token.as_str()));

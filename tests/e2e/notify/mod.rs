@@ -346,7 +346,7 @@ fn check_failing_receivers(admin: &User, mail: &Mail, hooks: &Hooks) {
         let contacts = json!([hooks.url(path), named, "nobody-there@acme.example"]);
         admin.create(&site(path.trim_start_matches('/'), contacts)).expect_ok();
     }
-    admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     let ids: Vec<String> = paths.iter().map(|path| format!("id-{}", &path[1..])).collect();
     let request = crate::support::user::request("third", "Site", &ids);
     let mut request = request;

@@ -53,13 +53,10 @@ pub async fn second_operator_stands_by(fixture: &Fixture) -> (Operator, Operator
 
     for (number, site) in [(1, "acme"), (2, "bolt")] {
         fixture.admin.set_up(&sample(SITE, site, number));
-        fixture
-            .admin
-            .kubectl(&format!("wait --for=condition=Ready site {site} --timeout=60s"))
-            .expect_ok();
+        fixture.admin.kubectl(&format!("wait --for=condition=Ready site {site}")).expect_ok();
         fixture.admin.set_up(&sample(APP, site, number));
     }
-    fixture.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").expect_ok();
+    fixture.admin.kubectl("wait --for=condition=Ready app --all -A").expect_ok();
     let second_id = identity(&second);
     let writes = writes_by(fixture, &second_id, None);
     assert_eq!(writes, [""; 0], "the standby must not write");

@@ -12,9 +12,10 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::metric;
-use crate::support::user::{APP, REPRIEVE, SITE, User, grant, http, sample};
+use crate::support::user::{APP, SITE, User, grant, http, sample};
 use reprieve::kinds::names;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::Value;
@@ -39,7 +40,7 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn operator_handles_failover_startup_errors_and_shutdown() {
-    let Some(sandbox) = Sandbox::for_test(REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let alice = User::with_role(&sandbox, "alice", "reprieve-requester");
     let mut fixture = Fixture {

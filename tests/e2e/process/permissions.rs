@@ -17,10 +17,10 @@ pub fn run_remaining_operations(fixture: &Fixture) {
             "spec": {"siteRef": {"name": "acme"}},
         });
         fixture.admin.create(&backup).expect_ok();
-        let wait = format!("wait --for=condition=Verified bkp/trim-{n} --timeout=60s");
+        let wait = format!("wait --for=condition=Verified bkp/trim-{n}");
         fixture.admin.kubectl(&wait).expect_ok();
     }
-    fixture.admin.kubectl("wait --for=delete bkp/trim-1 --timeout=60s").expect_ok();
+    fixture.admin.kubectl("wait --for=delete bkp/trim-1").expect_ok();
     fixture.alice.create(&request("gone", "Site", &["site-1".to_owned()])).expect_ok();
     fixture.alice.wait_for_state("gone", "AwaitingApproval");
     fixture.approve("gone");
@@ -30,14 +30,14 @@ pub fn run_remaining_operations(fixture: &Fixture) {
         "spec": {"source": {"deletionRequestRef": {"name": "gone"}}},
     });
     fixture.admin.create(&restore).expect_ok();
-    fixture.admin.kubectl("wait --for=condition=Succeeded restore/back --timeout=60s").expect_ok();
-    fixture.admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").expect_ok();
+    fixture.admin.kubectl("wait --for=condition=Succeeded restore/back").expect_ok();
+    fixture.admin.kubectl("wait --for=condition=Ready site acme").expect_ok();
     let drill = json!({
         "apiVersion": "reprieve.dev/v1alpha1", "kind": "RestoreDrill", "metadata": {"name": "once"},
         "spec": {"sample": {"sites": 1}},
     });
     fixture.admin.create(&drill).expect_ok();
-    fixture.admin.kubectl("wait --for=condition=Drilled drill/once --timeout=90s").expect_ok();
+    fixture.admin.kubectl("wait --for=condition=Drilled drill/once").expect_ok();
 }
 
 /// Sends forbidden requests with the operator's token.

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use reprieve::sandbox::{Operator, Process, process};
 use serde_json::json;
 
-use super::{Fixture, REPRIEVE, grant, metric, until_ready};
-use crate::support::user::{WAIT_TIMEOUT, http};
+use super::{Fixture, grant, metric, until_ready};
+use crate::support::user::{REPRIEVE, WAIT_TIMEOUT, http};
 
 /// An operator process that might not become ready. It is killed on drop.
 struct StartingOperator {
@@ -140,7 +140,7 @@ pub fn unparsable_object_does_not_block_others(fixture: &Fixture, operator: &Ope
     assert!(message.contains("parse") && message.contains("Staging"), "{event}");
     // Other policies are still reconciled.
     fixture.admin.create(&policy("even", "Production")).expect_ok();
-    fixture.admin.kubectl("wait --for=condition=Ready dpol even --timeout=30s").expect_ok();
+    fixture.admin.kubectl("wait --for=condition=Ready dpol even").expect_ok();
 
     fixture.admin.kubectl("delete dpol odd even").expect_ok();
     let crds = Path::new(env!("CARGO_MANIFEST_DIR")).join("crds/deletionpolicies.yaml");

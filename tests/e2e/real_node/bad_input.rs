@@ -262,7 +262,7 @@ async fn a_cluster_without_snapshot_crds_names_the_pvc() {
     let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "csi": {"driver": DRIVER, "volumeHandle": "h"}});
     admin.create(&json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "static"}, "spec": spec})).expect_ok();
     admin.create(&claim("acme", "files", "")).expect_ok();
-    admin.wait_until("pvc files -n acme", "bound", |live| live["status"]["phase"] == "Bound");
+    admin.wait_for_claim("acme", "files");
     let plugin = crate::plugin::PluginUser(cluster.sandbox.admin_kubeconfig());
     plugin.expect_run(
         &["backup", "site-acme"],

@@ -67,9 +67,14 @@ impl Stage {
 
     /// Starts the node and installs the Helm chart with these extra arguments, and with the protections of the README's policy.
     pub async fn start(storage: Option<&Path>, helm_args: &[&str]) -> Option<Self> {
+        // The test decides when a second cluster gets the store, which the journal needs.
+        let is_first = storage.is_none_or(|it| !it.join("keys").exists());
         let stage = Self::bare(storage).await?;
         stage.sandbox.install_chart(helm_args).await.expect("install the chart");
         stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+        if is_first {
+            stage.sandbox.wait_for_journal().await.expect("the journal starts");
+        }
         Some(stage)
     }
 

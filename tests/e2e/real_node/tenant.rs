@@ -32,6 +32,7 @@ impl<'a> Database<'a> {
         sites.map(|site| {
             let tenant = Self { stage, site };
             tenant.wait_until_up();
+            stage.admin.wait_for_claim(site, Self::CLAIM);
             tenant.sql("create table orders (id text primary key)").expect_ok();
             tenant.wait_for_writes();
             tenant
@@ -142,6 +143,7 @@ pub fn mount_all(stage: &Stage, site: &str, claims: &[&str]) {
     stage.admin.wait_until(&format!("deployment {name} -n {site}"), "ready", |live| {
         live["status"]["readyReplicas"] == 1
     });
+    claims.iter().for_each(|claim| stage.admin.wait_for_claim(site, claim));
 }
 
 /// Scales the Deployment of [`create_files`] to one Pod or none, and waits for that.

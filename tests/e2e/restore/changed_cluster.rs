@@ -39,9 +39,7 @@ fn create_as_controller(admin: &User, object: &Value) -> bool {
 
 fn create_objects(admin: &User) {
     admin.set_up(&lamp_crd(&["color", "watt"]).to_string());
-    admin
-        .kubectl("wait --for=condition=Established crd/lamps.example.com --timeout=30s")
-        .expect_ok();
+    admin.kubectl("wait --for=condition=Established crd/lamps.example.com").expect_ok();
     let lamp = json!({
         "apiVersion": "example.com/v1", "kind": "Lamp",
         "metadata": {"name": "desk", "namespace": LOST}, "spec": {"color": "red", "watt": "40"},
@@ -53,7 +51,7 @@ fn create_objects(admin: &User) {
     let later = format!("create deployment later --image=example.invalid/a --replicas=0 -n {LOST}");
     admin.kubectl(&later).expect_ok();
     admin.create(&backup("acme-odd", "acme")).expect_ok();
-    admin.kubectl("wait --for=condition=Verified bkp/acme-odd --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Verified bkp/acme-odd").expect_ok();
 }
 
 const UNAVAILABLE_API: &str = "v1.down.example.org";
@@ -68,8 +66,7 @@ pub fn with_unavailable_api<T>(admin: &User, work: impl FnOnce() -> T) -> T {
             "versionPriority": 10, "insecureSkipTLSVerify": true, "service": {"name": "nobody", "namespace": "default", "port": 443}},
     });
     admin.create(&api).expect_ok();
-    let available =
-        format!("wait --for=condition=Available=False apiservice/{UNAVAILABLE_API} --timeout=30s");
+    let available = format!("wait --for=condition=Available=False apiservice/{UNAVAILABLE_API}");
     admin.kubectl(&available).expect_ok();
     let result = work();
     admin.kubectl(&format!("delete apiservice {UNAVAILABLE_API}")).expect_ok();

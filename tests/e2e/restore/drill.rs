@@ -10,10 +10,11 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use crate::restore::new_cluster::{back_up, ready, start};
+use crate::support::cluster::new_sandbox;
 use crate::support::user::{
-    APP, SITE, Snapshot, User, all_steps, condition, expect_condition, http, request, sample,
+    APP, SITE, Snapshot, User, WAIT_TIMEOUT, all_steps, condition, expect_condition, http, request,
+    sample,
 };
-use reprieve::cluster::objects::disks::claim_record::{ClaimRecord, stamp};
 use reprieve::kinds::names;
 use reprieve::sandbox::audit::AuditRecord;
 use reprieve::sandbox::{Operator, Sandbox};
@@ -48,8 +49,6 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: inert}
 spec: {policyName: inert, validationActions: [Deny]}
 ";
-/// Timeout for one drill run.
-const RUN_TIMEOUT: Duration = Duration::from_secs(180);
 
 struct Fixture {
     sandbox: Sandbox,
@@ -59,7 +58,7 @@ struct Fixture {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drills_verify_backups_without_side_effects() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     let operator = start(&sandbox).await;
     let admin = User::admin(&sandbox);
     let mut fixture = Fixture { sandbox, operator, admin };
@@ -167,13 +166,8 @@ impl Fixture {
             admin.create(&child).expect_ok();
         }
         ready(admin, "app --all -A");
-        admin.kubectl("wait -n trip --timeout=120s --for=condition=Complete job/over").expect_ok();
-        // Binding can take 15 seconds. The recycle bin then writes to the volume, which a drill must not.
-        let claim =
-            admin.wait_until("pvc data -n trip", "bound", |it| it["status"]["phase"] == "Bound");
-        admin.wait_until("pv trip-data", "the recycle bin's record", |volume| {
-            ClaimRecord::of(volume).is_some_and(|record| record.stamp == stamp(&claim))
-        });
+        admin.kubectl("wait -n trip --for=condition=Complete job/over").expect_ok();
+        admin.wait_for_claim("trip", "data");
         for site in ["acme", "bolt", "trip"] {
             back_up(admin, &format!("{site}-1"), site);
         }
@@ -181,7 +175,7 @@ impl Fixture {
 
     /// Waits until a drill satisfies the predicate.
     fn until(&self, name: &str, expected: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-        self.admin.wait_until_within(RUN_TIMEOUT, &format!("drill {name}"), expected, predicate)
+        self.admin.wait_until(&format!("drill {name}"), expected, predicate)
     }
 
     /// Waits until a drill has finished `runs` runs, and checks that it cleaned up.
@@ -213,7 +207,7 @@ impl Fixture {
     }
 
     fn delete(&self, name: &str) {
-        self.admin.kubectl(&format!("delete drill {name} --timeout=120s")).expect_ok();
+        self.admin.kubectl(&format!("delete drill {name}")).expect_ok();
     }
 
     fn evidence(&self, drill: &Value) -> Value {
@@ -232,7 +226,7 @@ impl Fixture {
         self.admin.kubectl("create namespace drill-by-hand").expect_ok();
         let start_time = Instant::now();
         while self.admin.kubectl("create job x --image=none -n drill-by-hand --dry-run=server").ok {
-            assert!(start_time.elapsed() < RUN_TIMEOUT, "the policy is not enforced");
+            assert!(start_time.elapsed() < WAIT_TIMEOUT, "the policy is not enforced");
             std::thread::sleep(Duration::from_millis(200));
         }
         // Only the operator may create a Restore with a drill source.
@@ -417,7 +411,7 @@ impl Fixture {
             let start_time = Instant::now();
             while self.admin.kubectl(&list_namespaces).expect_ok().is_empty() {
                 assert!(
-                    start_time.elapsed() < RUN_TIMEOUT,
+                    start_time.elapsed() < WAIT_TIMEOUT,
                     "expected scratch namespaces while {stage}"
                 );
             }
@@ -505,7 +499,7 @@ spec: {policyName: no-room, validationActions: [Deny]}
         let start_time = Instant::now();
         while self.admin.kubectl(dry_run).ok != expected {
             assert!(
-                start_time.elapsed() < RUN_TIMEOUT,
+                start_time.elapsed() < WAIT_TIMEOUT,
                 "expected Secrets to be allowed: {expected}"
             );
             std::thread::sleep(Duration::from_millis(200));
@@ -560,7 +554,7 @@ spec: {policyName: no-room, validationActions: [Deny]}
         let dry_run = "create configmap shop --from-literal=currency=EUR -n drill-by-hand --dry-run=server -o jsonpath={.data.currency}";
         let start_time = Instant::now();
         while self.admin.kubectl(dry_run).expect_ok() != "USD" {
-            assert!(start_time.elapsed() < RUN_TIMEOUT, "the policy is not enforced");
+            assert!(start_time.elapsed() < WAIT_TIMEOUT, "the policy is not enforced");
             std::thread::sleep(Duration::from_millis(200));
         }
         let sample = json!({"sample": {"backupRefs": [{"name": "acme-1"}]}});

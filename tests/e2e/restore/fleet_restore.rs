@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use futures::stream::{self, StreamExt as _};
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicyBinding;
@@ -23,15 +24,13 @@ use reprieve::sandbox::binaries::Program;
 use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 
-use crate::support::user::{User, condition, expect, expect_condition};
+use crate::support::user::{User, WAIT_TIMEOUT, condition, expect, expect_condition};
 
 mod poison;
 
 const SITES: usize = 60;
 /// Objects that the test creates per Site. The operator adds two more.
 const OBJECTS: usize = 8;
-/// Timeout for restoring the fleet on a busy machine.
-const FLEET_TIMEOUT: Duration = Duration::from_secs(400);
 
 struct Fixture {
     sandbox: Sandbox,
@@ -107,7 +106,7 @@ fn creates(records: &[AuditRecord], code: u16) -> impl Iterator<Item = &AuditRec
 
 impl Fixture {
     async fn start() -> Option<Self> {
-        let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
+        let sandbox = new_sandbox().await?;
         install(&sandbox).await;
         let operator = sandbox.start_operator(&[]).await.expect("the operator starts");
         Some(Self { admin: User::admin(&sandbox), client: sandbox.admin(), operator, sandbox })
@@ -116,7 +115,7 @@ impl Fixture {
     async fn until(&self, what: &str, mut predicate: impl AsyncFnMut(&Self) -> bool) {
         let start_time = Instant::now();
         while !predicate(self).await {
-            assert!(start_time.elapsed() < FLEET_TIMEOUT, "timed out waiting for: {what}");
+            assert!(start_time.elapsed() < WAIT_TIMEOUT, "timed out waiting for: {what}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
@@ -153,7 +152,7 @@ impl Fixture {
                 return live;
             }
             let status = &live["status"];
-            assert!(start_time.elapsed() < FLEET_TIMEOUT, "Restore {name} did not end: {status}");
+            assert!(start_time.elapsed() < WAIT_TIMEOUT, "Restore {name} did not end: {status}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
@@ -201,18 +200,18 @@ impl Fixture {
                 while let Err(error) =
                     sites.patch(name, &PatchParams::default(), no_finalizers).await
                 {
-                    assert!(start_time.elapsed() < FLEET_TIMEOUT, "{error}");
+                    assert!(start_time.elapsed() < WAIT_TIMEOUT, "{error}");
                     tokio::time::sleep(Duration::from_millis(300)).await;
                 }
                 while let Err(error) = sites.delete(name, &DeleteParams::default()).await {
-                    assert!(start_time.elapsed() < FLEET_TIMEOUT, "{error}");
+                    assert!(start_time.elapsed() < WAIT_TIMEOUT, "{error}");
                     tokio::time::sleep(Duration::from_millis(300)).await;
                 }
                 loop {
                     match namespaces.delete(name, &DeleteParams::background()).await {
                         Ok(_) => break,
                         Err(kube::Error::Api(status)) if status.code == 404 => break,
-                        Err(error) => assert!(start_time.elapsed() < FLEET_TIMEOUT, "{error}"),
+                        Err(error) => assert!(start_time.elapsed() < WAIT_TIMEOUT, "{error}"),
                     }
                     tokio::time::sleep(Duration::from_millis(300)).await;
                 }
@@ -308,7 +307,7 @@ async fn set_up(fixture: &Fixture) {
         post(client, "/apis/reprieve.dev/v1alpha1/backups".to_owned(), backup).await;
     }))
     .await;
-    fixture.admin.kubectl("wait --for=condition=Verified bkp --all --timeout=300s").expect_ok();
+    fixture.admin.kubectl("wait --for=condition=Verified bkp --all").expect_ok();
 }
 
 /// Returns whether the Restore has an estimated completion time. Panics if that time has passed.
@@ -522,7 +521,7 @@ async fn stops_when_cancelled_or_deleted(fixture: &mut Fixture) {
     let before = creates(&log, 201).count();
     fixture.admin.create(&restore("deleted", 2)).expect_ok();
     fixture.until_created(&mut log, &mut audit, before + total / 8).await;
-    fixture.admin.kubectl("delete rst deleted --timeout=60s").expect_ok();
+    fixture.admin.kubectl("delete rst deleted").expect_ok();
     fixture
         .until("Sites report that their Restore was deleted", async |fixture| {
             let sites = fixture.sites().await;

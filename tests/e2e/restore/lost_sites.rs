@@ -43,9 +43,7 @@ impl TestCluster {
 
     fn back_up(&self, name: &str, site: &str) {
         self.admin.create(&backup(name, site)).expect_ok();
-        self.admin
-            .kubectl(&format!("wait --for=condition=Verified bkp/{name} --timeout=60s"))
-            .expect_ok();
+        self.admin.kubectl(&format!("wait --for=condition=Verified bkp/{name}")).expect_ok();
     }
 
     pub fn ended(&self, name: &str) -> Value {
@@ -76,7 +74,7 @@ impl TestCluster {
             let recorded = recorded.into_iter().find(|n| n["name"] == name).expect("recorded");
             assert_eq!(recorded["uid"], namespace["metadata"]["uid"], "recorded UID of {name}");
         }
-        self.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").expect_ok();
+        self.admin.kubectl("wait --for=condition=Ready app --all -A").expect_ok();
     }
 
     /// Removes the namespace policy's binding, deletes `LOST` and restores the binding.
@@ -179,7 +177,7 @@ fn set_up(stage: &TestCluster) {
     let two = format!("  namespaces: [{KEPT}, {LOST}]\n  priority:");
     stage.admin.set_up(&sample(SITE, "acme", 1).replace("  priority:", &two));
     stage.admin.set_up(&sample(SITE, "bolt", 3));
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     stage.admin.set_up(&sample(APP, KEPT, 1));
     stage.admin.set_up(&sample(APP, LOST, 2));
     for namespace in [KEPT, LOST] {
@@ -189,7 +187,7 @@ fn set_up(stage: &TestCluster) {
         });
         stage.admin.create(&map).expect_ok();
     }
-    stage.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready app --all -A").expect_ok();
     stage.back_up("acme-1", "acme");
     stage.back_up("bolt-1", "bolt");
     let live = stage.admin.get("bkp acme-1");
@@ -220,7 +218,7 @@ async fn refused_restores_change_nothing(stage: &TestCluster) {
     let live = stage.ended("twice");
     expect_condition(&live, "Succeeded", &["False SeveralBackups", "acme-1", "acme-2"]);
     stage.admin.create(&backup("nobody", "nobody")).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Stalled bkp/nobody --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Stalled bkp/nobody").expect_ok();
     let live = stage.expect_restore_failure("unverified", &["nobody"], "BackupNotVerified");
     expect_condition(&live, "Succeeded", &["Site nobody"]);
     before.expect_untouched(&stage.snapshot_of_both().await, "after the refused Restores");
@@ -330,7 +328,7 @@ async fn conflict_is_reported_or_skipped(stage: &mut TestCluster) {
             {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "late"}, "data": {"a": "1"}},
         ]},
     })).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Ready app --all -A --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready app --all -A").expect_ok();
     let before = stage.snapshot_of_both().await;
     stage.delete_lost_namespace();
     stage.admin.create(&restore("in-the-way", &["acme-2"])).expect_ok();
@@ -427,7 +425,7 @@ async fn deleted_source_stops_the_restore(stage: &mut TestCluster) {
         admin.kubectl("get site acme -o jsonpath={.status.restore.backup}").out.contains("acme-")
     };
     let delete_request = |admin: &User| {
-        admin.kubectl("delete dreq leaving --timeout=30s").expect_ok();
+        admin.kubectl("delete dreq leaving").expect_ok();
     };
     stage.kill_when("the Site is being restored", has_started, delete_request).await;
     let live = stage.ended("forgotten");

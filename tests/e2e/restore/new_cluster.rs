@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::{
     APP, SITE, Snapshot, User, condition, copy_dir, expect, expect_condition, request, sample,
@@ -75,11 +76,11 @@ pub fn back_up(admin: &User, name: &str, site: &str) {
         "spec": {"siteRef": {"name": site}},
     });
     admin.create(&backup).expect_ok();
-    admin.kubectl(&format!("wait --for=condition=Verified bkp/{name} --timeout=60s")).expect_ok();
+    admin.kubectl(&format!("wait --for=condition=Verified bkp/{name}")).expect_ok();
 }
 
 pub fn ready(admin: &User, what: &str) {
-    admin.kubectl(&format!("wait --for=condition=Ready {what} --timeout=60s")).expect_ok();
+    admin.kubectl(&format!("wait --for=condition=Ready {what}")).expect_ok();
 }
 
 fn with_reason<'a>(live: &'a Value, list: &str, reason: &str) -> Vec<&'a Value> {
@@ -141,9 +142,7 @@ async fn create_fleet(sandbox: &Sandbox) -> Before {
     let admin = User::admin(sandbox);
     admin.set_up(LAB);
     admin.set_up(WIDGETS);
-    admin
-        .kubectl("wait --for=condition=Established crd/widgets.example.com --timeout=60s")
-        .expect_ok();
+    admin.kubectl("wait --for=condition=Established crd/widgets.example.com").expect_ok();
     for site in [sample(SITE, "acme", 1), bolt(), sample(SITE, "gone", 3)] {
         admin.set_up(&site);
     }
@@ -175,12 +174,12 @@ async fn create_fleet(sandbox: &Sandbox) -> Before {
 #[ignore = "cargo test-all workflows"]
 async fn restores_a_fleet_into_a_new_cluster() {
     let step = crate::support::user::steps();
-    let Some(old) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(old) = new_sandbox().await else { return };
     let operator = start(&old).await;
     let before = create_fleet(&old).await;
     drop(operator);
     step("backed up the fleet and purged one Site");
-    let new = Sandbox::for_test(crate::support::user::REPRIEVE).await.expect("another cluster");
+    let new = new_sandbox().await.expect("another cluster");
     copy_dir(&old.store_dir(), &new.store_dir());
     assert_eq!(crate::support::audit::expect_invariants(&old), 1, "purged in the old cluster");
     old.stop().expect("the old cluster stops");
@@ -325,9 +324,7 @@ async fn restore_from_the_store(new: &Sandbox, admin: &User, operator: &mut Oper
     let site = admin.get("site bolt");
     assert_eq!(site["status"]["lastRestore"]["leftOut"], 1, "{site}");
     admin.set_up(WIDGETS);
-    admin
-        .kubectl("wait --for=condition=Established crd/widgets.example.com --timeout=60s")
-        .expect_ok();
+    admin.kubectl("wait --for=condition=Established crd/widgets.example.com").expect_ok();
     let start_time = Instant::now();
     while !admin.kubectl("get widgets -A").ok {
         assert!(

@@ -142,9 +142,7 @@ async fn a_restore_waits_for_pods_in_a_surviving_namespace_and_below_an_operator
             .wait_until(&restore, "the wait", |live| live["status"].to_string().contains(cause));
         assert!(waiting["status"]["completionTime"].is_null(), "{waiting}");
         admin.kubectl("uncordon -l !none").expect_ok();
-        admin
-            .kubectl(&format!("wait --for=condition=Verified {restore} --timeout=120s"))
-            .expect_ok();
+        admin.kubectl(&format!("wait --for=condition=Verified {restore}")).expect_ok();
     }
 }
 
@@ -163,7 +161,7 @@ async fn rollout_undo_gives_the_previous_release_after_a_restore() {
             json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": containers}});
         let spec = json!({"selector": {"matchLabels": {"app": name}}, "template": template});
         admin.set_up(&json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name, "namespace": "acme"}, "spec": spec}).to_string());
-        admin.kubectl(&format!("rollout status {name}/{name} -n acme --timeout=120s")).expect_ok();
+        admin.kubectl(&format!("rollout status {name}/{name} -n acme")).expect_ok();
     }
     back_up(admin, "good", "acme");
     admin.kubectl("delete deploy,sts,ds --all -n acme --cascade=foreground").expect_ok();

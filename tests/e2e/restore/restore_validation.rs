@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::restore::new_cluster::{back_up, ended, ready, restore, start};
+use crate::support::cluster::new_sandbox;
 use crate::support::user::{
     APP, SITE, Snapshot, User, condition, expect, expect_condition, sample,
 };
@@ -18,7 +19,7 @@ use serde_json::{Value, json};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all restore"]
 async fn rejects_invalid_restores_and_restores_an_app() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     let step = crate::support::user::steps();
     let mut operator = start(&sandbox).await;
     let admin = User::admin(&sandbox);

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use crate::support::cluster::TestCluster;
 use crate::support::user::{
-    APP, SITE, create_canary, expect_canary_not_leaked, expect_condition, request, sample,
+    APP, SITE, WAIT_TIMEOUT, create_canary, expect_canary_not_leaked, expect_condition, request,
+    sample,
 };
 use reprieve::cluster::objects::discovery::discover;
 use reprieve::cluster::objects::pages::Freshness;
@@ -141,9 +142,8 @@ fn restore(name: &str, source: &Value) -> Value {
 }
 
 fn ended(stage: &TestCluster, name: &str) -> Value {
-    let limit = Duration::from_secs(180);
     let has_ended = |live: &Value| !live["status"]["completionTime"].is_null();
-    stage.admin.wait_until_within(limit, &format!("rst {name}"), "a completion time", has_ended)
+    stage.admin.wait_until(&format!("rst {name}"), "a completion time", has_ended)
 }
 
 fn create_sites(stage: &TestCluster) {
@@ -155,7 +155,7 @@ fn create_sites(stage: &TestCluster) {
     for site in [trip, sample(SITE, "busy", 2), race] {
         stage.admin.set_up(&site);
     }
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=120s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
 }
 
 /// Fills the Site `trip` with objects of every kind.
@@ -198,10 +198,10 @@ fn fill_trip_site(stage: &TestCluster) {
         "condition=Ready app --all",
         "condition=Ready pod/alone",
         "condition=Complete job/over",
-        "jsonpath={.status.phase}=Bound pvc/data",
     ] {
-        admin.kubectl(&format!("wait -n trip --timeout=120s --for={what}")).expect_ok();
+        admin.kubectl(&format!("wait -n trip --for={what}")).expect_ok();
     }
+    admin.wait_for_claim("trip", "data");
 }
 
 /// Fills the Site `busy`, which other clients modify during the restore.
@@ -211,10 +211,7 @@ fn fill_busy_site(stage: &TestCluster) {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "busy"}, "data": {"a": "b"}});
         stage.admin.create(&map).expect_ok();
     }
-    stage
-        .admin
-        .kubectl("wait -n busy --timeout=60s --for=condition=Available deploy/web")
-        .expect_ok();
+    stage.admin.kubectl("wait -n busy --for=condition=Available deploy/web").expect_ok();
 }
 
 /// Customizes the default ServiceAccounts of the Site `race`.
@@ -257,7 +254,7 @@ fn purge(stage: &TestCluster, numbers: std::ops::RangeInclusive<u32>) {
             "Refused" | "Cancelled" | "Expired" => panic!("{}", live["status"]),
             _ => {}
         }
-        assert!(start_time.elapsed() < Duration::from_secs(240), "not purged: {}", live["status"]);
+        assert!(start_time.elapsed() < WAIT_TIMEOUT, "not purged: {}", live["status"]);
         std::thread::sleep(Duration::from_millis(300));
     }
 }
@@ -415,13 +412,13 @@ fn expect_concurrent_writes_reported(stage: &TestCluster, notices: &[Value]) {
 
 /// Measures the operator's memory growth while it restores and verifies one large Site.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes: cargo test --release --test e2e roundtrip::memory -- --ignored --nocapture"]
+#[ignore = "cargo test-all restore"]
 async fn memory_does_not_grow_with_the_size_of_a_site() {
     const OBJECTS: usize = 2000;
     const LIMIT_MIB: u64 = 80;
     let Some(stage) = TestCluster::start().await else { return };
     stage.admin.set_up(&sample(SITE, "large", 1));
-    stage.admin.kubectl("wait --for=condition=Ready site/large --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site/large").expect_ok();
     let maps: kube::Api<k8s_openapi::api::core::v1::ConfigMap> =
         kube::Api::namespaced(stage.sandbox.admin(), "large");
     let text: String = (0..100_000_u64).map(|i| char::from(b'a' + (i * i % 26) as u8)).collect();

@@ -1,10 +1,15 @@
 //! A test cluster with a running operator, one requester and two approvers.
 
 use crate::support::install::install;
-use reprieve::sandbox::{Operator, Sandbox};
+use reprieve::sandbox::{Operator, Options, Sandbox};
 use serde_json::{Value, json};
 
-use crate::support::user::{Snapshot, USERS, User, request};
+use crate::support::user::{REPRIEVE, Snapshot, USERS, User, request};
+
+/// Starts a cluster without Reprieve. It has one node, because the Leases of nodes are most of its idle writes.
+pub async fn new_sandbox() -> Option<Sandbox> {
+    Sandbox::for_test_with(Options { nodes: 1, ..Options::new(REPRIEVE) }).await
+}
 
 /// A sandbox with its operator and users.
 pub struct TestCluster {
@@ -20,10 +25,11 @@ pub struct TestCluster {
 
 impl TestCluster {
     pub async fn start() -> Option<Self> {
-        let sandbox = Sandbox::for_test(crate::support::user::REPRIEVE).await?;
+        let sandbox = new_sandbox().await?;
         install(&sandbox).await;
         let operator = sandbox.start_operator(&[]).await.expect("start the operator");
         let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
+        sandbox.wait_for_journal().await.expect("the journal starts");
         Some(Self { admin: User::admin(&sandbox), alice, bob, carol, operator, sandbox })
     }
 

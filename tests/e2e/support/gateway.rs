@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use reprieve::data::report::Report;
 use reprieve::data::ticket::{Access, KEY_BYTES, TicketKey};
-use reprieve::sandbox::{binaries, free_address};
+use reprieve::sandbox::{WAIT_TIMEOUT, binaries, free_address};
 use reprieve::store::Repository;
 
 use super::s3::{self, S3};
@@ -45,7 +45,7 @@ fn spawn(s3: &S3, dir: &Path, address: SocketAddr) -> Child {
     gateway.env("MALLOC_MMAP_THRESHOLD_", "1048576").stderr(Stdio::null());
     let (child, started) = (gateway.spawn().expect("start the gateway"), Instant::now());
     while TcpStream::connect(address).is_err() {
-        assert!(started.elapsed() < Duration::from_secs(60), "the gateway is not listening");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the gateway is not listening");
         std::thread::sleep(Duration::from_millis(20));
     }
     child

@@ -269,12 +269,10 @@ fn reports_objects_that_are_not_recreated(fixture: &Fixture) {
     }));
     fixture.kubectl("create deployment web -n orphan --image=example/web:1");
     fixture.kubectl("set image deployment/web web=example/web:2 -n orphan");
-    fixture.kubectl("rollout status deployment/web -n orphan --timeout=100s");
+    fixture.kubectl("rollout status deployment/web -n orphan");
     fixture.until("pod orders-0 -n orphan", "Ready", "True");
     fixture.back_up("orphan", "with-pod");
-    fixture.kubectl(
-        "delete database/orders deployment/web -n orphan --cascade=foreground --timeout=100s",
-    );
+    fixture.kubectl("delete database/orders deployment/web -n orphan --cascade=foreground");
     let restore = fixture.restore("no-controller", "site site-orphan", 3);
     expect_entry(&restore, "failures", "NotRecreated", &["orders-0"]);
     // The Deployment's controller recreates only the current revision, so the other comes from the archive.

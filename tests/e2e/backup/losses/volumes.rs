@@ -43,8 +43,8 @@ impl Scenario {
     /// Deletes the database and its PVC. Waits until the volume is deleted, unless it is retained.
     fn delete_database(&self) {
         // The operator retains the volume of a PVC that is deleted while its Pod runs.
-        self.fixture.kubectl("delete sts/db -n acme --cascade=foreground --timeout=60s");
-        self.fixture.kubectl("delete pvc/data-db-0 -n acme --timeout=60s");
+        self.fixture.kubectl("delete sts/db -n acme --cascade=foreground");
+        self.fixture.kubectl("delete pvc/data-db-0 -n acme");
         self.fixture.cluster.admin.wait_until("pv", "the unretained volume to be deleted", |all| {
             let awaits_deletion = |it: &Value| {
                 it["spec"]["claimRef"]["name"] == "data-db-0"
@@ -76,7 +76,7 @@ async fn does_not_verify_a_site_without_its_volume_data() {
     turn_off_bin(&fixture.cluster.sandbox);
     let step = crate::support::user::steps();
     CRDS.iter().for_each(|crd| fixture.cluster.admin.set_up(crd));
-    fixture.kubectl("wait --for=condition=Established crd --all --timeout=60s");
+    fixture.kubectl("wait --for=condition=Established crd --all");
     let scenario = Scenario { driver: StandIn::start(fixture.cluster.sandbox.admin()), fixture };
     scenario.fixture.site("acme", 1);
     scenario.fixture.create(&stateful_set());
@@ -169,10 +169,7 @@ fn restores_a_lost_volume_from_a_snapshot(scenario: &Scenario) {
 fn reports_a_lost_volume_without_a_copy(scenario: &Scenario) {
     let (fixture, old) = (&scenario.fixture, scenario.volume_name());
     fixture.create(&claim("cache-0"));
-    fixture
-        .cluster
-        .admin
-        .wait_until("pvc cache-0 -n acme", "bound", |it| it["status"]["phase"] == "Bound");
+    fixture.cluster.admin.wait_for_claim("acme", "cache-0");
     fixture.patch(
         "site",
         "acme",

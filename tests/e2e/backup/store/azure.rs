@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use http::Request;
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential};
 use object_store::client::HttpRequestBody;
-use reprieve::sandbox::free_address;
+use reprieve::sandbox::{WAIT_TIMEOUT, free_address};
 use reprieve::store::Options;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -118,10 +118,7 @@ fn spawn(directory: &Path, address: SocketAddr) -> Child {
         .expect("run node");
     let started = Instant::now();
     while TcpStream::connect(address).is_err() {
-        assert!(
-            started.elapsed() < Duration::from_secs(60),
-            "timed out waiting for Azurite to listen"
-        );
+        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out waiting for Azurite to listen");
         std::thread::sleep(Duration::from_millis(20));
     }
     child

@@ -161,7 +161,7 @@ async fn restores_a_pvc_with_a_lost_volume_from_its_snapshot() {
 async fn without_snapshot_api(fixture: &Fixture) {
     let admin = &fixture.cluster.admin;
     admin.set_up(&sample(SITE, "acme", 1));
-    admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site acme").expect_ok();
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
         "metadata": {"name": "standin"}, "provisioner": DRIVER,
@@ -175,7 +175,7 @@ async fn without_snapshot_api(fixture: &Fixture) {
     admin.create(&claim("bare")).expect_ok();
     fixture.lose("bare").await;
     fixture.expect_override_required("bare", &["acme/bare", "Site acme", "no snapshot"]);
-    admin.kubectl("delete pvc bare -n acme --timeout=60s").expect_ok();
+    admin.kubectl("delete pvc bare -n acme").expect_ok();
 }
 
 /// Returns the VolumeSnapshotContent names of `db-1`, a dynamic snapshot, and `hand`, a
@@ -185,7 +185,7 @@ async fn take_snapshots(fixture: &Fixture) -> [String; 2] {
     for crd in CRDS {
         admin.set_up(crd);
     }
-    admin.kubectl("wait --for=condition=Established crd --all --timeout=30s").expect_ok();
+    admin.kubectl("wait --for=condition=Established crd --all").expect_ok();
     let class = json!({
         "apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshotClass",
         "metadata": {"name": "standin"}, "driver": DRIVER, "deletionPolicy": "Delete",
@@ -197,7 +197,7 @@ async fn take_snapshots(fixture: &Fixture) -> [String; 2] {
     let fragments = ["acme/slow", "Site acme", "never-1", "not ready"];
     fixture.expect_override_required("slow", &fragments);
     for what in ["volumesnapshot never-1", "pvc slow"] {
-        admin.kubectl(&format!("delete {what} -n acme --timeout=60s")).expect_ok();
+        admin.kubectl(&format!("delete {what} -n acme")).expect_ok();
     }
     // Delete this snapshot's VolumeSnapshotContent. A restore must not take a new snapshot under
     // its name.
@@ -333,7 +333,7 @@ fn restored(fixture: &Fixture, [db, hand]: &[String; 2]) {
     let before = fixture.driver.storage();
     let live = fixture.cluster.restore("back", &json!({"deletionRequestRef": {"name": "gone"}}));
     expect_condition(&live, "Succeeded", &["True"]);
-    admin.kubectl("wait --for=condition=Ready site acme --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=condition=Ready site acme").expect_ok();
     // The PVC is provisioned from the snapshot, so its new volume has the original data.
     fixture.bound("data-db-0");
     let claim = admin.get("pvc data-db-0 -n acme");

@@ -45,10 +45,7 @@ fn back_up(stage: &TestCluster, name: &str) {
         "spec": {"siteRef": {"name": "bad"}},
     });
     stage.admin.create(&backup).expect_ok();
-    stage
-        .admin
-        .kubectl(&format!("wait --for=condition=Verified bkp/{name} --timeout=60s"))
-        .expect_ok();
+    stage.admin.kubectl(&format!("wait --for=condition=Verified bkp/{name}")).expect_ok();
 }
 
 /// Forcibly takes the volumes away from the bound PVCs, as an administrator.

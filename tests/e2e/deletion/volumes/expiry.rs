@@ -134,13 +134,11 @@ fn lose_a_claim_while_held(stage: &TestCluster) {
         volume(EXTRA, ("fleet-4", "extra"), "manual", "Delete"),
         claim("fleet-4", "extra", "manual"),
     ]);
-    stage
-        .admin
-        .wait_until("pvc extra -n fleet-4", "bound", |live| live["status"]["phase"] == "Bound");
+    stage.admin.wait_for_claim("fleet-4", "extra");
     stage.hold("mistaken", "Site", &["site-4"], 600);
-    stage.admin.kubectl("delete pvc extra -n fleet-4 --timeout=60s").expect_ok();
+    stage.admin.kubectl("delete pvc extra -n fleet-4").expect_ok();
     stage.cancel("mistaken");
-    stage.admin.kubectl("wait --for=condition=Ready site fleet-4 --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site fleet-4").expect_ok();
     let disk = stage.admin.get(&format!("pv {EXTRA}"));
     expect("phase", "Released", &disk["status"]["phase"], &disk);
     expect("label", "fleet-4", &disk["metadata"]["labels"][names::LABEL_KEPT], &disk);
@@ -152,7 +150,7 @@ fn lose_a_claim_while_held(stage: &TestCluster) {
         "spec": {"siteRef": {"name": "fleet-4"}},
     });
     stage.admin.create(&backup).expect_ok();
-    stage.admin.kubectl("wait --for=condition=Verified bkp/without --timeout=60s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Verified bkp/without").expect_ok();
     // The backup that contains the PVC is held, and would retain the volume until it is released.
     let held = |site: &Value| site["status"]["heldBackups"][0].clone();
     let site =

@@ -116,7 +116,7 @@ pub async fn purge_restore_and_drill(
     assert_eq!(specs(stage), sets, "StatefulSet specs after the restore");
     let waiting = stage.admin.get("pvc waiting -n default");
     expect("another tenant's PVC", "Pending", &waiting["status"]["phase"], &waiting);
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=120s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     expect_retained(stage, &fleet, "restored");
 
     let tomorrow = Utc::now() + TimeDelta::days(1);
@@ -125,7 +125,7 @@ pub async fn purge_restore_and_drill(
         "spec": {"siteRef": {"name": site}, "keepUntilTime": Time::from(tomorrow)},
     })).collect();
     stage.create_objects(&backups);
-    stage.admin.kubectl("wait --for=condition=Verified bkp --all --timeout=300s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Verified bkp --all").expect_ok();
     let mut audit = stage.sandbox.audit_from_now().expect("an audit log");
     let drill = json!({
         "apiVersion": names::API_VERSION, "kind": "RestoreDrill", "metadata": {"name": "sample"},

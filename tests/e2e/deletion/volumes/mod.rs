@@ -10,11 +10,9 @@ mod broken_pvcs;
 mod expiry;
 mod fleet;
 
-use std::time::Duration;
-
 use crate::support::cluster::TestCluster;
 use crate::support::install::turn_off_bin;
-use crate::support::user::{SITE, all_steps, sample};
+use crate::support::user::{SITE, WAIT_TIMEOUT, all_steps, sample};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +81,7 @@ impl TestCluster {
     fn create_sample_sites(&self, sites: &[(String, u32)]) {
         let all: Vec<String> = sites.iter().map(|(name, n)| sample(SITE, name, *n)).collect();
         self.admin.set_up(&all.join("\n---\n"));
-        self.admin.kubectl("wait --for=condition=Ready site --all --timeout=120s").expect_ok();
+        self.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     }
 
     fn create_objects(&self, items: &[Value]) {
@@ -93,7 +91,7 @@ impl TestCluster {
 
     /// Waits up to 20 minutes. Ten purge waves in sequence take about seven on a busy machine.
     fn wait_long(&self, what: &str, expected: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-        self.admin.wait_until_within(Duration::from_secs(1200), what, expected, predicate)
+        self.admin.wait_until_within(3 * WAIT_TIMEOUT, what, expected, predicate)
     }
 
     fn uid(&self, what: &str) -> Value {

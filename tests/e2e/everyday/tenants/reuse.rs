@@ -88,7 +88,7 @@ async fn a_namespace_that_was_created_again_is_not_filled() {
     office.run("oncall", "backup --all", 0, &[]);
 
     let undo = undo_from_now();
-    office.kubectl("delete namespace acme bolt cork --timeout=120s");
+    office.kubectl("delete namespace acme bolt cork");
     sites.iter().for_each(|site| office.kubectl(&format!("create namespace {site}")));
     office.kubectl("annotate namespace acme customer=new-corp");
     for flag in ["--dry-run", "--yes"] {

@@ -63,7 +63,7 @@ async fn a_lost_namespace_fails_only_its_own_objects() {
     office.kubectl("create secret generic draft -n preview");
 
     let with_preview = undo_from_now();
-    office.kubectl("delete namespace preview --timeout=120s");
+    office.kubectl("delete namespace preview");
     let undo = undo_from_now();
     for (damage, repair, code) in [
         (

@@ -158,7 +158,7 @@ async fn routine_changes_are_neither_recorded_nor_undone() {
 async fn what_cannot_be_changed_back_is_named_and_left() {
     let Some(office) = Office::with_databases(&["acme"]).await else { return };
     office.admin.set_up(&sample(APP, "acme", 1));
-    office.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=90s");
+    office.kubectl("wait --for=condition=Ready app/shop -n acme");
     let left = ["frozen", "owned", "later", "busy"];
     left.iter().for_each(|name| office.set(name, "good"));
     let set = office.admin.get("sts db -n acme");

@@ -46,6 +46,7 @@ impl Office {
             office.deploy(site, "helm", &SHOP.replace("SHOP", "shop"));
             office.kubectl(&format!("rollout status deployment/shop -n {site}"));
         }
+        office.wait_until_recorded();
         Some(office)
     }
 
@@ -207,7 +208,7 @@ async fn a_confirmed_plan_does_not_grow_and_a_later_gap_hides_nothing() {
 
     let source = json!({"recycleBin": {"entries": [entry["id"]], "confirm": text(&plan["undo"]["confirm"])}});
     office.admin.create(&json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Restore", "metadata": {"name": "reviewed"}, "spec": {"source": source}})).expect_ok();
-    office.kubectl("wait --for=condition=Succeeded restore/reviewed --timeout=300s");
+    office.kubectl("wait --for=condition=Succeeded restore/reviewed");
     assert_eq!(sites.map(|it| office.setting(it, "DB_HOST")), ["db.production", "bad", "bad"]);
 
     // A Pod reads the bad value, and keeps it after a repair by hand.

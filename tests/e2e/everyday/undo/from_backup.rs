@@ -10,7 +10,7 @@ use crate::support::user::{APP, sample};
 async fn undo_restores_one_object_one_site_or_the_fleet_but_no_purged_app() {
     let Some(mut office) = Office::with_databases(&["acme", "bolt", "cork"]).await else { return };
     office.admin.set_up(&sample(APP, "acme", 1));
-    office.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=90s");
+    office.kubectl("wait --for=condition=Ready app/shop -n acme");
     let before = ["acme", "bolt"].map(|site| {
         office.run("oncall", &format!("backup {site}"), 0, &[]);
         office.database(site)

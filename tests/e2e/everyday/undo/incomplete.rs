@@ -89,7 +89,7 @@ async fn an_undo_waits_for_the_workloads_that_the_accident_left_unready() {
         office.kubectl(&format!(
             r#"patch quota pods -n {site} -p {{"spec":{{"hard":{{"pods":9}}}}}}"#
         ));
-        office.kubectl(&format!("wait --for=condition=Succeeded restore/{site} --timeout=120s"));
+        office.kubectl(&format!("wait --for=condition=Succeeded restore/{site}"));
         assert_eq!(office.database(site), before);
     }
 

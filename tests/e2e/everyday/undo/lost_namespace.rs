@@ -12,7 +12,7 @@ async fn an_undo_restores_a_lost_namespace_with_its_last_values() {
     let Some(mut office) = Office::with_databases(&sites).await else { return };
     for (site, number) in [("bolt", 2), ("cork", 3)] {
         office.admin.set_up(&sample(APP, site, number));
-        office.kubectl(&format!("wait --for=condition=Ready app/shop -n {site} --timeout=90s"));
+        office.kubectl(&format!("wait --for=condition=Ready app/shop -n {site}"));
     }
     office.kubectl("label namespace acme tier=gold");
     let before = sites.map(|site| office.database(site));
@@ -51,8 +51,8 @@ async fn an_undo_restores_a_lost_namespace_with_its_last_values() {
         it["status"]["lastBackup"]["name"].as_str().is_some_and(|name| name.contains("-after-"))
     });
     for site in ["bolt", "cork"] {
-        office.kubectl(&format!("wait --for=condition=Ready app/shop -n {site} --timeout=90s"));
+        office.kubectl(&format!("wait --for=condition=Ready app/shop -n {site}"));
     }
-    office.kubectl("wait --for=condition=Ready site --all --timeout=90s");
+    office.kubectl("wait --for=condition=Ready site --all");
     office.run("oncall", "backup --all", 0, &[]);
 }

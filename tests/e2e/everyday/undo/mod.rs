@@ -54,11 +54,15 @@ impl Office {
             office.admin.wait_until(&format!("sts db -n {site}"), "ready", |it| {
                 it["status"]["readyReplicas"] == 1
             });
-            office.admin.wait_until(&format!("pv {site}-disk"), "the bin", |it| {
-                it["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
-            });
+            office.admin.wait_for_claim(site, "data-db-0");
         }
+        office.wait_until_recorded();
         Some(office)
+    }
+
+    /// Returns once the journal has everything that has happened. The timeline waits for that.
+    fn wait_until_recorded(&self) {
+        self.json("oncall", "timeline");
     }
 
     #[track_caller]

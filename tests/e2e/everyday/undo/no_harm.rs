@@ -96,7 +96,7 @@ async fn recorded_state_goes_back_only_with_its_volumes() {
     // Another workload of the same chart keeps its volume.
     office.admin.apply(include_str!("standalone_pod.yaml")).expect_ok();
     office.kubectl("label pod debug -n acme chart=shop");
-    office.admin.wait_until("pv notes", "bound", |it| it["status"]["phase"] == "Bound");
+    office.admin.wait_for_claim("acme", "notes");
 
     // A sync recreates the database on an empty disk, and someone opens a shell on that.
     let undo = undo_from_now() + " --changes";

@@ -45,7 +45,7 @@ async fn fields_keep_their_managers_and_outdated_pods_are_restarted() {
         "{apiVersion: reprieve.dev/v1alpha1, kind: Backup, metadata: {name: good}, \
          spec: {siteRef: {name: acme}}}",
     );
-    office.kubectl("wait --for=condition=Verified bkp/good --timeout=120s");
+    office.kubectl("wait --for=condition=Verified bkp/good");
 
     apply("bad");
     office.run("oncall", "restore site site-1 --object=configmap/settings --revert", 0, &[advice]);

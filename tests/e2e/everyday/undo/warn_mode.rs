@@ -1,11 +1,9 @@
 //! A small team works with the guard in the mode `Warn`.
 
-use std::time::Duration;
-
 use super::Office;
 use crate::everyday::SIGNING_KEY;
 use crate::support::checks::{elements, text};
-use crate::support::user::{APP, condition, grant, sample};
+use crate::support::user::{APP, WAIT_TIMEOUT, condition, grant, sample};
 
 impl Office {
     pub(in crate::everyday) fn apply_warn_policies(&self) {
@@ -18,7 +16,7 @@ impl Office {
 
     pub(in crate::everyday) async fn restart_in_warn_mode(&mut self) {
         self.0.operator.process_mut().terminate().unwrap();
-        self.0.operator.process_mut().wait(Duration::from_secs(10)).await.unwrap();
+        self.0.operator.process_mut().wait(WAIT_TIMEOUT).await.unwrap();
         self.0.operator =
             self.sandbox.start_operator(&[SIGNING_KEY, "--guard-mode=Warn"]).await.unwrap();
     }
@@ -40,13 +38,13 @@ impl Office {
 async fn a_deleted_namespace_comes_back_until_its_site_retires() {
     let Some(mut office) = Office::with_databases(&["acme", "bolt"]).await else { return };
     office.admin.set_up(&sample(APP, "acme", 1));
-    office.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=90s");
+    office.kubectl("wait --for=condition=Ready app/shop -n acme");
     office.apply_warn_policies();
     office.restart_in_warn_mode().await;
     office.run("oncall", "backup site-2", 0, &[]);
     let before = office.database("acme");
 
-    let deleted = office.admin.kubectl("delete namespace acme bolt --timeout=90s");
+    let deleted = office.admin.kubectl("delete namespace acme bolt");
     deleted.expect_ok();
     assert!(format!("{deleted:?}").contains("reprieve undo --site site/acme"), "{deleted:?}");
     office.admin.kubectl("delete pv acme-disk").expect_denied(&["retained"]);
@@ -67,16 +65,16 @@ async fn a_deleted_namespace_comes_back_until_its_site_retires() {
         );
     }
     assert_eq!(office.database("acme"), before);
-    office.kubectl("wait --for=condition=Ready app/shop -n acme --timeout=90s");
+    office.kubectl("wait --for=condition=Ready app/shop -n acme");
 
     // The backup and the volume keep their own times.
     office
         .kubectl(r#"patch dpol default --type=merge -p {"spec":{"recycleBin":{"keepSeconds":5}}}"#);
-    office.kubectl("wait --for=delete site/bolt --timeout=90s");
+    office.kubectl("wait --for=delete site/bolt");
     assert!(office.has("site acme"));
     assert!(office.stored("sites/site-2").iter().any(|file| file.ends_with(".json")));
     assert_eq!(office.admin.get("pv bolt-disk")["spec"]["persistentVolumeReclaimPolicy"], "Retain");
-    office.kubectl("wait --for=condition=Succeeded dreq --all --timeout=60s");
+    office.kubectl("wait --for=condition=Succeeded dreq --all");
     office.run("auditor", "history", 0, &["retire-bolt-"]);
     office.run("oncall", "restore site site-2 --include-purged", 0, &["1 of 1"]);
     assert_eq!(office.admin.get("pvc data-db-0 -n bolt")["spec"]["volumeName"], "bolt-disk");
@@ -125,7 +123,7 @@ async fn holds_and_a_freeze_stay_enforced_and_only_a_release_proceeds() {
 
     // A script that deletes namespaces is stopped like any other.
     office.set_breaker(r#"{"mode":"Freeze","sites":1}"#);
-    office.kubectl("delete namespace dent --timeout=90s");
+    office.kubectl("delete namespace dent");
     office.wait_for_breaker("Tripped", "Frozen");
     office.admin.kubectl("delete namespace acme").expect_denied(&["frozen"]);
     assert_eq!(office.admin.get("sts db -n acme")["spec"]["replicas"], 1);

@@ -16,9 +16,7 @@ use crate::support::user::{User, expect_condition, grant, steps};
 pub(super) fn tenant(stage: &Stage, site: &str) -> (String, String) {
     stage.create_site(site, &json!({}));
     create_files(stage, site, "standard", site);
-    let volume = stage.volume_of(site, "files");
-    stage.wait_for_volume(&volume.0, POLICY, json!("Retain"));
-    volume
+    stage.volume_of(site, "files")
 }
 
 #[tokio::test(flavor = "multi_thread")]

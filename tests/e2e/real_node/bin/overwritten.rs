@@ -22,7 +22,7 @@ fn upgrade(stage: &Stage, values: &str) {
     run_checked(
         helm.args(["upgrade", "--install", "-n", "acme", "--set", values, "shop"]).arg(chart),
     );
-    stage.admin.kubectl("rollout status deployment/client -n acme --timeout=120s").expect_ok();
+    stage.admin.kubectl("rollout status deployment/client -n acme").expect_ok();
     stage
         .admin
         .wait_until("pods -l tier=client -n acme", "one client", |all| all["items"][1].is_null());

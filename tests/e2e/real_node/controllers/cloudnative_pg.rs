@@ -23,6 +23,7 @@ impl Stage {
         stage.admin.apply(&release().to_string()).expect_ok();
         stage.sandbox.install_chart(&[]).await.expect("install the chart");
         stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
+        stage.sandbox.wait_for_journal().await.expect("the journal starts");
 
         let probe = json!({
             "apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "metadata": {"name": "probe"},

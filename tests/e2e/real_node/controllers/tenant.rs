@@ -12,8 +12,6 @@ use crate::real_node::tenant::{Database, Rows, in_files};
 use crate::support::checks::{elements, text};
 use crate::support::user::CommandResult;
 
-const START_TIMEOUT: Duration = Duration::from_secs(400);
-
 /// Deploys manifests as the tenant's tool does, and panics if that fails.
 type Deploy<'a> = Box<dyn Fn(&str) + 'a>;
 
@@ -36,6 +34,9 @@ impl<'a> Tenant<'a> {
         stage.create_site(site, &json!({}));
         tenant.deploy();
         tenant.wait_until_healthy();
+        for claim in elements(&tenant.get("pvc")["items"]) {
+            stage.admin.wait_for_claim(site, text(&claim["metadata"]["name"]));
+        }
 
         eventually("the table", || tenant.sql("db-rw", "create table orders (id text)").ok);
         in_files(stage, site, "echo first > /files/text");
@@ -65,7 +66,7 @@ impl<'a> Tenant<'a> {
     #[track_caller]
     pub fn wait_until(&self, what: &str, expected: &str, holds: impl Fn(&Value) -> bool) {
         let what = format!("{what} -n {}", self.site);
-        self.stage.admin.wait_until_within(START_TIMEOUT, &what, expected, holds);
+        self.stage.admin.wait_until(&what, expected, holds);
     }
 
     #[track_caller]

@@ -67,7 +67,7 @@ async fn a_volume_in_use_is_read_only_on_request() {
     let mut raw = claim("acme", "raw", "raw");
     raw["spec"]["volumeMode"] = json!("Block");
     admin.create(&raw).expect_ok();
-    admin.wait_until("pvc raw -n acme", "bound", |live| live["status"]["phase"] == "Bound");
+    admin.wait_for_claim("acme", "raw");
     stage.start_backup("acme", "block");
     expect_condition(&stage.ended_backup("block"), "Verified", &["False", "acme/raw", "raw block"]);
     admin.kubectl("delete pvc/raw pv/raw -n acme").expect_ok();

@@ -167,7 +167,7 @@ async fn no_workload_starts_on_a_volume_whose_fill_was_cancelled() {
     stage.restorer.expect_line("rollback site-acme --yes --no-wait", 0, &[]);
     eventually("the mover's marker", || paths_below(&disk).len() > 1);
     std::fs::write(disk.join("text"), "go").expect("write half of the file");
-    stage.admin.kubectl("delete restore --all --timeout=150s").expect_ok();
+    stage.admin.kubectl("delete restore --all").expect_ok();
     stage.admin.kubectl("rollout status deployment files -n acme").expect_ok();
     assert_eq!(in_files(&stage, "acme", "ls -A /files"), "");
     stage.expect_no_leak();

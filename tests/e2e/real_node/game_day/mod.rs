@@ -59,7 +59,7 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
         stage.create_site(site, &json!({}));
         deploy(stage, site, "basic");
     }
-    kubectl("wait --for=condition=Ready pod/customer --timeout=300s");
+    kubectl("wait --for=condition=Ready pod/customer");
     let mut expected = SITES.map(|site| {
         eventually("the shop", || !answers(stage, site).contains("failed"));
         answers(stage, site)

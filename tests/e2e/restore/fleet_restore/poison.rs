@@ -9,10 +9,9 @@ use reprieve::kinds::names::{self, OPERATOR_USER};
 use reprieve::sandbox::audit::AuditRecord;
 use serde_json::{Value, json};
 
-use super::{
-    FLEET_TIMEOUT, Fixture, OBJECTS, SITES, all, creates, has_future_estimate, name, restore,
-};
+use super::{Fixture, OBJECTS, SITES, all, creates, has_future_estimate, name, restore};
 use crate::support::install::delete_crd;
+use crate::support::user::WAIT_TIMEOUT;
 use crate::support::user::{expect_condition, http};
 
 /// The Site whose archive is damaged.
@@ -58,9 +57,9 @@ pub async fn set_up(fixture: &Fixture) {
     for kind in ["Widget", "Crate"] {
         admin.create(&crd(kind)).expect_ok();
         let crd = format!("crd/{}s.example.invalid", kind.to_lowercase());
-        admin.kubectl(&format!("wait --for=condition=Established {crd} --timeout=60s")).expect_ok();
+        admin.kubectl(&format!("wait --for=condition=Established {crd}")).expect_ok();
     }
-    admin.kubectl(&format!("wait --for=condition=Ready site/{LARGE} --timeout=60s")).expect_ok();
+    admin.kubectl(&format!("wait --for=condition=Ready site/{LARGE}")).expect_ok();
     let object = |api: &str, kind: &str, name: &str, namespace: &str| {
         let metadata = json!({"name": name, "namespace": namespace});
         json!({"apiVersion": api, "kind": kind, "metadata": metadata})
@@ -109,7 +108,7 @@ fn overfill(fixture: &Fixture) {
     let dry_run = "create --dry-run=server -o jsonpath={.note} -n default -f -";
     let start_time = Instant::now();
     while !fixture.admin.with_input(dry_run, one).out.contains("default") {
-        assert!(start_time.elapsed() < FLEET_TIMEOUT, "the default is not applied");
+        assert!(start_time.elapsed() < WAIT_TIMEOUT, "the default is not applied");
         std::thread::sleep(Duration::from_millis(200));
     }
 }
@@ -274,7 +273,7 @@ pub async fn broken_sites_do_not_block_others(fixture: &mut Fixture) {
             break;
         }
         // Retry, because discovery results and admission policies are cached for a while.
-        assert!(start_time.elapsed() < FLEET_TIMEOUT, "{}", live["status"]);
+        assert!(start_time.elapsed() < WAIT_TIMEOUT, "{}", live["status"]);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
     fixture.expect_complete("after fixing the broken Sites").await;

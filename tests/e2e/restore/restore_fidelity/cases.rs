@@ -4,9 +4,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{TestCluster, back_up, create_site, delete_namespaces, restore, spec_for_sites};
+use crate::support::cluster::new_sandbox;
 use crate::support::install::install;
 use crate::support::user::{USERS, User, condition, expect, expect_condition, request};
-use reprieve::sandbox::Sandbox;
 use serde_json::{Value, json};
 
 pub fn all(stage: &TestCluster, step: &dyn Fn(&str)) {
@@ -26,10 +26,7 @@ pub fn all(stage: &TestCluster, step: &dyn Fn(&str)) {
 
 fn create_ready_site(stage: &TestCluster, name: &str) {
     create_site(stage, name);
-    stage
-        .admin
-        .kubectl(&format!("wait --for=condition=Ready site/{name} --timeout=60s"))
-        .expect_ok();
+    stage.admin.kubectl(&format!("wait --for=condition=Ready site/{name}")).expect_ok();
 }
 
 fn create_config_map(stage: &TestCluster, site: &str, name: &str) {
@@ -48,8 +45,7 @@ fn backup_ignores_the_metrics_api(stage: &TestCluster) {
             "insecureSkipTLSVerify": true, "service": service},
     });
     stage.admin.create(&api).expect_ok();
-    let down =
-        format!("wait --for=condition=Available=False apiservice/v1beta1.{group} --timeout=30s");
+    let down = format!("wait --for=condition=Available=False apiservice/v1beta1.{group}");
     stage.admin.kubectl(&down).expect_ok();
     back_up(stage, &["night"], 1);
     stage.admin.kubectl(&format!("delete apiservice v1beta1.{group}")).expect_ok();
@@ -273,8 +269,7 @@ fn database(stage: &TestCluster, site: &str, volume_name: &str) {
     stage.admin.create(&volume).expect_ok();
     stage.admin.create(&set).expect_ok();
     create_config_map(stage, site, "settings");
-    let bound = "wait --for=jsonpath={.status.phase}=Bound pvc/data-db-0 --timeout=60s";
-    stage.admin.kubectl(&format!("{bound} -n {site}")).expect_ok();
+    stage.admin.wait_for_claim(site, "data-db-0");
 }
 
 /// Extracts the command that starts with `begins`, up to the next backtick or delimiter.
@@ -301,7 +296,7 @@ fn recovers_a_volume_replaced_by_gitops(stage: &TestCluster) {
     create_config_map(stage, "early", "not-in-git");
     back_up(stage, &["early"], 1);
     delete_namespaces(stage, &["early"]);
-    admin.kubectl("wait --for=delete namespace/early --timeout=60s").expect_ok();
+    admin.kubectl("wait --for=delete namespace/early").expect_ok();
     admin.kubectl("create namespace early").expect_ok();
     database(stage, "early", "empty");
 
@@ -362,7 +357,7 @@ fn purged_site_requires_include_purged(stage: &TestCluster) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all restore"]
 async fn restores_owners_with_owner_reference_enforcement() {
-    let Some(sandbox) = Sandbox::for_test(crate::support::user::REPRIEVE).await else { return };
+    let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let plugin = "--enable-admission-plugins=OwnerReferencesPermissionEnforcement";
     let strict = sandbox.start_api_server(&[plugin]).await.expect("the API server starts");

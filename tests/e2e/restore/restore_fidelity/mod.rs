@@ -16,13 +16,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::TestCluster;
-use crate::support::user::{CommandResult, all_steps, expect_condition};
+use crate::support::user::{CommandResult, WAIT_TIMEOUT, all_steps, expect_condition};
 use reprieve::kinds::names;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// How long a row may take to become ready, or to match its original state.
-const ROW_TIMEOUT: Duration = Duration::from_secs(90);
 /// Number of rows to process concurrently.
 const MAX_IN_FLIGHT: usize = 4;
 
@@ -120,7 +118,7 @@ impl Row {
         }
         for wait in &self.wait {
             let (condition, what) = wait.rsplit_once(' ').expect("a condition and an object");
-            self.run(stage, &format!("wait --timeout=90s --for={condition} {what}")).expect_ok();
+            self.run(stage, &format!("wait --for={condition} {what}")).expect_ok();
         }
         for line in &self.after {
             self.run(stage, line).expect_ok();
@@ -149,7 +147,7 @@ impl Row {
                     format!("{line}\n      before: {before}\n      after:  {now}")
                 })
                 .collect();
-            if differences.is_empty() || start_time.elapsed() > ROW_TIMEOUT {
+            if differences.is_empty() || start_time.elapsed() > WAIT_TIMEOUT {
                 break differences;
             }
             std::thread::sleep(Duration::from_secs(1));
@@ -190,7 +188,7 @@ fn apply_crds(stage: &TestCluster, rows: &[Row]) {
         names.push(format!("crd/{}", definition["metadata"]["name"].as_str().expect("a name")));
     }
     if !names.is_empty() {
-        let wait = format!("wait --for=condition=Established --timeout=60s {}", names.join(" "));
+        let wait = format!("wait --for=condition=Established {}", names.join(" "));
         stage.admin.kubectl(&wait).expect_ok();
     }
 }
@@ -212,7 +210,7 @@ fn back_up(stage: &TestCluster, sites: &[&str], number: usize) {
         stage.admin.create(&backup).expect_ok();
     }
     for site in sites {
-        let wait = format!("wait --for=condition=Verified bkp/{site}-{number} --timeout=120s");
+        let wait = format!("wait --for=condition=Verified bkp/{site}-{number}");
         stage.admin.kubectl(&wait).expect_ok();
     }
 }
@@ -224,7 +222,7 @@ pub fn delete_namespaces(stage: &TestCluster, namespaces: &[&str]) {
     let start_time = Instant::now();
     for namespace in namespaces {
         while !stage.admin.kubectl(&format!("delete namespace {namespace} --wait=false")).ok {
-            assert!(start_time.elapsed() < ROW_TIMEOUT, "the guard still denies the deletion");
+            assert!(start_time.elapsed() < WAIT_TIMEOUT, "the guard still denies the deletion");
             std::thread::sleep(Duration::from_millis(200));
         }
     }
@@ -238,12 +236,7 @@ fn restore(stage: &TestCluster, name: &str, spec: Value) -> Value {
     let restore = json!({"apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec});
     stage.admin.create(&restore).expect_ok();
     let has_ended = |live: &Value| !live["status"]["completionTime"].is_null();
-    stage.admin.wait_until_within(
-        Duration::from_secs(400),
-        &format!("rst {name}"),
-        "a completion time",
-        has_ended,
-    )
+    stage.admin.wait_until(&format!("rst {name}"), "a completion time", has_ended)
 }
 
 fn spec_for_sites(sites: &[&str]) -> Value {
@@ -260,7 +253,7 @@ async fn restored_objects_match_the_originals() {
     apply_crds(&stage, &rows);
     let sites: Vec<&str> = rows.iter().map(|row| &*row.site).collect();
     sites.iter().for_each(|name| create_site(&stage, name));
-    stage.admin.kubectl("wait --for=condition=Ready site --all --timeout=120s").expect_ok();
+    stage.admin.kubectl("wait --for=condition=Ready site --all").expect_ok();
     let before = with_each(&rows, |row| row.set_up(&stage));
     step(&format!("set up {} Sites, one per row", rows.len()));
     back_up(&stage, &sites, 1);

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use chrono::{SecondsFormat, TimeDelta, Utc};
-use reprieve::sandbox::free_address;
+use reprieve::sandbox::{WAIT_TIMEOUT, free_address};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -182,7 +182,7 @@ fn spawn(dir: &Path, address: SocketAddr) -> Child {
         .expect("start Alertmanager");
     let started = Instant::now();
     while send(address, "GET", "/-/ready", "").is_err() {
-        assert!(started.elapsed() < Duration::from_secs(30), "Alertmanager is not ready");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "Alertmanager is not ready");
         std::thread::sleep(Duration::from_millis(50));
     }
     let ended = child.try_wait().expect("check the process status");

@@ -39,7 +39,7 @@ pub use operator::{runs_in_process, runs_on_node};
 
 /// The time that controllers get to catch up. It is shorter than their periodic reconciles, which would
 /// hide a missed update.
-const GRACE: Duration = Duration::from_secs(30);
+pub const GRACE: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(200);
 const ADMIN_KUBECONFIG: &str = "kubeconfigs/admin.kubeconfig";
 const GROUP: &str = "reprieve.dev";
@@ -51,6 +51,11 @@ static CHECKED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 type Findings = BTreeMap<String, String>;
 /// The reasons why checks were not evaluated.
 type Skipped = BTreeSet<String>;
+
+/// Whether an operator is running in the sandbox with this directory.
+pub fn has_operator(sandbox: &Path) -> bool {
+    Operator::find(sandbox).is_ok()
+}
 
 /// Runs the checks if `seen` is, or lists, an ended Restore or request that has not been checked yet.
 /// `path` is any path inside the sandbox's directory.

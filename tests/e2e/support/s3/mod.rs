@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use object_store::aws::AwsCredential;
-use reprieve::sandbox::free_address;
+use reprieve::sandbox::{WAIT_TIMEOUT, free_address};
 use reprieve::store::Options;
 
 use crate::tools;
@@ -156,7 +156,7 @@ fn spawn(program: &Path, dir: &Path, address: SocketAddr) -> Child {
         .expect("start the S3 server");
     let started = Instant::now();
     while TcpStream::connect(address).is_err() {
-        assert!(started.elapsed() < Duration::from_secs(30), "the S3 server is not listening");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the S3 server is not listening");
         std::thread::sleep(Duration::from_millis(20));
     }
     child

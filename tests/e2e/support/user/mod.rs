@@ -21,10 +21,12 @@ use reprieve::sandbox::{Operator, Sandbox};
 use serde_json::{Value, json};
 
 mod api;
+mod claims;
 mod watch;
 
 use api::GetArgs;
 pub use api::{Detail, Session};
+pub use reprieve::sandbox::WAIT_TIMEOUT;
 
 /// Whether to run the slow steps too. `cargo test-all` enables them.
 #[track_caller]
@@ -56,9 +58,6 @@ pub fn seeds(default: &str) -> std::ops::Range<u64> {
         None => number(&seeds)..number(&seeds) + 1,
     }
 }
-
-/// The default timeout for waits. It only detects a hang, so it allows for five clusters on two slow cores.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// The standard users and their ClusterRoles: one requester and two approvers.
 pub const USERS: [(&str, &str); 3] =
@@ -122,6 +121,7 @@ impl User {
             // A hung request must not block the test.
             .arg("--request-timeout=30s")
             .args(args)
+            .args(waits(args).then(|| format!("--timeout={WAIT_TIMEOUT:?}")))
             .env("KUBECONFIG", &self.kubeconfig)
             .env("HOME", &self.home)
             // Go's garbage collector accounts for a third of the cost of such a short run.
@@ -286,6 +286,14 @@ impl User {
         self.wait_until(&format!("bkp {name}"), "the annotation removed", |live| {
             live["metadata"]["annotations"][VERIFY].is_null()
         });
+    }
+}
+
+/// Whether kubectl waits for the cluster, and therefore takes a deadline.
+fn waits(args: &[&str]) -> bool {
+    match args {
+        ["-n", _, rest @ ..] => waits(rest),
+        _ => matches!(args, ["wait" | "delete", ..] | ["rollout", "status", ..]),
     }
 }
 

@@ -8,9 +8,7 @@ use serde_json::{Value, json};
 use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{Database, Rows};
 use crate::support::checks::elements;
-use crate::support::user::condition;
-
-const TIMEOUT: Duration = Duration::from_secs(400);
+use crate::support::user::{WAIT_TIMEOUT, condition};
 
 pub trait Program {
     /// The kinds that are deleted together with the database.
@@ -40,7 +38,7 @@ pub struct Tenant<'a, P: Program> {
 pub fn patiently(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_secs(2));
     }
 }

@@ -11,7 +11,7 @@ use crate::real_node::seeded::disks;
 use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{claim, mount_all};
 use crate::support::checks::{elements, text};
-use crate::support::user::condition;
+use crate::support::user::{WAIT_TIMEOUT, condition};
 
 pub const CLAIMS: [&str; 2] = ["files", "wal"];
 
@@ -158,9 +158,12 @@ impl<'a> Site<'a> {
         stage.admin.wait_for_state(&request, "AwaitingApproval");
         stage.approve(&request);
         // Its two backups share the movers with all other Sites, which takes longer than the usual wait.
-        let wait =
-            format!("wait dreq/{request} --for=jsonpath={{.status.state}}=Completed --timeout=10m");
-        stage.admin.kubectl(&wait).expect_ok();
+        stage.admin.wait_until_within(
+            2 * WAIT_TIMEOUT,
+            &format!("dreq {request}"),
+            "its end",
+            |it| it["status"]["state"] == "Completed",
+        );
     }
 
     pub fn start_backup(&self) {
