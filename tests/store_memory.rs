@@ -127,8 +127,7 @@ async fn rejects_a_decompression_bomb() {
 }
 
 #[tokio::test]
-#[ignore = "takes minutes without optimization; run: cargo test --release --test store_memory -- \
-     --ignored --nocapture"]
+#[ignore = "cargo test-all restore"]
 async fn memory_does_not_grow_with_the_archive_size() {
     let directory = tempfile::tempdir().unwrap();
     let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/keys");

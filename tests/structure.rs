@@ -616,11 +616,12 @@ fn tests_report_skips_through_one_function() {
         ["skipped(", "\"SKIPPED", "println!(\"skipped"].iter().any(|word| text.contains(word))
     });
 
-    // The others report optional steps and automatic checks, not prerequisites.
+    // The others report optional steps and automatic checks, or pass the reports on.
     let names: Vec<_> = paths.iter().map(|it| it.strip_prefix(&tests).unwrap()).collect();
     let expected = [
         "e2e/support/checks/mod.rs",
         "e2e/support/user/mod.rs",
+        "runner/execute.rs",
         "structure.rs",
         "tools/prerequisites.rs",
     ];

@@ -23,20 +23,31 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The upgrade tests build earlier commits.
+          fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
           go-version-file: tools/go.mod
           cache: false
       - name: Install the pinned Rust toolchain
         run: rustup toolchain install
-      - name: Cache the control plane and the test tools
-        uses: actions/cache@v4
+      - name: Cache the dependencies, the control plane and the test tools
+        id: cache
+        uses: actions/cache/restore@v4
         with:
           path: ~/.cache/reprieve
-          key: tools-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('tools/**/go.sum') }}
+          # A key is never written twice, and each run must save its test history for the rotation.
+          key: ci-${{ runner.arch }}-${{ hashFiles('tools/**/go.sum', 'Cargo.lock') }}-${{ github.run_id }}
+          restore-keys: ci-${{ runner.arch }}-${{ hashFiles('tools/**/go.sum', 'Cargo.lock') }}-
       # The movers need root. This runner cannot start the real node, which needs Debian 12 and cgroup v1.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" MORE_SKIPS=.ci/allowed-skips-github .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" DEADLINE_SECONDS=6900 MORE_SKIPS=.ci/allowed-skips-github .ci/run
       - run: sudo chown -R "$USER" ~/.cache ~/go
+        if: always()
+      - uses: actions/cache/save@v4
+        if: always()
+        with:
+          path: ~/.cache/reprieve
+          key: ${{ steps.cache.outputs.cache-primary-key }}
       - name: Check the workflows
         run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
 

@@ -28,6 +28,10 @@ pub fn root() -> Option<()> {
 
 pub fn real_node(node: &RealNode) -> Option<()> {
     expect_part("the real node");
+    assert!(
+        !std::env::var("REPRIEVE_TEST_REAL_NODES").is_ok_and(|it| it == "0"),
+        "the runner has reserved no real node for this test; move it to tests/e2e/real_node"
+    );
     require("a real node", node.unavailable().map_or(Ok(()), Err))
 }
 
