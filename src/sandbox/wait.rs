@@ -83,6 +83,7 @@ async fn wait_for_all<F: Future<Output = bool>>(
                 WAIT_TIMEOUT.as_secs()
             );
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        // Each probe of a starting API server runs and logs all its checks.
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
