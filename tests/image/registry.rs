@@ -10,9 +10,12 @@ use serde_json::Value;
 use crate::archive::Image;
 use crate::tools;
 
-/// The path of crane, or `None` if it cannot be downloaded. The reason is logged.
+/// The path of crane, or `None` if it cannot be built. The reason is logged.
+///
+/// It is built, because 0.21 from conda-forge validates an SBOM as an image and refuses it.
 static CRANE: LazyLock<Option<std::path::PathBuf>> = LazyLock::new(|| {
-    tools::prerequisites::require("crane", tools::conda_program("crane=0.21.6", "crane"))
+    let package = "github.com/google/go-containerregistry/cmd/crane";
+    tools::prerequisites::require("crane", tools::go_program("crane", package, ""))
 });
 
 struct Registry {
