@@ -1,7 +1,7 @@
 //! The parts, and the tests that the runner must know by name.
 //!
 //! A long test names its part in `#[ignore = "cargo test-all PART"]`. Tests that are not ignored form the
-//! part `standard`. A test that is ignored for another reason is a helper, and never runs here.
+//! part `standard`. A test that is ignored for another reason never runs here.
 
 pub const STANDARD: &str = "standard";
 pub const RECOVERY: &str = "recovery";
