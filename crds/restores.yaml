@@ -83,6 +83,13 @@ spec:
                   be undone.
                 nullable: true
                 type: boolean
+              confirmPlan:
+                description: |-
+                  The value of `status.report.digest` from a dry run. The Restore then starts only if it would
+                  overwrite, swap and remove the same objects. Example: `9f86d081884c7d65`.
+                maxLength: 64
+                nullable: true
+                type: string
               data:
                 description: Where the data of PVCs comes from, and which StorageClasses they use. Immutable.
                 nullable: true
@@ -244,7 +251,8 @@ spec:
                 description: |-
                   Applies to a lost Site whose tenant was deployed again before the restore. If true, its PVCs get
                   the data of the backup, and its Secrets get their values. The replaced volumes are kept, and the
-                  Secrets are backed up first. Other existing objects stay. Defaults to false.
+                  Secrets are backed up first. Other existing objects, issued tokens and certificates stay. With `atTime`,
+                  it also replaces a lost Site that has come back from a later backup within a day. Defaults to false.
                 nullable: true
                 type: boolean
               report:
@@ -294,7 +302,7 @@ spec:
               revert:
                 description: |-
                   If true, the objects that `include` names are overwritten with their versions in the backup.
-                  With `source.recycleBin`, the Secrets that were recreated with other values are overwritten instead.
+                  With `source.recycleBin`, the objects that were recreated with other values are overwritten instead.
                   The Site is backed up first. PVCs cannot be reverted. Defaults to false. Immutable.
                 nullable: true
                 type: boolean
@@ -1203,6 +1211,12 @@ spec:
                       - outcome
                       type: object
                     type: array
+                  digest:
+                    description: >-
+                      Identifies the objects that the plan overwrites, swaps or removes, for
+                      `spec.confirmPlan`.
+                    nullable: true
+                    type: string
                   objects:
                     description: |-
                       At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are

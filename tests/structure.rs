@@ -86,6 +86,7 @@ const PURE: &[&str] = &[
     "hold/workload",
     "hooks/dump",
     "journal/details",
+    "journal/reversals",
     "journal/timeline",
     "kubectl/ids/file",
     "notify/pages/html",
@@ -95,6 +96,7 @@ const PURE: &[&str] = &[
     "notify/text",
     "notify/topics",
     "recycle_bin/release/blockers",
+    "restore/action",
     "restore/archive",
     "restore/dry_run/tally",
     "restore/estimate",
@@ -110,12 +112,14 @@ const PURE: &[&str] = &[
     "restore/scheduler/order",
     "restore/site/create/policy",
     "restore/source/selection",
-    "restore/source/undo/replayed",
-    "restore/source/undo/request",
-    "restore/source/undo/timeline/describe",
-    "restore/source/undo/databases",
-    "restore/source/undo/failures",
-    "restore/source/undo/notices",
+    "restore/undo/replayed",
+    "restore/undo/request",
+    "restore/undo/changes/reverse",
+    "restore/undo/changes/cause",
+    "restore/timeline/describe",
+    "restore/undo/databases",
+    "restore/undo/failures",
+    "restore/undo/notices",
     "restore/verdict",
     "restore/volume/claim",
     "restore/volume/wording",
@@ -460,7 +464,7 @@ const DELETES: [&str; 9] = [
 ];
 
 /// Only `deletion/act.rs` deletes tenants' objects, apart from the PVCs that a rollback replaces and
-/// the additions that an undo removes. The other files here delete Reprieve's own.
+/// the additions that an undo removes, and the Pods that either replaces. The other files here delete Reprieve's own.
 #[test]
 fn only_known_files_delete_objects() {
     let mut deleters = vec![];
@@ -500,6 +504,7 @@ fn only_known_files_delete_objects() {
         "kubectl/rollback.rs",
         "restore/rollback/act.rs",
         "restore/site/added.rs",
+        "restore/site/restart/stuck.rs",
         "snapshots/cleanup.rs",
     ];
     assert_eq!(deleters, expected);

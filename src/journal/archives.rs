@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::details::Details;
 use super::facts::{Body, Origin, Version};
+use super::reversals::Reversal;
 use crate::cluster::Error;
 use crate::cluster::objects::apply_order::rank;
 use crate::cluster::objects::json_text::JsonText;
@@ -14,7 +15,7 @@ use crate::cluster::objects::readiness::{ObjectState, status_changed};
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::objects::uses::used_by;
-use crate::kinds::{PlanBackup, Site, Time};
+use crate::kinds::{PlanBackup, Site, Time, names};
 use crate::store::journal::{self, BinFile};
 use crate::store::{ArchiveWriter, CatalogueEntry, Entry, Expected, Identity, Store, StoreError};
 
@@ -183,6 +184,42 @@ impl Archives {
         }
         Ok(())
     }
+}
+
+pub async fn write_reversal(
+    store: &Store,
+    site: &Identity,
+    reversal: &Reversal,
+    now: Time,
+    keep_seconds: i64,
+) -> Result<(), StoreError> {
+    let location = BinFile::new_location(site, journal::REVERSAL, now, keep_seconds);
+    let object = json!({"apiVersion": names::API_VERSION, "kind": "Site", "metadata": {"name": site.name, "uid": site.uid}});
+    let entry = journal::entry_of(object).expect("an object with a name");
+
+    let mut writer = store.write(&location, &journal::header(site, journal::REVERSAL, now))?;
+    if let Err(error) =
+        writer.add(&Entry { event: Some(JsonText::of(&json!(reversal))), ..entry }).await
+    {
+        writer.abort().await;
+        return Err(error);
+    }
+    writer.finish().await.map(drop)
+}
+
+pub(super) async fn read_reversal(
+    store: &Store,
+    site: &Identity,
+    location: &str,
+) -> Result<Option<Reversal>, StoreError> {
+    let mut reader = store.read(location, Expected { site: site.clone(), digest: None }).await?;
+
+    // An archive is verified only at its end.
+    let mut found = None;
+    while let Some(entry) = reader.next_raw().await? {
+        found = entry.event.and_then(|it| it.read());
+    }
+    Ok(found)
 }
 
 fn details_of(event: Option<&JsonText>) -> Details {

@@ -47,6 +47,10 @@ pub enum Writer {
 }
 
 impl Writer {
+    pub fn restore(&self) -> Option<&String> {
+        if let Self::Reprieve(name) = self { name.as_ref() } else { None }
+    }
+
     pub fn is_reprieve(&self) -> bool {
         matches!(self, Self::Reprieve(_))
     }

@@ -5,6 +5,7 @@ pub mod details;
 pub mod facts;
 pub mod read;
 pub mod record;
+pub mod reversals;
 #[cfg(test)]
 mod tests;
 pub mod timeline;

@@ -3,14 +3,16 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::archives;
 use super::archives::Archives;
 use super::facts::{Entries, Origin};
+use super::reversals::Reversal;
 use crate::cluster::objects::gaps::{CREATION_LOST, Coverage, Fault, Gap};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::routine::changes::BUSY_SECONDS;
 use crate::cluster::{self, Context};
 use crate::kinds::{SiteHistory, Time};
-use crate::store::journal::{BUSY, BinFile, CHANGES, CREATIONS, JOURNAL, REPAIRS};
+use crate::store::journal::{BUSY, BinFile, CHANGES, CREATIONS, JOURNAL, REPAIRS, REVERSAL};
 use crate::store::{Expected, Identity, Store, StoreError, emptied, layout};
 
 pub const STALLED: &str = "the latest deletions are not known to be in the backup store yet";
@@ -179,10 +181,7 @@ impl Journal {
             let expected = Expected { site, digest: None };
             match archives.read(&self.store, &file.location, expected, origin, &is_wanted).await {
                 Err(error) if error.is_transient() => return Err(error),
-                Err(error) => {
-                    let gap = Gap::new(file.time, file.time, "a file of the journal is invalid");
-                    entries.gaps.push(Gap { fault: Fault::InvalidFile(error.to_string()), ..gap });
-                }
+                Err(error) => entries.gaps.push(invalid(file, &error)),
                 Ok(mut versions) => {
                     versions.iter_mut().for_each(|it| it.starts_pause = file.content == BUSY);
                     // The time in a file's name is not signed.
@@ -195,6 +194,27 @@ impl Journal {
             }
         }
         Ok(entries)
+    }
+
+    /// Returns the reversals that can concern the events since this time, oldest first.
+    pub async fn reversals(
+        &self,
+        mut since: Time,
+        gaps: &mut Vec<Gap>,
+    ) -> Result<Vec<Reversal>, StoreError> {
+        let mut all = vec![];
+        for file in self.files.iter().rev().filter(|it| it.content == REVERSAL) {
+            if file.time < since {
+                break;
+            }
+            match archives::read_reversal(&self.store, &self.site, &file.location).await {
+                Err(error) if error.is_transient() => return Err(error),
+                Err(error) => gaps.push(Gap { from: since, ..invalid(file, &error) }),
+                Ok(found) => all.extend(found.inspect(|it| since = since.min(it.since))),
+            }
+        }
+        all.reverse();
+        Ok(all)
     }
 
     /// Also returns the gap for the files that the query skips.
@@ -236,4 +256,9 @@ impl Journal {
         gaps.retain(|gap| until.is_none_or(|until| gap.from <= until));
         gaps
     }
+}
+
+fn invalid(file: &BinFile, error: &StoreError) -> Gap {
+    let gap = Gap::new(file.time, file.time, "a file of the journal is invalid");
+    Gap { fault: Fault::InvalidFile(error.to_string()), ..gap }
 }

@@ -16,9 +16,9 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::{ClaimSource, RecycleBin};
 use crate::restore::database_fixtures::{at, claim, cluster, deleted};
 use crate::restore::site::primaries::decide::{Disk, last_primary};
-use crate::restore::source::undo::changes::recorded::Recorded;
-use crate::restore::source::undo::databases::owner_before_backup;
-use crate::restore::source::undo::deletions::Deletions;
+use crate::restore::undo::changes::recorded::Recorded;
+use crate::restore::undo::databases::owner_before_backup;
+use crate::restore::undo::deletions::Deletions;
 use crate::store::journal::{self, BUSY, BinFile, CHANGES, JOURNAL};
 use crate::store::{Identity, Store};
 

@@ -93,11 +93,11 @@ pub use restore::report::{
     EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
     VerifiedSite,
 };
-pub(crate) use restore::timeline::undo_command;
 pub use restore::timeline::{
     Outage, Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap, TimelineObjects,
     TimelineScope, Undone,
 };
+pub(crate) use restore::timeline::{UndoFlags, undo_command};
 pub use restore::undo::{Burst, ObjectGroup, UndoReport, UndoSource};
 pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,

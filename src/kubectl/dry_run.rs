@@ -80,6 +80,11 @@ pub async fn conclude(status: &RestoreStatus, is_all: bool) -> Result<Exit> {
     Ok(if go_on { Exit::Success } else { Exit::Unsuccessful })
 }
 
+/// Returns the value for `spec.confirmPlan`.
+pub fn digest(plan: &RestoreStatus) -> Value {
+    json!(plan.report.as_ref().map(|it| &it.digest))
+}
+
 pub enum Consent {
     NotNeeded,
     Given,

@@ -76,7 +76,8 @@ pub struct Args {
     #[arg(long)]
     restart: bool,
     /// If a lost tenant was deployed again first, give its PVCs the data of the backup, and its Secrets
-    /// their values. The replaced volumes and values are kept. `restore all` asks for this instead.
+    /// their values. The replaced volumes and values are kept. `restore all` asks for this instead. With
+    /// --at, also replace a lost Site that has just come back from a later backup.
     #[arg(long, conflicts_with = "object")]
     replace: bool,
     /// Show what would be created, skipped or refused, and change nothing.
@@ -211,7 +212,9 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
     } else if args.dry_run
         || asks && (args.replace || is_in_service(session, args.source, &names).await?)
     {
-        let exit = dry_run::preview(session, restore["spec"].clone(), args.dry_run).await?;
+        let plan = dry_run::plan(session, restore["spec"].clone(), args.dry_run).await?;
+        restore["spec"]["confirmPlan"] = dry_run::digest(&plan);
+        let exit = dry_run::conclude(&plan, args.dry_run).await?;
         if args.dry_run || exit == Exit::Unsuccessful {
             return Ok(exit);
         }

@@ -64,7 +64,7 @@ pub struct Args {
     /// Also reverse what earlier undos and reverts have overwritten in the period.
     #[arg(long, requires = "changes")]
     repairs: bool,
-    /// Overwrite the Secrets that were recreated with other values. The Site is backed up first.
+    /// Overwrite the deleted objects that were recreated with other values. The Site is backed up first.
     #[arg(long)]
     revert: bool,
     /// Restart the workloads whose Pods hold a reverted value, or the token of a deleted ServiceAccount.
@@ -135,6 +135,7 @@ pub async fn undo(session: &Session, args: &Args) -> Result<Exit> {
         let plan = dry_run::plan(session, spec.clone(), !asks).await?;
         let confirm = plan.undo.as_ref().and_then(|it| it.confirm.as_ref());
         spec["source"]["recycleBin"]["confirm"] = json!(confirm);
+        spec["confirmPlan"] = dry_run::digest(&plan);
 
         // Entries that were not found have no plan to confirm.
         let exit = dry_run::conclude(&plan, !asks || has_entries && confirm.is_none()).await?;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::source::selection::SourceError;
-use super::source::undo::timeline::entries_since;
+use super::timeline::entries_since;
 use crate::cluster::objects::breaker::{Accident, KINDS, Trip};
 use crate::cluster::{Context, Error, Loop, Result};
 use crate::journal::timeline::entries::Entry;

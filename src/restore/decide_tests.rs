@@ -26,6 +26,7 @@ fn facts(status: Option<Value>) -> Facts {
         backups: vec![],
         choice: None,
         policies: vec![],
+        obstacle: None,
     }
 }
 

@@ -27,18 +27,34 @@ pub struct Job {
     pub follow_up: FollowUp,
 }
 
-/// What an undo does after it has restored and reverted its objects.
+/// The rest of the plan of an undo, besides its archive and its overwrites.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowUp {
     /// The added objects to delete, each with its fingerprint.
     pub removals: BTreeMap<ObjectKey, String>,
     /// The Secrets and ConfigMaps that are right again, each with the period of its bad value.
     pub repaired: BTreeMap<ObjectKey, (Time, Time)>,
+    /// The fields that go back in the objects that are created again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fields: BTreeMap<ObjectKey, Vec<String>>,
+    /// Whether the tenant cannot serve without the undo of another entry, so that waiting is useless.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stays_down: bool,
+    /// When the first PVC was deleted. A Secret that was recreated well before that is a rotation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claims_deleted: Option<Time>,
+    /// The objects that a DeletionPolicy declares as the state of stateful software.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub state: Vec<ObjectKey>,
 }
 
 impl FollowUp {
     pub fn is_empty(&self) -> bool {
-        self.removals.is_empty() && self.repaired.is_empty()
+        *self == Self::default()
+    }
+
+    pub fn has_writes(&self) -> bool {
+        !self.removals.is_empty() || !self.repaired.is_empty()
     }
 }
 
@@ -46,7 +62,7 @@ impl FollowUp {
 pub type Overwrites = BTreeMap<ObjectKey, Overwrite>;
 
 /// What the plan has found out about a live object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Overwrite {
     pub fingerprint: String,
@@ -63,6 +79,12 @@ pub struct Overwrite {
     /// Whether only labels and annotations differ, so that no Pod needs a restart.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_values: bool,
+    /// Whether somebody has created it in the place of a deleted object, outside the selected events.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stand_in: bool,
+    /// A Pod that has started before this time has not read a bad value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bad_since: Option<Time>,
 }
 
 /// An older backup of the same ID. The Site may have had a different UID at that time.

@@ -2,10 +2,11 @@
 //! reads every object back and compares it with the backup.
 //!
 //! This controller must not overwrite or delete existing objects. The exceptions are a confirmed
-//! [`rollback`], which replaces PVCs and keeps their volumes, a [`site::revert`] of named objects,
+//! [`rollback`], which replaces PVCs and keeps their volumes, the planned [`site::overwrite`] of an object,
 //! and an undo that is asked to remove [`site::added`] objects.
 
 mod accident;
+mod action;
 mod archive;
 mod backups;
 #[cfg(test)]
@@ -31,6 +32,10 @@ mod scheduler;
 pub mod serving;
 pub(crate) mod site;
 pub(crate) mod source;
+#[cfg(test)]
+mod tests;
+mod timeline;
+pub(crate) mod undo;
 mod verdict;
 /// Public for the seeded test in `tests/volumes`.
 pub mod volume;
@@ -127,6 +132,14 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
     }
     let had_ended = facts.restore.has_ended();
     let began = facts.restore.status.as_ref().is_some_and(|status| status.start_time.is_some());
+    if !began && !had_ended && !facts.restore.spec.cancel {
+        facts.obstacle =
+            Box::pin(dry_run::check_consent(reconciler.context(&uid, &facts.restore), &facts))
+                .await;
+        if let (None, Some(Ok(choice))) = (&facts.obstacle, &facts.choice) {
+            facts.obstacle = undo::record(ctx, &reconciler.store, &name, choice).await.err();
+        }
+    }
     let decision = match decide::decide(&facts, ctx.now()) {
         Step::Report(decision) => {
             if began && decision.requeue.is_none() && !facts.restore.has_ended() {
@@ -204,7 +217,7 @@ impl Reconciler {
             restore: restore.name_any(),
             uid: uid.to_owned(),
             created: created.unwrap_or_else(|| self.ctx.now()),
-            on_conflict: restore.spec.on_conflict,
+            rules: action::rules::Rules::of(&restore.spec),
             stages: Stages::default(),
             contents: Contents::default(),
             began: restore.status.as_ref().and_then(|status| status.start_time),
@@ -212,10 +225,7 @@ impl Reconciler {
             include_purged: restore.spec.include_purged,
             is_dry_run: restore.spec.dry_run,
             names_request: restore.spec.source.deletion_request_ref.is_some(),
-            whole_store: restore.spec.source.store.is_some(),
-            revert: restore.spec.revert,
-            restart: restore.spec.restart,
-            replace: restore.spec.replace,
+
             accept_data_loss: restore.spec.accept_data_loss,
             run_hooks: restore.spec.run_hooks.unwrap_or(
                 restore.spec.include.is_none() && restore.spec.source.recycle_bin.is_none(),

@@ -20,6 +20,8 @@ pub const CREATIONS: &str = "creations";
 pub const CHANGES: &str = "changes";
 /// Like [`CHANGES`], for objects that Reprieve itself has overwritten.
 pub const REPAIRS: &str = "repairs";
+/// The events that an undo has reversed while later ones were hiding them. Its only object is the Site.
+pub const REVERSAL: &str = "reversal";
 /// Like [`CHANGES`], for objects whose next changes are not recorded, because they change too often.
 pub const BUSY: &str = "busy";
 

@@ -83,7 +83,7 @@ pub fn is_controlled(live: &Value) -> bool {
             || metadata["annotations"]["cert-manager.io/certificate-name"].is_string())
 }
 
-fn time_of(entry: &Value) -> Option<Time> {
+pub fn time_of(entry: &Value) -> Option<Time> {
     serde_json::from_value(entry["time"].clone()).ok()
 }
 
@@ -128,4 +128,11 @@ pub fn writers<'a>(before: &Value, live: &'a Value, fields: &[Vec<String>]) -> V
         owners.retain(has_written);
     }
     owners.iter().filter_map(|entry| entry["manager"].as_str()).collect()
+}
+
+/// Nobody deploys an object without content, so its annotations are all that it is for.
+pub fn is_record(object: &Value) -> bool {
+    matches!(object["kind"].as_str(), Some("ConfigMap" | "Endpoints"))
+        && object["data"].is_null()
+        && object["binaryData"].is_null()
 }

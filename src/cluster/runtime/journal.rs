@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
-use crate::cluster::objects::gaps::Position;
-use crate::cluster::objects::gaps::{ChangeCoverage, Coverage};
+use crate::cluster::objects::gaps::{ChangeCoverage, Coverage, Position};
+use crate::cluster::objects::key::ObjectKey;
 
 /// A watch that is not connected or has not advanced after this time counts as a gap.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
@@ -30,8 +30,24 @@ pub struct JournalProgress {
     pub catch_up: watch::Sender<()>,
     /// The versions that a Restore has overwritten. The removal of a field leaves no field manager.
     repaired: parking_lot::Mutex<VecDeque<String>>,
-    /// For each Site, the last Restore that has worked on it, and when that stopped.
-    restores: parking_lot::Mutex<HashMap<String, (String, Option<Instant>)>>,
+    /// By the name of the Site.
+    restores: parking_lot::Mutex<HashMap<String, Work>>,
+}
+
+/// What Restores are doing in one Site.
+#[derive(Default)]
+struct Work {
+    /// The Restore that has begun last. It accounts for the writes that no other has announced.
+    restore: String,
+    running: usize,
+    stopped: Option<Instant>,
+    writers: HashMap<ObjectKey, (String, Instant)>,
+}
+
+impl Work {
+    fn is_recent(&self) -> bool {
+        self.running > 0 || self.stopped.is_some_and(|it| it.elapsed() < DELIVERY)
+    }
 }
 
 /// While it exists, the operator's writes to a Site count as those of one Restore.
@@ -40,15 +56,13 @@ pub(crate) struct Attribution<'a>(&'a JournalProgress, &'a str);
 impl Drop for Attribution<'_> {
     fn drop(&mut self) {
         let mut all = self.0.restores.lock();
-        all.retain(|_, (_, stopped)| is_recent(*stopped));
-        if let Some((_, stopped)) = all.get_mut(self.1) {
-            *stopped = Some(Instant::now());
+        all.retain(|_, work| work.is_recent());
+        if let Some(work) = all.get_mut(self.1) {
+            work.running -= 1;
+            work.stopped = Some(Instant::now());
+            work.writers.retain(|_, (_, time)| time.elapsed() < DELIVERY);
         }
     }
-}
-
-fn is_recent(stopped: Option<Instant>) -> bool {
-    stopped.is_none_or(|it| it.elapsed() < DELIVERY)
 }
 
 fn version_name(object: &Value) -> String {
@@ -81,25 +95,30 @@ impl JournalProgress {
     }
 
     pub(crate) fn attribute<'a>(&'a self, site: &'a str, restore: &str) -> Attribution<'a> {
-        self.restores.lock().insert(site.to_owned(), (restore.to_owned(), None));
+        let mut all = self.restores.lock();
+        let work = all.entry(site.to_owned()).or_default();
+        restore.clone_into(&mut work.restore);
+        work.running += 1;
         Attribution(self, site)
+    }
+
+    /// Announces a write, because several Restores can work on one Site.
+    pub(crate) fn attribute_object(&self, site: &str, key: &ObjectKey, restore: &str) {
+        if let Some(work) = self.restores.lock().get_mut(site) {
+            work.writers.insert(key.clone(), (restore.to_owned(), Instant::now()));
+        }
     }
 
     /// Counts the Sites on which a Restore has worked recently.
     pub(crate) fn sites_of(&self, restore: &str) -> usize {
-        self.restores
-            .lock()
-            .values()
-            .filter(|(name, stopped)| name == restore && is_recent(*stopped))
-            .count()
+        self.restores.lock().values().filter(|it| it.restore == restore && it.is_recent()).count()
     }
 
-    pub(crate) fn restore_of(&self, site: &str) -> Option<String> {
-        self.restores
-            .lock()
-            .get(site)
-            .filter(|(_, stopped)| is_recent(*stopped))
-            .map(|(name, _)| name.clone())
+    pub(crate) fn restore_of(&self, site: &str, key: &ObjectKey) -> Option<String> {
+        let all = self.restores.lock();
+        let work = all.get(site).filter(|it| it.is_recent())?;
+        let writer = work.writers.get(key).filter(|(_, time)| time.elapsed() < DELIVERY);
+        Some(writer.map_or(&work.restore, |(name, _)| name).clone())
     }
 
     async fn marked<T>(

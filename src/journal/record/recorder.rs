@@ -19,6 +19,7 @@ use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::{Context, Result};
 use crate::fleet::Fleet;
 use crate::journal::details::{Details, Writer, earliest};
+use crate::journal::facts::HELM_RELEASE;
 use crate::kinds::{DeletionPhase, Site, Time, names};
 use crate::store::{Identity, journal};
 
@@ -64,11 +65,12 @@ impl Recorder {
 
         let mut details =
             Details { earliest: earliest(live, replays_since, record.time), ..Details::default() };
-        // The timeline compares a successor with this. Secrets can be large, and only a Restore brings one back.
+        // The timeline compares a successor with this. Helm's records are large, and never equal.
         details.result =
-            (!record.key.is("", "Secret") && !is_too_deep(live)).then(|| Content::of(live));
+            (live["type"] != HELM_RELEASE && !is_too_deep(live)).then(|| Content::of(live));
         if is_own {
-            details.writer = Writer::Reprieve(self.ctx.journal.restore_of(&record.site.name));
+            details.writer =
+                Writer::Reprieve(self.ctx.journal.restore_of(&record.site.name, &record.key));
         }
         if is_too_deep(live) {
             self.add_gap(record.too_deep());

@@ -17,6 +17,10 @@ const MAX_COINCIDENCE: usize = 10;
 pub struct Entry {
     /// In the order of time, and never empty. Each is of another Site.
     pub parts: Vec<Part>,
+    /// The entries that have deleted what this one replaces, and must be undone with it.
+    pub needs: BTreeSet<EntryId>,
+    /// Whether its undo must overwrite an object that has taken the name of a deleted one.
+    pub has_stand_in: bool,
 }
 
 impl Entry {
@@ -103,7 +107,34 @@ pub fn group(sites: impl IntoIterator<Item = (Arc<Identity>, Vec<Event>)>) -> Ve
     ended.extend(open.into_values().flatten().map(|it| it.parts));
     let mut entries = Vec::from_iter(ended.into_iter().flat_map(by_values));
     entries.sort_by_key(|it| order(&it.parts[0]));
+    connect(&mut entries);
     entries
+}
+
+/// Finds what each entry's command needs because of the others.
+fn connect(entries: &mut [Entry]) {
+    let mut deletions = HashMap::<u64, usize>::new();
+    for at in 0..entries.len() {
+        let entry = &entries[at];
+        let paired = || {
+            entry.events().filter(|it| !it.is_routine).filter_map(|it| Some((it, it.counterpart?)))
+        };
+        let own: HashSet<_> = paired().map(|(it, _)| it.hash).collect();
+
+        let mut needs = BTreeSet::new();
+        let mut has_stand_in = false;
+        for (event, other) in paired().filter(|(_, other)| !own.contains(other)) {
+            if event.action == TimelineAction::Deleted {
+                deletions.insert(event.hash, at);
+                has_stand_in = true;
+            } else if let Some(earlier) = deletions.get(&other) {
+                needs.insert(entries[*earlier].id());
+                has_stand_in = true;
+            }
+        }
+        entries[at].needs = needs;
+        entries[at].has_stand_in = has_stand_in;
+    }
 }
 
 /// Parts of one shape that have followed each other.
@@ -169,5 +200,7 @@ fn by_values(parts: Vec<Part>) -> Vec<Entry> {
             .or_default()
             .push(part);
     }
-    all.into_values().map(|parts| Entry { parts }).collect()
+    all.into_values()
+        .map(|parts| Entry { parts, needs: BTreeSet::new(), has_stand_in: false })
+        .collect()
 }

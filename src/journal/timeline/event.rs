@@ -13,10 +13,13 @@ use crate::cluster::objects::routine::fields::ChangedField;
 use crate::cluster::objects::routine::{Lifetime, RENEWAL_SECONDS};
 use crate::journal::details::Writer;
 use crate::journal::facts::{Origin, Version};
+use crate::journal::reversals::Hidden;
 use crate::kinds::{Time, TimelineAction as Action};
 
 /// A tool that replaces an object creates the new one within this time.
 pub const REPLACEMENT_SECONDS: i64 = 2;
+/// An object that is created this soon after a deletion is no mere addition.
+pub const STAND_IN_SECONDS: i64 = 30;
 
 #[derive(Clone, Debug)]
 pub struct Event {
@@ -35,6 +38,9 @@ pub struct Event {
     /// Whether a controller would repair it, which the journal does not always see.
     pub is_controlled: bool,
     pub is_undone: bool,
+    /// For a deletion and the different object that has taken its name, the hash of the other event. An
+    /// addition has it only if it [`replaces`] the deleted object.
+    pub counterpart: Option<u64>,
 }
 
 /// What connects a deletion with other events.
@@ -66,7 +72,11 @@ pub fn event_hash(version: &Version) -> u64 {
 }
 
 /// Returns the events in the order of time. `is_suspect` says whether an undo would reverse a deletion.
-pub fn events_of(versions: &[Version], is_suspect: impl Fn(&Version) -> bool) -> Vec<Event> {
+pub fn events_of(
+    versions: &[Version],
+    hidden: &Hidden,
+    is_suspect: impl Fn(&Version) -> bool,
+) -> Vec<Event> {
     // Of several records of one event, the first one knows its Restore.
     let mut records = Vec::from_iter(versions);
     records.sort_by_key(|it| (!matches!(it.details.writer, Writer::Reprieve(Some(_))), it.seen));
@@ -82,11 +92,8 @@ pub fn events_of(versions: &[Version], is_suspect: impl Fn(&Version) -> bool) ->
         let is_paused = all.iter().any(|it| it.starts_pause);
         let comes_and_goes = comes_and_goes(&all);
         for (index, version) in all.iter().enumerate() {
-            let record = Record {
-                version,
-                previous: all[..index].last().copied(),
-                later: &all[index + 1..],
-            };
+            let record =
+                Record { version, earlier: &all[..index], hidden, later: &all[index + 1..] };
             let is_routine = match action_of(version) {
                 _ if version.is_by_reprieve() => false,
                 Action::Changed => is_paused && record.returning_writer().is_some_and(is_program),
@@ -116,7 +123,8 @@ fn has_data(key: &ObjectKey) -> bool {
 /// A version among the others of its name.
 struct Record<'a> {
     version: &'a Version,
-    previous: Option<&'a Version>,
+    earlier: &'a [&'a Version],
+    hidden: &'a Hidden,
     later: &'a [&'a Version],
 }
 
@@ -124,6 +132,36 @@ fn is_recreated(deleted: &Version, created: &Version, seconds: i64) -> bool {
     (deleted.origin, created.origin) == (Origin::Deletion, Origin::Creation)
         && !created.is_by_reprieve()
         && created.seen.seconds_since(deleted.seen) <= seconds
+}
+
+/// Returns the index of the first event of the object that has followed a deleted one. An object that an
+/// undo has removed does not count, unless another undo has brought it back.
+pub fn successor(later: &[&Version]) -> usize {
+    let mut first = 0;
+    if later.first().is_none_or(|it| it.origin != Origin::Creation) {
+        return first;
+    }
+
+    for (at, pair) in
+        later.windows(2).enumerate().filter(|(_, it)| it[0].origin == Origin::Deletion)
+    {
+        match (pair[0].is_by_reprieve(), pair[1].is_by_reprieve()) {
+            (false, false) => break,
+            (false, true) => {}
+            (true, true) if have_one_result(pair[0], pair[1]) => {}
+            (true, _) => first = at + 1,
+        }
+    }
+    first
+}
+
+pub fn replaces(deleted: &Version, created: &Version) -> bool {
+    !deleted.is_by_reprieve() && is_recreated(deleted, created, STAND_IN_SECONDS)
+}
+
+/// Whether both events are known to have left the same content. A PVC is more than that.
+fn have_one_result(one: &Version, other: &Version) -> bool {
+    !one.key.is_pvc() && one.details.result.is_some() && one.details.result == other.details.result
 }
 
 impl Record<'_> {
@@ -140,7 +178,7 @@ impl Record<'_> {
     }
 
     fn is_event(&self) -> bool {
-        let Self { version, previous, later } = *self;
+        let Self { version, earlier, later, .. } = *self;
         let is_new_token = |old: &Version, new: &Version| {
             old.is_pull_secret && is_recreated(old, new, RENEWAL_SECONDS)
         };
@@ -153,7 +191,7 @@ impl Record<'_> {
             Action::Changed => true,
             Action::Added => {
                 self.manager() != Some("kube-controller-manager")
-                    && !previous.is_some_and(|old| is_new_token(old, version))
+                    && !earlier.last().is_some_and(|old| is_new_token(old, version))
             }
             Action::Deleted => match version.lifetime {
                 Lifetime::Lasting => true,
@@ -166,38 +204,123 @@ impl Record<'_> {
         }
     }
 
-    /// Whether the later events have reversed it, whoever has caused them.
+    fn counterpart(&self) -> Option<&Version> {
+        let Self { version, earlier, later, .. } = *self;
+        let stand_in =
+            later.get(successor(later)).filter(|new| is_recreated(version, new, i64::MAX));
+        let other = stand_in.or(earlier.last().filter(|old| replaces(old, version)))?;
+        let differs = can_overwrite(&version.key)
+            && version.release.is_none()
+            && !have_one_result(version, other);
+        differs.then_some(other)
+    }
+
+    /// Whether an undo has reversed an event after the `later` one had happened.
+    fn was_reversed(&self, version: &Version, later: &Version) -> bool {
+        self.hidden.get(&event_hash(version)).is_some_and(|last| *last >= later.position())
+    }
+
+    /// Whether its undo has nothing left to do. The journal's digests answer this without reading an
+    /// object, and the simulation in `restore/tests` holds the answer against the real plan.
     fn is_undone(&self) -> bool {
-        let Self { version, previous, later } = *self;
+        let Self { version, earlier, later, .. } = *self;
         let is_repaired = later.iter().any(|it| it.origin == Origin::Repair);
-        let last = later.iter().rfind(|it| !it.is_change());
-        let successor = last.filter(|it| it.origin == Origin::Creation);
-        let restored = successor.filter(|it| it.is_by_reprieve());
+        let last = later.last().unwrap_or(&version);
+        let exists = last.origin != Origin::Deletion;
+        let is_back = |deleted: &Version, stand_in: &Version| {
+            have_one_result(deleted, last)
+                || self.was_reversed(deleted, stand_in)
+                    && !have_one_result(stand_in, last)
+                    && !self.has_relapsed()
+                || is_repaired && deleted.details.result.is_none()
+        };
 
         match action_of(version) {
-            Action::Deleted => successor.is_some_and(|new| {
-                let is_redeployed =
-                    !has_data(&version.key) && version.details.result == new.details.result;
-                restored.is_some() || is_repaired || is_redeployed
-            }),
-            Action::Added if last.is_some() => restored.is_none() || version.key.is_pvc(),
-            Action::Added => {
-                is_repaired
-                    && previous.is_some_and(|old| is_recreated(old, version, REPLACEMENT_SECONDS))
+            Action::Deleted if !exists => {
+                let creation = earlier
+                    .iter()
+                    .rfind(|it| it.origin == Origin::Creation && !it.is_by_reprieve());
+                creation.is_some_and(|it| self.was_reversed(it, version))
             }
-            Action::Changed if version.details.fields.is_empty() => is_repaired,
-            Action::Changed => version.details.fields.iter().all(|field| {
-                let mut writes = later.iter().flat_map(|it| &it.details.fields);
-                match writes.rfind(|it| it.path == field.path) {
-                    Some(write) => write.after == field.before,
-                    None => restored.is_some_and(|it| it.details.result != version.details.result),
+            Action::Deleted => {
+                let successor = later[successor(later)];
+                let is_restored =
+                    |it: &&Version| it.origin == Origin::Creation && it.is_by_reprieve();
+                is_restored(&successor)
+                    || have_one_result(version, successor)
+                    || is_back(version, successor)
+                    || !can_overwrite(&version.key) && later.iter().any(is_restored)
+            }
+            Action::Added
+                if earlier.last().is_some_and(|old| {
+                    !version.is_by_reprieve()
+                        && is_repaired
+                        && is_back(old, version)
+                        && (replaces(old, version) || self.was_reversed(old, version))
+                }) =>
+            {
+                true
+            }
+            Action::Added => match later.iter().rfind(|it| !it.is_change()) {
+                Some(successor) => {
+                    !exists
+                        || !(successor.is_by_reprieve()
+                            || is_repaired && have_one_result(version, last))
+                        || version.key.is_pvc()
                 }
-            }),
+                None => false,
+            },
+            Action::Changed if version.details.fields.is_empty() => is_repaired,
+            Action::Changed => version.details.fields.iter().all(|it| self.has_lost_value(it)),
         }
+    }
+
+    /// Whether a value is back that a later Restore has overwritten.
+    fn has_relapsed(&self) -> bool {
+        let writes = || self.later.iter().flat_map(|it| &it.details.fields);
+        let mut repaired =
+            self.later.iter().filter(|it| it.is_by_reprieve()).flat_map(|it| &it.details.fields);
+        repaired.any(|field| {
+            writes().rfind(|it| it.path == field.path).is_some_and(|it| it.after == field.before)
+        })
+    }
+
+    /// Follows one field through the later events.
+    fn has_lost_value(&self, field: &ChangedField) -> bool {
+        let version = self.version;
+        // The undo of an earlier event also overwrites a repetition of its value.
+        let may_be_repeat = !self.was_reversed(version, version)
+            && self.earlier.iter().any(|it| self.was_reversed(it, version));
+        let mut is_undone = false;
+        let mut has_returned = false;
+        // What the field was like in each content that the object has had.
+        let mut known = vec![(version, false)];
+
+        for event in self.later {
+            let is_reversed = self.was_reversed(version, event);
+            if let Some(write) = event.details.fields.iter().find(|it| it.path == field.path) {
+                has_returned |= write.after == field.before
+                    || is_reversed
+                    || event.is_by_reprieve() && write.before == field.after && !may_be_repeat;
+                is_undone = write.after != field.after && has_returned;
+            } else if event.origin == Origin::Creation {
+                let equal = known.iter().rfind(|(it, _)| have_one_result(it, event));
+                is_undone = equal.map_or(
+                    is_reversed || is_undone && event.is_by_reprieve() && !version.is_by_reprieve(),
+                    |it| it.1,
+                );
+            }
+
+            known.push((event, is_undone));
+            is_undone |= is_reversed && event.origin == Origin::Deletion;
+            has_returned |= is_undone;
+        }
+        is_undone
     }
 
     fn event(&self, is_routine: bool) -> Event {
         let version = self.version;
+        let is_undone = self.is_undone();
         let deleted = || Deleted {
             uid: version.instance.uid.clone(),
             created: version.instance.created,
@@ -218,7 +341,8 @@ impl Record<'_> {
             fields: version.details.fields.clone(),
             deleted: (version.origin == Origin::Deletion).then(|| Box::new(deleted())),
             is_controlled: version.is_controlled,
-            is_undone: self.is_undone(),
+            is_undone,
+            counterpart: self.counterpart().filter(|_| !is_undone).map(event_hash),
             writer,
             is_routine,
         }

@@ -11,7 +11,7 @@ use crate::kinds::{Time, TimelineAction as Action};
 use crate::store::Identity;
 
 /// A longer pause ends the work of one command.
-const WRITE_SECONDS: i64 = 3;
+pub const WRITE_SECONDS: i64 = 3;
 /// `kubectl delete` waits for its objects, so a script's next command comes later.
 const DELETION_SECONDS: i64 = 10;
 /// A Restore, the garbage collector and the namespace controller may pause for this long. No rule

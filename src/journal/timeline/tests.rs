@@ -61,7 +61,7 @@ fn entries(versions: &[Version]) -> Vec<Entry> {
     group(by_site.into_iter().map(|(name, all)| {
         (
             Arc::new(Identity { uid: name.clone(), id: name.clone(), name }),
-            events_of(&all, |_| true),
+            events_of(&all, &Default::default(), |_| true),
         )
     }))
 }

@@ -53,6 +53,9 @@ pub struct DryRunReport {
     /// The number of older backups that are not listed.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub older_backups: i64,
+    /// Identifies the objects that the plan overwrites, swaps or removes, for `spec.confirmPlan`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
 }
 
 /// What a restore would do with an object, or how the object differs from a backup.

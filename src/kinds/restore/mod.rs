@@ -153,7 +153,7 @@ pub struct RestoreSpec {
     #[schemars(length(min = 1, max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     pub exclude: Option<Vec<ObjectSelector>>,
     /// If true, the objects that `include` names are overwritten with their versions in the backup.
-    /// With `source.recycleBin`, the Secrets that were recreated with other values are overwritten instead.
+    /// With `source.recycleBin`, the objects that were recreated with other values are overwritten instead.
     /// The Site is backed up first. PVCs cannot be reverted. Defaults to false. Immutable.
     #[serde(
         default,
@@ -172,13 +172,19 @@ pub struct RestoreSpec {
     pub restart: bool,
     /// Applies to a lost Site whose tenant was deployed again before the restore. If true, its PVCs get
     /// the data of the backup, and its Secrets get their values. The replaced volumes are kept, and the
-    /// Secrets are backed up first. Other existing objects stay. Defaults to false.
+    /// Secrets are backed up first. Other existing objects, issued tokens and certificates stay. With `atTime`,
+    /// it also replaces a lost Site that has come back from a later backup within a day. Defaults to false.
     #[serde(
         default,
         deserialize_with = "nullable::or_default",
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub replace: bool,
+    /// The value of `status.report.digest` from a dry run. The Restore then starts only if it would
+    /// overwrite, swap and remove the same objects. Example: `9f86d081884c7d65`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub confirm_plan: Option<String>,
     /// If true, nothing is restored. `status.report` says what would be created, skipped or refused.
     /// Defaults to false. Immutable.
     #[serde(

@@ -81,10 +81,18 @@ pub struct TimelineEntry {
 }
 
 /// Returns the command that reverses entries. `site_ids` is empty for all their Sites.
-pub(crate) fn undo_command(ids: &[String], site_ids: &[&str], removes: bool) -> String {
+pub(crate) fn undo_command(ids: &[String], site_ids: &[&str], flags: UndoFlags) -> String {
     let mut command = format!("{PLUGIN} undo {}", ids.join(" "));
     command.extend(site_ids.iter().map(|id| format!(" --site={}", site_argument(id))));
-    command + if removes { " --remove-added" } else { "" }
+    command.extend(flags.remove_added.then_some(" --remove-added"));
+    command.extend(flags.revert.then_some(" --revert"));
+    command
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct UndoFlags {
+    pub remove_added: bool,
+    pub revert: bool,
 }
 
 /// How much of an entry is reversed.

@@ -79,7 +79,7 @@ fn as_argument(selector: &ObjectSelector) -> Option<String> {
 fn action(outcome: ObjectOutcome, kind: &str) -> String {
     match outcome {
         ObjectOutcome::New => "Remove".to_owned(),
-        ObjectOutcome::Run if kind.ends_with(".apps") => "Restart".to_owned(),
+        ObjectOutcome::Run if kind.ends_with(".apps") || kind == "Pod" => "Restart".to_owned(),
         _ => format!("{outcome:?}"),
     }
 }

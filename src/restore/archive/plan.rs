@@ -16,8 +16,8 @@ use crate::cluster::objects::json_text::JsonText;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::objects::third_party::primary_status;
-use crate::kinds::VolumeSource;
-use crate::kinds::{NamespaceRef, ObjectSelector, Reason, RestoreFailure, names};
+use crate::kinds::{NamespaceRef, ObjectSelector, Reason, RestoreFailure, VolumeSource, names};
+use crate::restore::action::facts::{Place, Subject};
 use crate::restore::job::failure;
 use crate::store::{Entry, RawEntry};
 
@@ -41,6 +41,12 @@ pub fn matches(selector: &ObjectSelector, key: &ObjectKey) -> bool {
     inside || selector.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name)
 }
 
+/// Whether a selector has the name of an object. That of its namespace is not enough.
+pub fn is_named(include: &[ObjectSelector], key: &ObjectKey) -> bool {
+    let mut by_name = include.iter().filter(|it| it.name.is_some());
+    by_name.any(|it| it.selects(&key.group, &key.kind, key.namespace.as_deref(), &key.name))
+}
+
 pub struct Plan {
     pub name: String,
     pub index: Arc<Index>,
@@ -52,6 +58,8 @@ pub struct Plan {
     pub foreign: BTreeMap<String, String>,
     /// The namespaces in which the restore may replace what was deployed before it.
     pub redeployed: BTreeSet<String>,
+    /// Whether the Site has just been restored from a later backup, which this one replaces.
+    pub is_second_try: bool,
     /// The namespaces that an existing Site had recorded.
     pub recorded_namespaces: Vec<NamespaceRef>,
     /// Objects recorded after the backup, which override their archived versions.
@@ -80,6 +88,7 @@ impl Plan {
             surviving_namespaces: None,
             foreign: BTreeMap::new(),
             redeployed: BTreeSet::new(),
+            is_second_try: false,
             recorded_namespaces: vec![],
             late: HashMap::new(),
             only: None,
@@ -189,19 +198,29 @@ impl Plan {
             && self.claims.lacks_data(&claim.claim_name(), VolumeSource::Empty)
     }
 
-    /// Returns why a workload must not be created while these objects are `missing`.
-    pub fn blocked_by<'a>(
+    /// Describes a missing object. A workload must not be created while its PVC is `missing` too.
+    pub fn missing<'a>(
         &self,
-        workload: &ObjectKey,
+        entry: &RawEntry,
         missing: impl Iterator<Item = &'a ObjectKey>,
-    ) -> Option<String> {
+    ) -> Subject<'static> {
+        let workload = &entry.key;
         let claim = missing.filter(|key| key.is_pvc()).find(|claim| {
             self.index.would_create(workload, claim)
                 || self.needs_data(claim) && self.index.workloads_of(claim).any(|it| it == workload)
-        })?;
-        Some(format!(
-            "not restored, because {claim} is missing and the workload would lack its data; restore that PVC too"
-        ))
+        });
+        let describe = |claim| {
+            format!(
+                "not restored, because {claim} is missing and the workload would lack its data; restore that PVC too"
+            )
+        };
+
+        Subject::Missing {
+            place: self.place(workload),
+            has_ended: self.item(workload).is_some_and(|it| it.ended),
+            is_derived: entry.derived,
+            obstacle: claim.map(describe),
+        }
     }
 
     pub fn leave_out(&mut self, key: &ObjectKey) {
@@ -327,6 +346,15 @@ impl Plan {
             Some(namespace) => kept.contains(namespace),
             None if key.is("", "Namespace") => kept.contains(&key.name),
             None => true,
+        }
+    }
+
+    pub fn place(&self, key: &ObjectKey) -> Place {
+        match self.is_in_running_part(key) {
+            true if self.is_second_try => Place::Retried,
+            true => Place::Running,
+            false if self.is_redeployed(key) => Place::Redeployed,
+            false => Place::Lost,
         }
     }
 

@@ -19,12 +19,15 @@ use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
 use super::source::selection::SourceError;
 use super::source::{self, Facts};
+use super::timeline;
 use crate::cluster::{Result, write_status};
 use crate::kinds::{
-    ConditionStatus, ConditionType, Conditions, ReportType, Restore, RestoreFailure, RestoreStatus,
+    ConditionStatus, ConditionType, Conditions, DryRunReport, ObjectOutcome, Reason, ReportType,
+    Restore, RestoreFailure, RestoreStatus, UndoSource,
 };
-use crate::kinds::{ObjectOutcome, Reason, UndoSource};
+use crate::restore::action::rules::{Differing, Sites};
 use crate::restore::new_claim;
+use crate::restore::site::creation::nothing_to_revert;
 
 const MAX_ENTRIES: usize = 100;
 
@@ -35,13 +38,11 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
         return Ok(Action::await_change());
     }
     let api: Api<Restore> = Api::all(context.cluster.client.clone());
-    context.cluster.client = without_writes(&context.cluster.client);
-    context.cluster.once = context.cluster.client.clone();
-    context.cluster.bulk = context.cluster.client.clone();
+    store_nothing(&mut context);
     let start_time = Some(context.cluster.now());
     let mut tally = Tally::new(context.is_partial());
-    let is_fleet = context.whole_store && restore.spec.report.is_none();
-    tally.groups = (context.options.is_undo || is_fleet).then(Groups::default);
+    let is_fleet = context.rules.sites == Sites::Lost && restore.spec.report.is_none();
+    tally.groups = (!context.rules.has_backup() || is_fleet).then(Groups::default);
     let (mut failures, mut notices) = match &restore.spec.source.recycle_bin {
         Some(source) if source.is_listing() => list_entries(&context, source, &mut tally).await,
         _ => (run(&context, &facts, &mut tally).await, source::notices(&facts)),
@@ -64,12 +65,36 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
         notices,
         volumes: super::decide::limited(&tally.volumes),
         undo: tally.groups.take().map(Groups::finish),
-        report: Some(tally.finish()),
+        report: Some(DryRunReport {
+            digest: restore.spec.report.is_none().then(|| tally.digest()),
+            ..tally.finish()
+        }),
         ..RestoreStatus::default()
     };
     status.conditions.set(ConditionType::Succeeded, outcome, reason, message, generation, now);
     write_status(&api, restore, restore.status.as_ref(), &status, false).await?;
     Ok(Action::await_change())
+}
+
+/// Returns why a Restore must not start, if its plan is no longer the confirmed one.
+pub async fn check_consent(mut context: RestoreContext, facts: &Facts) -> Option<SourceError> {
+    let confirmed = facts.restore.spec.confirm_plan.as_ref()?;
+    source::scope(facts).ok()?;
+
+    store_nothing(&mut context);
+    let mut tally = Tally::default();
+    run(&context, facts, &mut tally).await;
+
+    let why = "it would now overwrite, swap or remove other objects than in the confirmed plan, so nothing was changed. Review the plan again";
+    (tally.digest() != *confirmed)
+        .then(|| SourceError::Refused(Reason::NothingToRestore, why.to_owned()))
+}
+
+fn store_nothing(context: &mut RestoreContext) {
+    context.is_dry_run = true;
+    context.cluster.client = without_writes(&context.cluster.client);
+    context.cluster.once = context.cluster.client.clone();
+    context.cluster.bulk = context.cluster.client.clone();
 }
 
 /// Returns the failures and the notices.
@@ -78,7 +103,7 @@ async fn list_entries(
     source: &UndoSource,
     tally: &mut Tally,
 ) -> (Vec<RestoreFailure>, Vec<RestoreFailure>) {
-    match Box::pin(source::undo::timeline::report(&context.cluster, &context.store, source)).await {
+    match Box::pin(timeline::report(&context.cluster, &context.store, source)).await {
         Ok((report, choice)) => {
             tally.groups.get_or_insert_default().report = report;
             (choice.failures, choice.notices)
@@ -144,6 +169,13 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
                 ));
             }
         }
+    }
+
+    let has_work = [ObjectOutcome::Create, ObjectOutcome::Revert, ObjectOutcome::Refuse]
+        .iter()
+        .any(|it| tally.count(*it) > 0);
+    if context.rules.differing == Differing::OverwriteNamed && !has_work && failures.is_empty() {
+        failures.extend(scope.jobs.iter().map(nothing_to_revert));
     }
     failures
 }

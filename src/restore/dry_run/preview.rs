@@ -10,27 +10,29 @@ use crate::cluster::describe;
 use crate::cluster::objects::canonical::canonical_form;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::pages::in_namespaces;
+use crate::cluster::objects::untyped::api_kind;
 use crate::kinds::ObjectOutcome::{Create, Refuse, Revert, Run, Skip, Unchanged};
-use crate::kinds::{ClaimResult, ObjectOutcome, OnConflict, Reason, Site, names};
+use crate::kinds::{ClaimResult, ObjectOutcome, Reason, Site, names};
+use crate::restore::action::Action;
+use crate::restore::action::decide::{decide, is_deleting};
+use crate::restore::action::facts::{Place, Subject};
+use crate::restore::action::rules::Sites;
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::diff::without_rejected_address;
 use crate::restore::objects::owners::resolve_external;
 use crate::restore::objects::volumes::without_data;
 use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
-use crate::restore::rollback;
+use crate::restore::site::actions::Planner;
 use crate::restore::site::app::restrict_to_app;
-use crate::restore::site::attempt::Interrupted;
-use crate::restore::site::changes::{
-    Mode, Outcome, undo_change, unrestorable_need, unswappable_volume,
-};
+use crate::restore::site::attempt::{Created, Interrupted};
 use crate::restore::site::context::RestoreContext;
-use crate::restore::site::namespaces::adopted;
+use crate::restore::site::create::conflicts;
+use crate::restore::site::namespaces::{NamespaceState, NamespaceStates, adopted};
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::redeployed::outdated_history;
-use crate::restore::site::revert::NO_PVC;
-use crate::restore::site::undo::{REGENERATED, is_regenerated};
-use crate::restore::site::{added, namespaces, replacements, results, verify, volumes};
+use crate::restore::site::{namespaces, replacements, results, verify, volumes};
 use crate::restore::verdict::{self, verdict};
 use crate::restore::volume::decide::predict;
 use crate::restore::volume::facts::Stop;
@@ -40,6 +42,7 @@ const MAX_ATTEMPTS: usize = 3;
 type Verdict = (ObjectOutcome, String);
 
 struct Preview<'a> {
+    planner: &'a Planner<'a>,
     context: &'a RestoreContext,
     writer: &'a ObjectWriter<'a>,
     job: &'a Job,
@@ -68,7 +71,7 @@ pub async fn site(
     // The differences of an intact Site are still of interest, although nothing would be restored.
     let is_intact = live.as_ref().is_some_and(|site| namespaces::refusal(site, job).is_none())
         && matches!(&prepared, Err(Interrupted::Failed(all)) if all.iter().all(|it| it.reason == Reason::SiteLives.as_str()));
-    if prepared.is_err() && (!is_intact || context.whole_store) {
+    if prepared.is_err() && (!is_intact || context.rules.sites == Sites::Lost) {
         return prepared;
     }
     if prepared.is_err() {
@@ -86,6 +89,10 @@ pub async fn site(
     } else if let Some(live) = live.as_ref().filter(|it| namespaces::existed_before(it)) {
         let states = context.namespace_states(live, &live.namespace_names()).await?;
         plan.surviving_namespaces = Some(namespaces::surviving(&states));
+        plan.is_second_try = context.is_second_try(job, live).await?;
+        if context.marks(job) {
+            report_kept_apps(context, &plan, &states, tally).await?;
+        }
     }
     let (kinds, since) = (context.kinds_for(&plan).await?, context.created.to_string());
     let writer = context.writer(job, &kinds, &since);
@@ -107,7 +114,9 @@ pub async fn site(
         (Some(_), true) => context.purged_apps(&plan, &seen).await?,
         _ => HashSet::new(),
     };
+    let planner = &Planner::new(context, &writer, job, &plan, &seen, &[]);
     let mut preview = Preview {
+        planner,
         context,
         job,
         writer: &writer,
@@ -120,13 +129,12 @@ pub async fn site(
         verdict::Verdict::Failed(all) if prepared.is_ok() => all,
         _ => vec![],
     };
-    let mut swapped = std::collections::BTreeMap::new();
-    if let Some(swap) = context.next_swap(job, &plan, &seen, 0).await? {
-        swapped = Box::pin(rollback::preview(context, swap)).await?;
-    } else if job.is_site() && !context.options.is_undo {
-        swapped =
-            Box::pin(replacements::preview(writer.provider(), &plan, &mut preview.volumes)).await?;
+    let swapped = planner.next_swap().await?;
+    if context.rules.has_backup() && !swapped.is_empty() {
+        Box::pin(replacements::preview(writer.provider(), &plan, &[], &mut preview.volumes))
+            .await?;
     }
+
     let mut reverted = vec![];
     let mut reader = context.open(job, &plan).await?;
     while let Some(entry) = reader.next().await? {
@@ -135,11 +143,11 @@ pub async fn site(
         let Some(item) = plan.archived(&key).filter(|_| !is_reported) else { continue };
         let desired = DesiredObject::new(item, entry, &plan.name);
         if let Some(planned) = swapped.get(&key.claim_name()).filter(|_| key.is_pvc()) {
-            match planned {
-                Ok(what) => {
-                    tally.warn(&key, if seen.contains_key(&key) { Revert } else { Create }, what)
+            match decide(&context.rules, &key, Subject::Claim(planned)) {
+                Action::Swap(what) => {
+                    tally.warn(&key, if seen.contains_key(&key) { Revert } else { Create }, &what)
                 }
-                Err(why) => tally.add(&key, Refuse, why),
+                refusal => tally.add(&key, Refuse, &shown(refusal, "").1),
             }
             continue;
         }
@@ -158,26 +166,25 @@ pub async fn site(
                 (Refuse, it.message.clone())
             }
             (Some(seen), _) if seen.same => (Unchanged, String::new()),
-            (Some(_), _)
-                if let Some(planned) = job.overwrites.get(&key)
-                    && let Some(why) = unswappable_volume(planned, &plan, &swapped) =>
-            {
-                (Refuse, why)
-            }
+
             (_, Err(WriteError::Failed(_, why) | WriteError::Retry(_, why))) => (Refuse, why),
             (Some(_), Ok(kind)) => preview.existing(kind, &desired).await?,
             (None, _) if purged.contains(&key) => {
                 (Skip, "its App was purged after the backup".to_owned())
             }
-            (None, _) if let Some(why) = plan.blocked_by(&key, missing_claims.iter()) => {
-                (Refuse, why)
-            }
-            (None, Ok(kind)) => preview.missing(kind, &desired).await?,
+            (None, Ok(kind)) => match decide(
+                &context.rules,
+                &key,
+                plan.missing(&desired.entry, missing_claims.iter()),
+            ) {
+                Action::Create => preview.missing(kind, &desired).await?,
+                other => shown(other, ""),
+            },
         };
         match side_effect(&plan, &desired).filter(|_| matches!(outcome, Create | Revert)) {
             Some(effect) if message.is_empty() => tally.warn(&key, outcome, &effect),
             Some(effect) => tally.warn(&key, outcome, &format!("{effect}; {message}")),
-            None if outcome == Revert && context.replace => {
+            None if outcome == Revert && context.rules.overwrites_newcomers() => {
                 tally.warn(&key, outcome, &format!("is backed up and overwritten, and its readers restart; it differs in {message}"));
             }
             None => tally.add(&key, outcome, &message),
@@ -188,9 +195,14 @@ pub async fn site(
             _ => {}
         }
     }
-    if context.options.is_undo {
-        Box::pin(report_follow_up(context, job, &plan, &reverted, tally)).await?;
-    }
+    let existed = seen.keys().cloned().collect();
+    Box::pin(report_follow_up(
+        planner,
+        &reverted,
+        Created { existed, ..Created::default() },
+        tally,
+    ))
+    .await?;
     for notice in results::mixed_notices(job, &plan, &preview.volumes) {
         let is_its = |it: &&mut ClaimResult| {
             notice.object.as_ref().is_some_and(|object| object.ends_with(&format!(" {}", it.claim)))
@@ -224,40 +236,74 @@ pub async fn site(
     }
 }
 
-/// Names what an undo would remove and restart.
+/// Returns how a plan shows an action. The outcomes are a released list.
+fn shown(action: Action, note: &str) -> Verdict {
+    match action {
+        Action::Nothing => (Unchanged, String::new()),
+        Action::Create => (Create, note.to_owned()),
+        Action::Overwrite => (Revert, note.to_owned()),
+        Action::Remove => (ObjectOutcome::New, note.to_owned()),
+        Action::Restart => (Run, note.to_owned()),
+        Action::Swap(what) => (Revert, what),
+        Action::Keep(_, why) => (Skip, why),
+        Action::Refuse(_, why) => (Refuse, why),
+    }
+}
+
+/// Names what would be removed and restarted.
 async fn report_follow_up(
-    context: &RestoreContext,
-    job: &Job,
-    plan: &Plan,
+    planner: &Planner<'_>,
     reverted: &[ObjectKey],
+    mut created: Created,
     tally: &mut Tally,
 ) -> Result<(), Interrupted> {
-    let mut removed = vec![];
-    for (key, verdict) in context.judge_additions(job).await? {
-        match verdict {
-            added::Verdict::Remove => {
-                tally.add(&key, ObjectOutcome::New, "was added, and is saved first");
-                removed.push(key);
+    let Planner { context, job, plan, .. } = *planner;
+    for (key, action) in context.plan_removals(job).await? {
+        created.removed.extend((action == Action::Remove).then(|| key.clone()));
+        match shown(action, "was added, and is saved first") {
+            (outcome @ (Skip | Refuse), why) => {
+                tally.add(&key, outcome, &format!("not removed, because {why}"))
             }
-            added::Verdict::Keep(why) => {
-                tally.add(&key, Skip, &format!("not removed, because {why}"))
-            }
-            added::Verdict::Refuse(_, why) => {
-                tally.add(&key, Refuse, &format!("not removed, because {why}"))
-            }
-            added::Verdict::Gone => {}
+            (outcome, note) => tally.add(&key, outcome, &note),
         }
     }
 
-    for (key, cause) in context.planned_restarts(job, plan, reverted).await? {
-        if !removed.contains(&key) {
-            tally.mention(
-                &key,
-                Run,
-                &format!("its Pods hold an outdated {} {}", cause.kind, cause.name),
-                false,
-            );
-        }
+    for (key, outdated, action) in context.plan_restarts(job, plan, reverted, &[], &created).await?
+    {
+        created.restarted.extend((action == Action::Restart).then(|| key.clone()));
+        let (outcome, note) = shown(
+            action,
+            &format!(
+                "is restarted, because its Pods hold an outdated {} {}",
+                outdated.cause.kind, outdated.cause.name
+            ),
+        );
+        tally.mention(&key, outcome, &note, false);
+    }
+
+    for pod in
+        context.unready_pods(&Vec::from_iter(reverted.iter().chain(&created.restarted))).await?
+    {
+        tally.mention(&pod.key, Run, "is not ready, and is replaced if it is outdated", false);
+    }
+    Ok(())
+}
+
+/// Names the Apps that only a terminating namespace has, because the guard has kept them there.
+async fn report_kept_apps(
+    context: &RestoreContext,
+    plan: &Plan,
+    states: &NamespaceStates,
+    tally: &mut Tally,
+) -> Result<(), Interrupted> {
+    let terminating = states.iter().filter(|(_, it)| matches!(it, NamespaceState::Terminating(_)));
+    let terminating = terminating.map(|(name, _)| name.clone()).collect();
+    let kind = api_kind(names::API_VERSION, "App", "apps", true);
+    let apps = in_namespaces(&context.cluster.client, &kind, &terminating, |it| ObjectKey::of(&it))
+        .await?;
+
+    for key in apps.iter().flatten().filter(|it| !plan.index.items.contains_key(it)) {
+        tally.add(key, Create, "is saved, and created again with its namespace");
     }
     Ok(())
 }
@@ -304,48 +350,35 @@ impl Preview<'_> {
         desired: &DesiredObject<'_>,
     ) -> Result<Verdict, Interrupted> {
         let key = desired.key();
-        let Some(live) = self.writer.read(kind, key).await? else {
+        let Some(step) = self.planner.checked_step(&desired.entry, None).await? else {
             return self.missing(kind, desired).await;
         };
-        if !live["metadata"]["deletionTimestamp"].is_null() {
-            let outcome = if self.context.options.is_undo { Create } else { Skip };
-            return Ok((outcome, "exists, but is being deleted".to_owned()));
-        }
-        if let Some(planned) = self.job.overwrites.get(key) {
-            if let Some(why) = unrestorable_need(planned, self.plan) {
-                return Ok((Refuse, why));
-            }
-            let tried = undo_change(self.writer, planned, kind, desired, &live, Mode::DryRun);
-            return Ok(match tried.await? {
-                Outcome::Equal => (Unchanged, String::new()),
-                Outcome::Overwritten => {
-                    (Revert, describe_change(&desired.entry, &live, planned.is_autoscaled))
-                }
-                Outcome::Refused(why) => (Refuse, why),
-            });
-        }
-        let mut now = canonical_form(live.clone());
+
+        let mut now = canonical_form(step.live.clone());
         now["apiVersion"] = json!(*desired.item.api_version);
         let fields = changed_fields(&desired.expected(), &now);
-        let is_wanted =
-            !self.context.reverts_only_regenerated() || is_regenerated(&desired.entry, &live);
-        if self.context.options.is_undo && is_wanted && !self.context.revert {
-            return Ok((Refuse, REGENERATED.to_owned()));
-        }
-        if self.context.reverts(self.plan, key) && is_wanted {
-            return Ok(match self.writer.overwrite(kind, desired, &live, true).await {
-                _ if key.is_pvc() => (Refuse, NO_PVC.to_owned()),
-                Ok(_) => (Revert, fields),
-                Err(error) => (Refuse, describe(&error)),
-            });
-        }
-        let is_kept = self.plan.is_in_running_part(key)
-            || self.plan.is_redeployed(key)
-            || self.context.on_conflict == OnConflict::Skip
-            || key.namespace.is_none()
-            || key.is_pvc()
-            || is_default_object(&live);
-        Ok((if is_kept { Skip } else { Refuse }, format!("exists and differs in {fields}")))
+
+        // A dry run has not adopted its namespaces, and volumes have their own verdict.
+        let is_compared =
+            self.plan.place(key) == Place::Lost && key.namespace.is_some() && !key.is_pvc();
+        Ok(match step.action {
+            Action::Create => (Create, "exists, but is being deleted".to_owned()),
+            Action::Keep(..) | Action::Nothing
+                if is_compared && conflicts(self.context, self.writer, kind, desired).await =>
+            {
+                (Refuse, format!("exists and differs in {fields}"))
+            }
+            Action::Keep(..) if is_compared && is_default_object(&step.live) => {
+                (Create, "replaces the default".to_owned())
+            }
+            Action::Keep(_, why) if !is_deleting(&step.live) => {
+                (Skip, format!("{why} in {fields}"))
+            }
+            action if self.job.overwrites.contains_key(key) => {
+                shown(action, &describe_change(&desired.entry, &step.live, step.is_autoscaled))
+            }
+            action => shown(action, &fields),
+        })
     }
 
     async fn missing(
@@ -353,10 +386,7 @@ impl Preview<'_> {
         kind: &Kind,
         desired: &DesiredObject<'_>,
     ) -> Result<Verdict, Interrupted> {
-        let (key, item) = (desired.key(), desired.item);
-        if self.plan.is_in_running_part(key) && (item.ended || desired.entry.derived) {
-            return Ok((Skip, "it had finished, or its controller recreates it".to_owned()));
-        }
+        let key = desired.key();
         let (outcome, mut notes) = match key.is_pvc() {
             true => self.missing_claim(desired).await?,
             false => (Create, String::new()),
@@ -368,7 +398,7 @@ impl Preview<'_> {
             .is_some_and(|name| self.created.contains(&ObjectKey::new("", "Namespace", None, name)))
         {
             // The plan of a fleet says this once.
-            if !self.context.whole_store {
+            if self.context.rules.sites == Sites::Named {
                 note("not checked against admission, because its namespace does not exist yet");
             }
         } else if *key != self.plan.index.site_key {

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use sha2::{Digest, Sha256};
+
 use super::groups::Groups;
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::ClaimResult;
 use crate::kinds::format::{counted, displayed};
-use crate::kinds::{DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject};
+use crate::kinds::{
+    ClaimResult, DryRunReport, ObjectOutcome, OutcomeCount, ReportedBackup, ReportedObject,
+};
 use crate::restore::job;
 
 /// The total by which warnings may exceed the limit of a message.
@@ -25,6 +28,8 @@ pub struct Tally {
     important: Vec<ReportedObject>,
     others: Vec<ReportedObject>,
     warning_bytes: usize,
+    /// The sum of the hashes of the actions that overwrite, swap or remove something.
+    digest: u64,
     pub backups: Vec<ReportedBackup>,
     pub older_backups: i64,
     pub volumes: Vec<ClaimResult>,
@@ -53,7 +58,7 @@ impl Tally {
         self.record(key, outcome, message, true);
     }
 
-    /// Names an event after the backup, without counting its object a second time.
+    /// Names a restart or an event after the backup, without counting its object a second time.
     pub fn mention(
         &mut self,
         key: &ObjectKey,
@@ -62,12 +67,21 @@ impl Tally {
         warning: bool,
     ) {
         let message = displayed(message, job::MAX_MESSAGE_BYTES);
-        if let Some(groups) = &mut self.groups {
-            groups.add(key, ReportedObject { object: key.displayed(), outcome, message, warning });
+        let object = ReportedObject { object: key.displayed(), outcome, message, warning };
+        match &mut self.groups {
+            Some(groups) => groups.add(key, object),
+            None => self.important.extend((self.important.len() < MAX_OBJECTS).then_some(object)),
         }
     }
 
     fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
+        if matches!(outcome, ObjectOutcome::Revert | ObjectOutcome::New) || warning && key.is_pvc()
+        {
+            let hash = Sha256::digest(format!("{key} {}", outcome == ObjectOutcome::New));
+            self.digest =
+                self.digest.wrapping_add(u64::from_be_bytes(std::array::from_fn(|at| hash[at])));
+        }
+
         // A warning names everyone who gets access, and a refusal its fix, as long as the report has room.
         let is_whole =
             (warning || outcome == ObjectOutcome::Refuse) && self.warning_bytes < MAX_WARNING_BYTES;
@@ -105,6 +119,10 @@ impl Tally {
         self.counts.iter().filter(|((of, _), _)| *of == outcome).map(|(_, count)| count).sum()
     }
 
+    pub fn digest(&self) -> String {
+        format!("{:016x}", self.digest)
+    }
+
     pub fn summary(&self) -> String {
         let mut outcomes: Vec<ObjectOutcome> =
             self.counts.keys().map(|(outcome, _)| *outcome).collect();
@@ -134,6 +152,7 @@ impl Tally {
             objects,
             backups: self.backups,
             older_backups: self.older_backups,
+            digest: None,
         }
     }
 }

@@ -172,7 +172,7 @@ impl ObjectWriter<'_> {
         live: &Value,
         seen: LiveObject,
     ) -> Written {
-        match self.overwrite(kind, desired, live, false).await {
+        match self.overwrite(kind, desired.key(), &desired.expected(), live, false).await {
             Ok(answer) => Ok(WriteOutcome::Matches(answer.into_live_object())),
             Err(error) if is_transient(&error) => Err(WriteError::not_created(&error)),
             Err(error) => {
@@ -187,11 +187,12 @@ impl ObjectWriter<'_> {
     pub async fn overwrite(
         &self,
         kind: &Kind,
-        desired: &DesiredObject<'_>,
+        key: &ObjectKey,
+        content: &Value,
         live: &Value,
         dry_run: bool,
     ) -> kube::Result<WriteResponse> {
-        let mut body = transform::body(desired.expected(), self.restore);
+        let mut body = transform::body(content.clone(), self.restore);
         let mut now = canonical_form(live.clone());
         if let Some(metadata) = now["metadata"].as_object_mut() {
             metadata.remove("ownerReferences");
@@ -206,7 +207,7 @@ impl ObjectWriter<'_> {
         for field in ["uid", "resourceVersion"] {
             patch.push(json!({ "op": "add", "path": format!("/metadata/{field}"), "value": live["metadata"][field] }));
         }
-        let path = self.path(kind, desired.key()) + if dry_run { "&dryRun=All" } else { "" };
+        let path = self.path(kind, key) + if dry_run { "&dryRun=All" } else { "" };
         request::send(
             self.client,
             http::Request::patch(path),

@@ -34,7 +34,7 @@ use crate::kinds::{
 use crate::restore::site::context::RestoreContext;
 use crate::restore::source;
 use crate::restore::source::selection::SourceError;
-use crate::restore::source::undo::databases::is_evidence;
+use crate::restore::undo::databases::is_evidence;
 use crate::restore::volume::facts::{self as volume, Operation, Stop};
 use crate::snapshots::api;
 use crate::store::Safety;

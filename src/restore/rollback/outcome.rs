@@ -60,7 +60,19 @@ pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<
         );
         failure(&plan.site, None, Reason::ChangesNotUndone, why)
     });
+    let rolling = facts
+        .workloads
+        .iter()
+        .filter(|it| it.between_revisions && plan.workloads.contains(&it.path()));
+    let rolling = rolling.map(|it| {
+        let why = format!(
+            "{} is in a rollout, and its Pods start again with the newest template",
+            it.describe()
+        );
+        failure(&plan.site, None, Reason::Restarted, why)
+    });
     refused
+        .chain(rolling)
         .chain(state)
         .chain(advice.map(|why| failure(&plan.site, None, Reason::ReplicasMayDiverge, why)))
         .collect()

@@ -367,15 +367,7 @@ fn check_stoppable(facts: &Facts, claim: &str) -> Result<(), String> {
 
     let using = facts.workloads.iter().filter(|it| it.uses(claim) && it.kind != HeldKind::Copy);
     let using: Vec<_> = using.collect();
-    for held in using.iter().filter(|held| !is_operated(&held.precondition.uid)) {
-        // The user could not scale an operator's workload down, and damaged data can stall its rollout.
-        if held.between_revisions && held.is_running() && held.kind.is_workload() {
-            let name = held.describe();
-            return Err(format!(
-                "{name} uses it and is in a rollout, which stopping would complete; finish or undo the rollout, or scale it to 0"
-            ));
-        }
-    }
+
     let namespace = split_claim(claim).0;
     let is_covered = |of: &(String, String)| using.iter().any(|held| held.runs(namespace, of));
     match facts

@@ -5,12 +5,17 @@ use super::observe::observe;
 use super::outcome::claim_label;
 use crate::cluster::Result;
 use crate::kinds::{ConditionType, Conditions, Reason, Restore, RollbackClaim};
+use crate::restore::action::rules::Rules;
 use crate::restore::site::context::{RestoreContext, RollbackPreview};
 use crate::restore::source;
 use crate::restore::volume::facts::Options;
 
 pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<RollbackPreview> {
-    let context = &RestoreContext { options: Options::of(&rollback), ..context.clone() };
+    let context = &RestoreContext {
+        options: Options::of(&rollback),
+        rules: Rules::of(&rollback.spec),
+        ..context.clone()
+    };
     // Only a time needs a backup. As a dry run, the choice is not recorded in the store.
     rollback.spec.dry_run = true;
     let choice = match rollback.spec.source.sites.iter().any(|it| it.at_time.is_some()) {

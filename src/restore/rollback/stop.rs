@@ -33,7 +33,10 @@ pub fn effects(facts: &Facts, plan: &mut RollbackStatus, now: Time) -> Vec<Effec
             record_running(plan, held.path(), held.last_manager.clone());
             continue;
         }
-        let stop = held.stop(&holder).map(|(edit, _)| edit);
+        // Damaged data can stall a rollout, so this does not wait for its end.
+        let stop = HeldObject { between_revisions: false, ..held.clone() }
+            .stop(&holder)
+            .map(|(edit, _)| edit);
         if stop.is_some() || !held.is_running() {
             record_stopped(plan, held.path());
         }

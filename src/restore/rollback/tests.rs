@@ -462,7 +462,7 @@ fn refuses_what_it_cannot_do_safely() {
         let claims = json!({"claims": [{"claim": CLAIMS[0], "volume": "old"}]});
         world.restore.spec.rollback = serde_json::from_value(claims).unwrap();
     }
-    let rows: [(Change, &str); 10] = [
+    let rows: [(Change, &str); 9] = [
         (
             |it| {
                 it.claims.get_mut(CLAIMS[1]).unwrap()["metadata"]["deletionTimestamp"] = json!("t");
@@ -481,7 +481,6 @@ fn refuses_what_it_cannot_do_safely() {
             },
             "Pod db-0",
         ),
-        (|it| it.set["status"] = json!({"replicas": 1, "updatedReplicas": 0}), "rollout"),
         (|it| it.site["spec"]["id"] = json!("other"), "does not exist"),
         (
             |it| {
@@ -518,4 +517,20 @@ fn refuses_what_it_cannot_do_safely() {
             world.outcome()
         );
     }
+}
+
+#[test]
+fn a_stalled_rollout_is_named_and_gets_its_data() {
+    let mut world = World::new();
+    world.set["status"] = json!({"replicas": 1, "updatedReplicas": 0});
+    world.confirm();
+    assert!(json!(world.restore.status).to_string().contains("is in a rollout"));
+
+    for _ in 0..30 {
+        world.reconcile(usize::MAX);
+        world.run_controllers();
+    }
+
+    assert!(world.outcome().starts_with("RolledBack"), "{}", world.outcome());
+    assert_eq!(world.data(), ["backup", "backup"]);
 }

@@ -13,7 +13,7 @@ use crate::cluster::objects::third_party::{Controller, Member, rebuild_advice, r
 use crate::hold::operated::Operated;
 use crate::journal::facts::Origin;
 use crate::kinds::{RollbackPrimary, RollbackVolume};
-use crate::restore::source::undo::databases::{deletion_of, owner_before_backup};
+use crate::restore::undo::databases::{deletion_of, owner_before_backup};
 
 pub struct Unit<'a> {
     facts: &'a Facts,

@@ -376,7 +376,7 @@ fn has_found_its_volumes(site: &SiteProgress) -> bool {
     let has_data = site.prepared.as_ref().is_some_and(|prepared| !prepared.volumes.is_empty());
     has_data
         && site.attempt.fills.is_empty()
-        && (site.attempt.created.is_some() || site.durations.is_some())
+        && (site.attempt.stage.created().is_some() || site.durations.is_some())
 }
 
 fn pending(job: &Job, site: &SiteProgress, stage: Option<SiteStage>, will_fill: bool) -> Pending {
@@ -384,12 +384,12 @@ fn pending(job: &Job, site: &SiteProgress, stage: Option<SiteStage>, will_fill: 
     let count = |n: i64| u64::try_from(n).unwrap_or(0);
     let objects = count(if total > 0 { total } else { job.backup.objects });
     let waits = site.waiting.as_ref().map(|(reason, _)| *reason);
-    let since = site.attempt.created.as_ref().and_then(|created| created.at);
+    let since = site.attempt.stage.created().and_then(|created| created.at);
     let started = site.started.map_or(Duration::ZERO, |started| started.elapsed());
     let (stage, stuck) = match (site.started, waits, stage) {
         (None, ..) => (Stage::Queued, Duration::ZERO),
         (_, _, Some(SiteStage::RunningHooks)) => {
-            let started = site.attempt.hooks_started;
+            let started = site.attempt.stage.hooks_started();
             let runs = started.map_or(Duration::ZERO, |started| started.elapsed());
             (Stage::RunningHooks(runs), Duration::ZERO)
         }
@@ -405,7 +405,7 @@ fn pending(job: &Job, site: &SiteProgress, stage: Option<SiteStage>, will_fill: 
     let hooks = site.prepared.as_ref().is_some_and(|prepared| prepared.hooks)
         || matches!(stage, Stage::RunningHooks(_));
     let mut volumes = site.attempt.fills.pending();
-    if will_fill && site.attempt.fills.is_empty() && site.attempt.created.is_none() {
+    if will_fill && site.attempt.fills.is_empty() && site.attempt.stage.created().is_none() {
         let expected = site.prepared.iter().flat_map(|prepared| &prepared.volumes);
         volumes.extend(expected.map(|work| PendingFill { work: *work, elapsed: None }));
     }

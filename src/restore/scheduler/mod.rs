@@ -105,7 +105,7 @@ impl Scheduler<'_> {
                     let settled =
                         context.settle(job, attempt, objects, progress.index.as_deref()).await;
                     if let Ok(verified) = &settled {
-                        let refused = progress.created.as_ref().map(|created| &*created.refused);
+                        let refused = progress.stage.created().map(|created| &*created.refused);
                         let refused = refused.unwrap_or_default();
                         context.record_missing_events(job, verified, &notices, refused).await;
                     }
@@ -178,8 +178,7 @@ impl Scheduler<'_> {
         site.record(settled);
         if site.ended.is_some() {
             site.durations = site.attempt.durations.map(|it| it.with_slot_time(site.slot_time));
-            let created = site.attempt.created.take();
-            site.refused = created.map(|created| created.refused).unwrap_or_default();
+            site.refused = std::mem::take(&mut site.attempt.stage.created_mut().refused);
             site.attempt = AttemptProgress {
                 fills: site.attempt.fills.clone(),
                 volumes: std::mem::take(&mut site.attempt.volumes),

@@ -10,7 +10,7 @@ use crate::kinds::{Reason, RestoreFailure, VerifiedSite};
 use crate::restore::estimate::Sample;
 use crate::restore::job::{Job, SitePhase, SiteReport};
 use crate::restore::site::attempt::{
-    Attempt, AttemptProgress, Interrupted, Prepared, WAIT_TIMEOUT,
+    Attempt, AttemptProgress, Interrupted, Prepared, Stage, WAIT_TIMEOUT,
 };
 use crate::restore::site::stage::SiteStage;
 
@@ -87,9 +87,9 @@ impl SiteProgress {
     /// quick, and frees the large state that is kept until then.
     pub fn awaits_first_read_back(&self, now: Instant) -> bool {
         let starts = matches!(self.waiting, Some((Reason::WaitingForReady, _)));
-        let created = self.attempt.created.as_ref().and_then(|created| created.at);
+        let created = self.attempt.stage.created().and_then(|created| created.at);
         let fresh = created.is_some_and(|at| now.saturating_duration_since(at) < RECENTLY_CREATED);
-        starts && fresh && self.attempt.read_back.is_none()
+        starts && fresh && matches!(self.attempt.stage, Stage::Verifying(_))
     }
 
     pub fn record(&mut self, settled: Attempt) {

@@ -89,8 +89,11 @@ mod tests {
                 site.record(Err(Interrupted::waiting(Reason::WaitingForReady, "")));
             }
             if name.starts_with("unread") {
-                site.attempt.created =
-                    Some(Box::new(Created { at: Some(Instant::now()), ..Created::default() }));
+                site.attempt.stage =
+                    crate::restore::site::attempt::Stage::Verifying(Box::new(Created {
+                        at: Some(Instant::now()),
+                        ..Created::default()
+                    }));
             }
             ((*name).to_owned(), site)
         };

@@ -111,6 +111,13 @@ pub struct Service {
 }
 
 impl Service {
+    /// Whether it selects the Pods of this object, which have these labels.
+    pub fn selects(&self, key: &ObjectKey, labels: &Labels) -> bool {
+        self.key.namespace == key.namespace
+            && !self.selector.is_empty()
+            && self.selector.iter().all(|(name, value)| labels.get(name) == Some(value))
+    }
+
     pub fn of(live: &Value) -> Option<Self> {
         let selector = live["spec"].get("selector").unwrap_or(&live["metadata"]["labels"]);
         let key = ObjectKey::of(live).filter(|_| live["spec"]["type"] != "ExternalName")?;

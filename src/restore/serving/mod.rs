@@ -1,7 +1,7 @@
 //! Decides whether a tenant serves. Every restore, undo and rollback asks [`check`] before it succeeds.
 
 mod decide;
-mod facts;
+pub(super) mod facts;
 pub mod history;
 mod observe;
 mod survey;

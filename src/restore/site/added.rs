@@ -1,59 +1,48 @@
 //! Removes the objects that the undone events have added. An object is deleted only while a
 //! verified backup has its content.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Duration;
-
-use serde_json::Value;
 
 use super::attempt::{Created, Interrupted};
 use super::context::RestoreContext;
+use super::overwrite::Saved;
 use crate::cluster::ObjectVersion;
 use crate::cluster::client::impersonate::{Deletion, delete_in_site};
 use crate::cluster::objects::breaker::is_frozen;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::legal_holds::shows_hold;
 use crate::cluster::objects::pages::in_namespaces;
-use crate::cluster::objects::routine::changes::{Content, fingerprint};
-use crate::kinds::{Reason, RestoreFailure, Site};
-use crate::restore::archive::Plan;
+use crate::cluster::objects::routine::changes::Content;
+use crate::kinds::{Reason, RestoreFailure};
+use crate::restore::action::Action;
+use crate::restore::action::decide::{decide, is_deleting};
+use crate::restore::action::facts::Subject;
 use crate::restore::job::{Job, failure};
-use crate::restore::removal::{Neighbour, is_removable, obstacles};
+use crate::restore::removal::{Neighbour, obstacles};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
 const CHANGED: &str = "it has changed during the undo";
 
-pub enum Verdict {
-    Remove,
-    Gone,
-    /// The undo is complete without it.
-    Keep(String),
-    Refuse(Reason, String),
-}
-
-/// The contents in the safety backup, or why there is none.
-pub type SavedAdditions = Result<HashMap<ObjectKey, Content>, String>;
-
 impl RestoreContext {
     /// Decides from live reads, for an undo and for its dry run.
-    pub async fn judge_additions(
-        &self,
-        job: &Job,
-    ) -> Result<BTreeMap<ObjectKey, Verdict>, Interrupted> {
-        let mut verdicts = BTreeMap::new();
-        let mut wanted = BTreeSet::new();
-        for key in job.follow_up.removals.keys() {
-            match self.cluster.read_object(key).await?.filter(|(_, live)| !is_deleting(live)) {
-                None => _ = verdicts.insert(key.clone(), Verdict::Gone),
-                Some((_, live)) if is_planned(job, key, &live) => _ = wanted.insert(key.clone()),
-                Some(_) => {
-                    _ = verdicts
-                        .insert(key.clone(), Verdict::Refuse(Reason::Conflict, CHANGED.to_owned()))
-                }
-            }
+    pub async fn plan_removals(&self, job: &Job) -> Result<Vec<(ObjectKey, Action)>, Interrupted> {
+        let mut all = vec![];
+        for (key, fingerprint) in &job.follow_up.removals {
+            let live = self.cluster.read_object(key).await?;
+            let live = live.as_ref().map(|(_, live)| live);
+            all.push((
+                key.clone(),
+                decide(&self.rules, key, Subject::Added { live, fingerprint, need: Ok(None) }),
+            ));
         }
+        let wanted: BTreeSet<_> = all
+            .iter()
+            .filter(|(_, it)| *it == Action::Remove)
+            .map(|(key, _)| key.clone())
+            .collect();
         if wanted.is_empty() {
-            return Ok(verdicts);
+            return Ok(all);
         }
 
         let neighbours = self.neighbours(job, &wanted).await;
@@ -61,14 +50,19 @@ impl RestoreContext {
             Some(ban) => Err(ban),
             None => neighbours.map(|all| obstacles(&wanted, &all)),
         };
-        for key in wanted {
-            let verdict = match &staying {
-                Ok(staying) => staying.get(&key).cloned().map_or(Verdict::Remove, Verdict::Keep),
-                Err((reason, why)) => Verdict::Refuse(*reason, why.clone()),
-            };
-            verdicts.insert(key, verdict);
+        for (key, action) in &mut all {
+            let need = staying.as_ref().map(|it| it.get(key));
+            if wanted.contains(key) && need != Ok(None) {
+                let live = self.cluster.read_object(key).await?;
+                let live = live.as_ref().map(|(_, live)| live);
+                *action = decide(
+                    &self.rules,
+                    key,
+                    Subject::Added { live, fingerprint: &job.follow_up.removals[key], need },
+                );
+            }
         }
-        Ok(verdicts)
+        Ok(all)
     }
 
     /// The admission policies exempt the operator from both of these.
@@ -107,87 +101,75 @@ impl RestoreContext {
         Ok(all)
     }
 
-    /// Waits for the safety backup. Its failure stops only the removals.
-    pub async fn save_additions(
-        &self,
-        job: &Job,
-        plan: &Plan,
-        site: &Site,
-    ) -> Result<SavedAdditions, Interrupted> {
-        if job.follow_up.removals.is_empty() {
-            return Ok(Ok(HashMap::new()));
-        }
-        match self.saved_contents(job, plan, site).await {
-            Err(Interrupted::Failed(failures)) => {
-                Ok(Err(failures.into_iter().map(|it| it.message).collect()))
-            }
-            saved => saved.map(Ok),
-        }
-    }
-
     pub async fn remove_additions(
         &self,
         job: &Job,
-        saved: &SavedAdditions,
+        saved: &Saved,
         created: &mut Created,
-    ) -> Result<(), Interrupted> {
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let mut failures = vec![];
+
         // A workload goes before what it uses, which stays if that fails.
-        let mut verdicts = Vec::from_iter(self.judge_additions(job).await?);
-        verdicts.sort_by_key(|(key, _)| key.group.is_empty());
+        let mut actions = self.plan_removals(job).await?;
+        actions.sort_by_key(|(key, _)| key.group.is_empty());
         let mut refused = None;
 
-        for (key, mut verdict) in verdicts {
-            if let Verdict::Remove = verdict {
-                verdict = match refused.as_ref().filter(|_| key.group.is_empty()) {
+        for (key, mut action) in actions {
+            if let Action::Remove = action {
+                action = match refused.as_ref().filter(|_| key.group.is_empty()) {
                     Some(user) => {
-                        Verdict::Refuse(Reason::Conflict, format!("{user} stays, and may use it"))
+                        Action::Refuse(Reason::Conflict, format!("{user} stays, and may use it"))
                     }
                     None => self.remove(job, &key, saved).await?,
                 };
-                if matches!(verdict, Verdict::Refuse(..)) && !key.group.is_empty() {
+                if matches!(action, Action::Refuse(..)) && !key.group.is_empty() {
                     refused = Some(key.clone());
                 }
             }
 
             let report =
                 |reason, what: &str| failure(&job.name, None, reason, format!("{key} {what}"));
-            match verdict {
-                Verdict::Remove | Verdict::Gone => {
+            match action {
+                Action::Keep(reason, why) => {
+                    created.notices.push(report(reason, &format!("was not removed, because {why}")))
+                }
+                Action::Refuse(reason, why) => {
+                    failures.push(report(reason, &format!("was not removed, because {why}")))
+                }
+                _ => {
                     created.notices.push(report(Reason::Removed, "was saved and removed"));
                     created.removed.push(key);
                 }
-                Verdict::Keep(why) => created.notices.push(report(
-                    Reason::ChangesNotUndone,
-                    &format!("was not removed, because {why}"),
-                )),
-                Verdict::Refuse(reason, why) => {
-                    created.refused.push(report(reason, &format!("was not removed, because {why}")))
-                }
             }
         }
-        Ok(())
+        Ok(failures)
     }
 
     async fn remove(
         &self,
         job: &Job,
         key: &ObjectKey,
-        saved: &SavedAdditions,
-    ) -> Result<Verdict, Interrupted> {
+        saved: &Saved,
+    ) -> Result<Action, Interrupted> {
         let Some((kind, live)) = self.cluster.read_object(key).await? else {
-            return Ok(Verdict::Gone);
+            return Ok(Action::Nothing);
         };
         let is_saved = match saved {
             Ok(all) => all.get(key).is_some_and(|it| !Content::of(&live).differs_from(it, true)),
-            Err(why) => {
-                return Ok(Verdict::Refuse(
+            Err((_, why)) => {
+                return Ok(Action::Refuse(
                     Reason::NoSafetyBackup,
                     format!("it is not saved: {why}"),
                 ));
             }
         };
-        if !is_saved || !is_planned(job, key, &live) {
-            return Ok(Verdict::Refuse(Reason::Conflict, CHANGED.to_owned()));
+        let subject = Subject::Added {
+            live: Some(&live),
+            fingerprint: &job.follow_up.removals[key],
+            need: Ok(None),
+        };
+        if !is_saved || decide(&self.rules, key, subject) != Action::Remove {
+            return Ok(Action::Refuse(Reason::Conflict, CHANGED.to_owned()));
         }
 
         // A workload stays until its Pods are gone, so that the undo can wait for that.
@@ -202,16 +184,17 @@ impl RestoreContext {
             propagation,
             dry_run: false,
         };
+        self.attribute(job, key);
         match self
             .cluster
             .journal
             .remove(&uid, delete_in_site(&self.cluster.client, deletion))
             .await
         {
-            Ok(()) => Ok(Verdict::Remove),
+            Ok(()) => Ok(Action::Remove),
             Err(error) if error.is_conflict() => Err(error.into()),
             Err(error) => {
-                Ok(Verdict::Refuse(Reason::Conflict, format!("the request has failed: {error}")))
+                Ok(Action::Refuse(Reason::Conflict, format!("the request has failed: {error}")))
             }
         }
     }
@@ -240,12 +223,4 @@ impl RestoreContext {
         }
         Ok(failures)
     }
-}
-
-fn is_deleting(live: &Value) -> bool {
-    live["metadata"]["deletionTimestamp"].is_string()
-}
-
-fn is_planned(job: &Job, key: &ObjectKey, live: &Value) -> bool {
-    is_removable(key, live) && job.follow_up.removals.get(key) == Some(&fingerprint(live, true))
 }

@@ -22,6 +22,7 @@ use crate::kinds::{App, Reason, Site, VerifiedSite, names};
 use crate::restore::archive::{DesiredObject, Plan};
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::{ObjectWriter, WriteError, awaited_volume, owners};
+use crate::restore::site::attempt::Stage;
 use crate::restore::volume::facts::Stop;
 use crate::store::{CataloguedApp, RawEntry};
 
@@ -118,13 +119,13 @@ impl RestoreContext {
             .with_fills(&progress.fills);
         skip_existing_pvcs(&writer, plan).await?;
         owners::resolve_external(&writer, plan).await?;
-        if progress.created.is_none() {
+        if matches!(progress.stage, Stage::Writing) {
             let seen = verify::find_existing(&writer, plan).await?;
             let created =
                 create::create(self, &writer, job, plan, Some(&seen), done, false).await?;
-            progress.created = Some(Box::new(created));
+            progress.stage = Stage::Verifying(Box::new(created));
         }
-        let created = progress.created.get_or_insert_default();
+        let created = progress.stage.created_mut();
         finish_two_phase(self, &writer, job, plan, created, progress.wait_expired).await?;
         let mut verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
         let not_serving =

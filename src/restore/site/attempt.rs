@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::CollectError;
 use crate::cluster::{Error, describe};
-use crate::kinds::ClaimResult;
-use crate::kinds::{Reason, RestoreFailure, Time, VerifiedSite};
+use crate::kinds::{ClaimResult, Reason, RestoreFailure, Time, VerifiedSite};
+use crate::restore::action::facts::Reverted;
 use crate::restore::archive::{Index, Plan};
 use crate::restore::estimate::Sample;
 use crate::restore::job::{Job, failure};
@@ -84,9 +84,8 @@ impl From<CollectError> for Interrupted {
 pub struct AttemptProgress {
     /// The index of the verified archive.
     pub index: Option<Arc<Index>>,
-    pub created: Option<Box<Created>>,
-    /// The last read-back, kept while some objects are not ready.
-    pub read_back: Option<Box<ReadBack>>,
+    pub stage: Stage,
+    pub overwritten: Overwritten,
     pub started: Option<Instant>,
     /// The stage durations, once the site is verified.
     pub durations: Option<Sample>,
@@ -94,9 +93,7 @@ pub struct AttemptProgress {
     pub wait_expired: bool,
     /// Since when only the workloads that the backup saw starting are left to wait for.
     pub awaits_starting_since: Option<Instant>,
-    /// The verification result and its notices. Set when only the hooks remain.
-    pub verified: Option<(VerifiedSite, Vec<RestoreFailure>)>,
-    pub hooks_started: Option<Instant>,
+
     pub fills: Fills,
     /// How often the creation has begun again.
     pub repeats: u8,
@@ -104,6 +101,62 @@ pub struct AttemptProgress {
     pub swaps: Vec<crate::kinds::Restore>,
     /// The data of the PVCs, once the site has ended.
     pub volumes: Vec<ClaimResult>,
+}
+
+/// The objects that this Restore has overwritten.
+pub type Overwritten = BTreeMap<ObjectKey, Reverted>;
+
+#[derive(Clone, Debug, Default)]
+pub enum Stage {
+    #[default]
+    Writing,
+    Verifying(Box<Created>),
+    /// The objects have been read back, and the tenant does not serve yet.
+    Starting(Box<Created>, Box<ReadBack>),
+    /// Only the hooks remain.
+    Verified(Box<Created>, Box<Verified>),
+}
+
+#[derive(Clone, Debug)]
+pub struct Verified {
+    pub site: VerifiedSite,
+    pub notices: Vec<RestoreFailure>,
+    pub hooks_started: Option<Instant>,
+}
+
+impl Stage {
+    pub fn created(&self) -> Option<&Created> {
+        match self {
+            Self::Writing => None,
+            Self::Verifying(it) | Self::Starting(it, _) | Self::Verified(it, _) => Some(it),
+        }
+    }
+
+    /// Ends the writing stage, if the operator has restarted after it.
+    pub fn created_mut(&mut self) -> &mut Created {
+        match self {
+            Self::Writing => {
+                *self = Self::Verifying(Box::default());
+                self.created_mut()
+            }
+            Self::Verifying(it) | Self::Starting(it, _) | Self::Verified(it, _) => it,
+        }
+    }
+
+    /// Passes the result of the writes on to the next stage.
+    pub fn advance(&mut self, next: impl FnOnce(Box<Created>) -> Self) {
+        *self = next(Box::new(std::mem::take(self.created_mut())));
+    }
+
+    pub fn set_verified(&mut self, site: &VerifiedSite, plan: &Plan) {
+        let verified =
+            Verified { site: site.clone(), notices: plan.notices.clone(), hooks_started: None };
+        self.advance(|created| Self::Verified(created, Box::new(verified)));
+    }
+
+    pub fn hooks_started(&self) -> Option<Instant> {
+        if let Self::Verified(_, it) = self { it.hooks_started } else { None }
+    }
 }
 
 impl AttemptProgress {
@@ -114,15 +167,14 @@ impl AttemptProgress {
         }
         self.repeats += 1;
         self.awaits_starting_since = None;
-        self.created = None;
-        self.read_back = None;
+        self.stage = Stage::Writing;
         true
     }
 
     /// Records the stage durations of a site that was just verified. `verify` is the read-back
     /// time.
     pub fn measure(&mut self, objects: i64, verify: Duration, waited: bool) {
-        let created = self.created.as_ref().and_then(|created| created.at);
+        let created = self.stage.created().and_then(|created| created.at);
         // A site that was created before an operator restart has no start time.
         let Some((started, created)) = self.started.zip(created) else { return };
         self.durations = Some(Sample {
@@ -139,12 +191,12 @@ impl AttemptProgress {
     pub fn cache_read_back(&mut self, verified: VerifiedSite, notices: Vec<RestoreFailure>) {
         let took = self.durations.map(|took| took.verify).unwrap_or_default();
         let (refused, starting, at) = (vec![], BTreeMap::new(), Instant::now());
-        self.read_back =
-            Some(Box::new(ReadBack { verified, notices, refused, starting, at, duration: took }));
+        let read_back = ReadBack { verified, notices, refused, starting, at, duration: took };
+        self.stage.advance(|created| Stage::Starting(created, Box::new(read_back)));
     }
 
     pub fn measure_hooks(&mut self) {
-        if let (Some(took), Some(started)) = (&mut self.durations, self.hooks_started) {
+        if let (Some(took), Some(started)) = (&mut self.durations, self.stage.hooks_started()) {
             took.hooks = Some(started.elapsed());
         }
     }
@@ -159,8 +211,8 @@ pub struct Created {
     /// Objects that are taken out of the plan, because a PVC did not get its volume back, or because
     /// they are the history of something that has started anew.
     pub unswapped: Vec<ObjectKey>,
-    /// The workloads that were restarted for a restored value, as `Kind/namespace/name`.
-    pub restarted: Vec<String>,
+    /// The workloads that were restarted for a restored value.
+    pub restarted: Vec<ObjectKey>,
     /// The added objects that an undo has deleted.
     pub removed: Vec<ObjectKey>,
     /// Objects that already existed in a namespace that was not lost.
@@ -173,6 +225,7 @@ pub struct Created {
     /// The failures of objects that should have been restored.
     pub refused: Vec<RestoreFailure>,
     pub at: Option<Instant>,
+    pub read_back_at: Option<Instant>,
 }
 
 impl Created {
@@ -192,6 +245,7 @@ pub struct Seen {
     /// Whether this restore created it.
     pub is_ours: bool,
     pub has_owners: bool,
+    pub is_deleting: bool,
 }
 
 /// The result of reading back all objects of a site and comparing them with the backup.

@@ -6,7 +6,8 @@ use super::attempt::{Attempt, AttemptProgress, Interrupted};
 use super::context::RestoreContext;
 use super::namespaces::belongs_to;
 use crate::cluster::create_if_absent;
-use crate::kinds::{Reason, Site, check, default_keep_seconds, names};
+use crate::kinds::{Site, check, default_keep_seconds, names};
+use crate::restore::action::rules::Sites;
 use crate::restore::archive::Plan;
 use crate::restore::backups;
 use crate::restore::job::{Job, JobScope};
@@ -41,10 +42,8 @@ pub struct Repair {
 
 impl Repair {
     /// Returns nothing for an attempt that goes on, or that has failed without overwriting anything.
-    pub fn of(attempt: &Attempt, plan: &Plan, progress: &AttemptProgress) -> Option<Self> {
-        let of_writes = progress.created.iter().flat_map(|it| &it.notices);
-        let mut notices = plan.notices.iter().chain(of_writes);
-        let has_reverted = notices.any(|it| it.reason == Reason::Reverted.as_str());
+    pub fn of(attempt: &Attempt, progress: &AttemptProgress) -> Option<Self> {
+        let has_reverted = !progress.overwritten.is_empty();
 
         match attempt {
             Ok(verified) => Some(Self { is_complete: verified.left_out == 0, has_reverted }),
@@ -65,7 +64,10 @@ impl RestoreContext {
         repair: Repair,
     ) -> Result<(), Interrupted> {
         let is_drill = matches!(job.scope, JobScope::Drill { .. });
-        if is_drill || self.whole_store || self.store.check_writable().is_err() {
+        if is_drill
+            || self.rules.sites == Sites::Lost && !plan.is_second_try
+            || self.store.check_writable().is_err()
+        {
             return Ok(());
         }
 
@@ -107,7 +109,7 @@ impl RestoreContext {
         Repair { is_complete, has_reverted }: Repair,
         newest: Newest<'_>,
     ) -> Option<Closing> {
-        if self.options.is_undo {
+        if !self.rules.has_backup() {
             let is_whole = is_complete
                 && self.selection.include.is_empty()
                 && self.selection.exclude.is_empty();
@@ -116,6 +118,10 @@ impl RestoreContext {
                 Newest::Stored(_) | Newest::Running if is_whole => Closing::ReplacesDamage,
                 _ => Closing::Regular,
             });
+        }
+
+        if plan.is_second_try && is_complete {
+            return Some(Closing::ReplacesDamage);
         }
 
         let is_from_default = job.earlier.is_empty()

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use super::attempt::Interrupted;
 use super::crd_defaults::CrdDefaults;
@@ -21,7 +22,8 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Context, Result, request_verification};
 use crate::data::Movers;
 use crate::kinds::format::listed;
-use crate::kinds::{OnConflict, RESTORE_STOPPED, Reason, Restore, RestoreData, Site, Time, names};
+use crate::kinds::{RESTORE_STOPPED, Reason, Restore, RestoreData, Site, Time, names};
+use crate::restore::action::rules::Rules;
 use crate::restore::archive::drill_transform::DrillTransform;
 use crate::restore::archive::plan::matches;
 use crate::restore::archive::{Index, IndexBuilder, Plan, Selection};
@@ -31,9 +33,7 @@ use crate::restore::volume::Provider;
 use crate::restore::volume::facts::Options;
 use crate::restore::volume::fills::Fills;
 use crate::snapshots::objects::Owner;
-use crate::store::{CataloguedData, RawEntry, Store};
-use crate::store::{Identity, Released};
-use tokio::sync::OnceCell;
+use crate::store::{CataloguedData, Identity, RawEntry, Released, Store};
 
 /// How long API discovery results are reused within a Restore.
 const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
@@ -47,7 +47,7 @@ pub struct RestoreContext {
     pub restore: String,
     pub uid: String,
     pub created: Time,
-    pub on_conflict: OnConflict,
+    pub rules: Rules,
     pub stages: Stages,
     pub contents: Contents,
     /// The start time of the Restore, if it started before this reconcile.
@@ -59,14 +59,7 @@ pub struct RestoreContext {
     /// Whether the source is a DeletionRequest, which brings back what it has purged.
     pub names_request: bool,
     pub is_dry_run: bool,
-    /// Whether the source is the whole backup store. Such a Restore leaves intact sites unchanged.
-    pub whole_store: bool,
-    /// Whether the objects that the selection names are overwritten.
-    pub revert: bool,
-    /// Whether workloads that hold outdated values are restarted.
-    pub restart: bool,
-    /// Whether a tenant that was deployed before its restore gets the PVCs and Secrets of the backup.
-    pub replace: bool,
+
     pub accept_data_loss: bool,
     pub run_hooks: bool,
     pub volumes: VolumeIndex,
@@ -139,7 +132,7 @@ impl RestoreContext {
     /// Whether the Restore selects single objects. The Site then stays in service and is not
     /// annotated, unless it has lost a namespace.
     pub fn is_partial(&self) -> bool {
-        !self.selection.include.is_empty() || self.options.is_undo
+        !self.selection.include.is_empty() || !self.rules.has_backup()
     }
 
     /// Whether the job annotates its Site and reports progress there.
@@ -171,12 +164,12 @@ impl RestoreContext {
         match selected {
             Ok(()) => {}
             // An undo may have only objects to remove, or Pods to restart.
-            Err(_) if !job.follow_up.is_empty() => {
+            Err(_) if job.follow_up.has_writes() => {
                 plan.index.clone().items.keys().for_each(|key| plan.leave_out(key))
             }
             Err(why) => return Err(Interrupted::failed(job, Reason::NothingToRestore, why)),
         }
-        if self.options.is_undo {
+        if !self.rules.has_backup() {
             plan.leave_out(&plan.index.site_key.clone());
         }
         for need in job.overwrites.values().flat_map(|it| &it.needs) {
@@ -196,7 +189,7 @@ impl RestoreContext {
     ) -> Result<(Plan, Option<RawEntry>), Interrupted> {
         let (mut earlier, mut unreadable) = (vec![], vec![]);
         // The archive of an undo has what it needs from the backups, apart from volume data.
-        for it in job.earlier.iter().filter(|_| !self.options.is_undo) {
+        for it in job.earlier.iter().filter(|_| self.rules.has_backup()) {
             match reader::verify(&self.store, it).await {
                 Ok(()) => earlier.push(it.clone()),
                 Err(error) if error.is_transient() => {
@@ -252,7 +245,7 @@ impl RestoreContext {
         index.drill_hooks = reader.drill_hooks();
         index.drill_pods = reader.drill_pods();
         index.time = Some(time);
-        if self.options.is_undo {
+        if !self.rules.has_backup() {
             index.assume_pods();
             // Only a resource from a backup can be older than its volumes.
             for used in index.claims.values_mut() {
@@ -346,6 +339,11 @@ impl RestoreContext {
         reader::stored_data(&self.store, job).await
     }
 
+    /// Makes the next write of an object a part of this Restore's entry in the timeline.
+    pub fn attribute(&self, job: &Job, key: &ObjectKey) {
+        self.cluster.journal.attribute_object(&job.site.name, key, &self.restore);
+    }
+
     pub fn sites(&self) -> Api<Site> {
         Api::all(self.cluster.client.clone())
     }
@@ -366,7 +364,7 @@ impl RestoreContext {
     pub fn provider<'a>(&'a self, job: &'a Job) -> Provider<'a> {
         let backups = [&job.backup]
             .into_iter()
-            .filter(|_| !self.options.is_undo)
+            .filter(|_| self.rules.has_backup())
             .chain(job.earlier.iter().map(|it| &it.backup));
         let provider =
             self.provider_of(&job.site.id, backups.map(|it| it.location.as_str()).collect());
@@ -415,7 +413,7 @@ impl RestoreContext {
             && self.is_running(by).await?
         {
             let why = format!("the Site is being restored by Restore {by}");
-            if self.options.is_undo {
+            if !self.rules.has_backup() {
                 return Err(Interrupted::Waiting(Reason::RollingBack, why));
             }
             return Err(Interrupted::failed(job, Reason::SiteLives, why));

@@ -3,20 +3,23 @@
 use std::collections::HashSet;
 use std::sync::atomic::AtomicI64;
 
+use kube::ResourceExt;
+
+use super::actions::Planner;
 use super::attempt::{AttemptProgress, Created, Interrupted};
-use super::changes::CHANGED_AGAIN;
 use super::context::RestoreContext;
 use super::create::create;
 use super::namespaces;
 use super::redeployed::outdated_history;
-use super::revert::Reverted;
-use super::swap::{has_resumed, held_back};
 use super::verify::find_existing;
+use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::listed;
-use crate::kinds::{Reason, Site};
+use crate::kinds::{Reason, RestoreFailure, Site};
+use crate::restore::action::rules::{Archive, Differing};
 use crate::restore::archive::Plan;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
+use crate::restore::site::swap::with_workloads;
 
 pub struct Creation<'a> {
     pub context: &'a RestoreContext,
@@ -42,44 +45,41 @@ impl Creation<'_> {
 
         // The finalizer may need one of the missing objects in order to finish.
         let deleters = Box::pin(context.deleters(plan)).await?;
-        if let Some(deleter) = deleters.first().filter(|_| context.awaits_finalizers()) {
+        if let Some(deleter) = deleters.first().filter(|_| context.is_settling()) {
             return Err(Interrupted::waiting(Reason::StillTerminating, &deleter.message));
         }
 
         // Nothing is overwritten unless the data can come back too.
-        let replaced = match context.options.is_undo {
-            true => None,
-            false => {
-                Box::pin(context.next_replacement(writer, job, plan, progress.swaps.len())).await?
+        let replaced = match context.rules.archive {
+            Archive::Events => None,
+            Archive::Backup => {
+                Box::pin(context.next_replacement(writer, job, plan, &progress.swaps)).await?
             }
         };
 
-        let saved = Box::pin(context.save_additions(job, plan, site)).await?;
+        // Passwords and state come first, because a swap starts the workloads that read them.
+        let mut seen = find_existing(writer, plan).await?;
+        let planner = Planner::new(context, writer, job, plan, &seen, &progress.swaps);
+        let saved = Box::pin(planner.prepare_writes(site, &progress.overwritten)).await?;
+        let mut refusals = Box::pin(planner.overwrite(&saved, &mut progress.overwritten)).await?;
 
-        // The Secrets come first, because a swap starts the workloads that read them.
         let mut notices = vec![];
-        let mut reverted = context.revert_named(writer, job, site, plan).await?;
-
-        let held_back = held_back(job, plan, &reverted.refused, &progress.swaps);
+        let held_back = with_workloads(plan, &refusals.claims);
         for claim in held_back.iter().filter(|key| key.is_pvc()) {
-            let why =
-                "not restored, because the state that describes its data was not changed back";
+            let why = "not restored, because its password or recorded state was not changed back";
             notices.push(plan.notice(claim, Reason::ChangesNotUndone, why.to_owned()));
         }
         held_back.iter().for_each(|key| plan.leave_out(key));
 
-        let mut seen = find_existing(writer, plan).await?;
-        let swapped = match context.options.is_undo {
-            true => context.swap_claims(job, plan, &seen, &progress.swaps).await?,
-            false => context.replace_claims(job, plan, replaced, &progress.swaps).await?,
+        let swapped = match context.rules.archive {
+            Archive::Events => context.swap_claims(job, plan, &seen, &progress.swaps).await?,
+            Archive::Backup => context.replace_claims(job, plan, replaced, &progress.swaps).await?,
         };
         let outdated = outdated_history(&context.cluster, plan, &seen).await?;
         for key in swapped.left_out.iter().chain(&outdated) {
             plan.leave_out(key);
             seen.remove(key);
         }
-        let mut taken = context.check_taken(writer, job, plan, &seen).await?;
-        taken.retain(|it| reverted.refused.iter().all(|known| known.object != it.object));
 
         let purged = match namespaces::recorded(site) {
             Some(_) => context.purged_apps(plan, &seen).await?,
@@ -94,7 +94,7 @@ impl Creation<'_> {
         let created =
             create(context, writer, job, plan, Some(&seen), done, progress.wait_expired).await;
         let is_clean = created.as_ref().is_ok_and(|it| it.refused.is_empty() && it.kept.is_empty());
-        if context.options.is_undo && !is_clean {
+        if !context.rules.has_backup() && !is_clean {
             // A controller may have been quicker to create a PVC.
             let seen = find_existing(writer, plan).await?;
             context.swap_claims(job, plan, &seen, &progress.swaps).await?;
@@ -103,33 +103,30 @@ impl Creation<'_> {
 
         // What the other objects need is back now.
         if job.overwrites.values().any(|it| !it.needs.is_empty()) {
-            reverted = context.revert_named(writer, job, site, plan).await?;
-        }
-        let Reverted { keys: reverted, notices: of_reverts, refused } = reverted;
-        notices.extend(of_reverts);
-        taken.extend(refused);
-        for (key, planned) in &job.overwrites {
-            if has_resumed(&progress.swaps, planned) {
-                let object = plan.object_label(key);
-                taken.retain(|it| it.object != object || it.message != CHANGED_AGAIN);
-            }
+            let seen = find_existing(writer, plan).await?;
+            let planner = Planner::new(context, writer, job, plan, &seen, &progress.swaps);
+            refusals = Box::pin(planner.overwrite(&saved, &mut progress.overwritten)).await?;
         }
 
-        // `check_taken` has verified these. They may differ from the archive in their routine fields.
-        for key in job.overwrites.keys().filter(|key| seen.contains_key(key)) {
+        // These may differ from the archive in their routine fields, so the final plan verifies them.
+        let reverted = Vec::from_iter(progress.overwritten.keys().cloned());
+        for key in job.overwrites.keys().chain(&reverted).filter(|key| seen.contains_key(key)) {
             let object = plan.object_label(key);
             created.notices.retain(|it| it.object != object);
             created.kept.insert(key.clone());
         }
-        let refusals = created.refused.len();
-        Box::pin(context.remove_additions(job, &saved, &mut created)).await?;
-        progress.wait_expired |= created.refused.len() > refusals;
+        notices.extend(self.describe_overwrites(plan, &reverted, &created));
+
+        refusals
+            .failures
+            .extend(Box::pin(context.remove_additions(job, &saved, &mut created)).await?);
+        refusals.failures.extend(swapped.failures);
         context.restart_readers(job, plan, &reverted, &progress.swaps, &mut created).await?;
 
         // The workloads may not start until these are resolved.
         progress.wait_expired |=
-            !taken.is_empty() || !swapped.failures.is_empty() || !deleters.is_empty();
-        created.refused.extend(swapped.failures.into_iter().chain(taken));
+            !refusals.failures.is_empty() || !deleters.is_empty() || job.follow_up.stays_down;
+        created.refused.extend(refusals.failures);
         if !outdated.is_empty() {
             let names = listed(&Vec::from_iter(outdated.iter().map(ToString::to_string)), 30);
             let why =
@@ -157,4 +154,36 @@ impl Creation<'_> {
         created.notices.extend(notices.into_iter().chain(swapped.notices));
         Ok(created)
     }
+
+    fn describe_overwrites(
+        &self,
+        plan: &Plan,
+        keys: &[ObjectKey],
+        created: &Created,
+    ) -> Vec<RestoreFailure> {
+        let Self { context, job, site, .. } = self;
+        let source = match context.rules.archive {
+            Archive::Events => "the recycle bin".to_owned(),
+            Archive::Backup => format!("backup {}", job.backup.name),
+        };
+
+        let is_idle = keys.is_empty() && plan.items().all(|(key, _)| created.existed.contains(key));
+        if is_idle && context.rules.differing == Differing::OverwriteNamed {
+            return vec![nothing_to_revert(job)];
+        }
+
+        let why = format!(
+            "overwritten from {source}; Backup {} has the previous version",
+            context.safety_backup(site).name_any()
+        );
+        keys.iter().map(|key| plan.notice(key, Reason::Reverted, why.clone())).collect()
+    }
+}
+
+pub fn nothing_to_revert(job: &Job) -> RestoreFailure {
+    let why = format!(
+        "the named objects match backup {}; choose an earlier one with atTime (see kubectl reprieve backup ls site/{})",
+        job.backup.name, job.name
+    );
+    failure(&job.name, None, Reason::NothingToRestore, why)
 }

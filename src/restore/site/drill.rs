@@ -21,6 +21,7 @@ use crate::restore::archive::{Plan, isolation, notice};
 use crate::restore::job::{DrillHooks, Job};
 use crate::restore::objects::outcome::is_transient;
 use crate::restore::objects::{ObjectWriter, owners};
+use crate::restore::site::attempt::Stage;
 
 /// Removes the Site from the plan, because a drill never creates it.
 fn without_site(plan: &mut Plan) {
@@ -80,10 +81,14 @@ impl RestoreContext {
         let hooks = plan.index.drill_hooks.clone().filter(|wanted| !wanted.hooks.is_empty());
         if let Some(wanted) = &hooks {
             let ledger = self.drill_restore().await?;
-            let before = self.drilled_before_hooks(job, &ledger);
-            let before = progress.verified.clone().or(before.map(|v| (v, plan.notices.clone())));
-            if let Some((verified, notices)) = before {
-                plan.notices = notices;
+            if let Stage::Writing = progress.stage
+                && let Some(verified) = self.drilled_before_hooks(job, &ledger)
+            {
+                progress.stage.set_verified(&verified, plan);
+            }
+            if let Stage::Verified(_, before) = &progress.stage {
+                let verified = before.site.clone();
+                plan.notices.clone_from(&before.notices);
                 let hooks = Some((ledger, wanted));
                 return self.end_drill(job, drill_uid, plan, verified, hooks, progress).await;
             }
@@ -91,17 +96,17 @@ impl RestoreContext {
         let started = Instant::now();
         progress.started.get_or_insert(started);
         owners::resolve_external(&writer, plan).await?;
-        if progress.created.is_none() {
+        if matches!(progress.stage, Stage::Writing) {
             self.stages.set(&job.name, SiteStage::Creating);
             let seen = verify::find_existing(&writer, plan).await?;
             let created = create::create(self, &writer, job, plan, Some(&seen), done, false).await;
             // Also after a failure, because a user may keep the namespaces and start Pods in them.
             self.isolate(plan).await?;
-            progress.created = Some(Box::new(created?));
+            progress.stage = Stage::Verifying(Box::new(created?));
             self.stages.set(&job.name, SiteStage::Verifying);
         }
         let verifying = Instant::now();
-        let created = progress.created.get_or_insert_default();
+        let created = progress.stage.created_mut();
         finish_two_phase(self, &writer, job, plan, created, false).await?;
         let verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
         admit_pods(&writer, plan).await?;
@@ -122,7 +127,7 @@ impl RestoreContext {
             }),
             ..verified
         };
-        progress.verified = Some((verified.clone(), plan.notices.clone()));
+        progress.stage.set_verified(&verified, plan);
         let ledger = match &hooks {
             Some(wanted) => Some((self.drill_restore().await?, wanted)),
             None => None,

@@ -82,7 +82,7 @@ impl RestoreContext {
         live: Option<&Site>,
     ) -> Result<Option<Crossing>, Interrupted> {
         // An undo has built its archive from the Site's own history.
-        if self.options.is_undo {
+        if !self.rules.has_backup() {
             return Ok(None);
         }
         let lineage = self.store.lineage(&job.site.id, live).await.map_err(unavailable)?;

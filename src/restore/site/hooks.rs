@@ -20,6 +20,7 @@ use crate::kinds::{
 };
 use crate::restore::archive::Plan;
 use crate::restore::job::{DrillHooks, Job, failure};
+use crate::restore::site::attempt::Stage;
 use crate::store::Repository;
 
 enum HookOwner {
@@ -194,7 +195,9 @@ impl RestoreContext {
         progress: &mut AttemptProgress,
     ) -> Result<(), Interrupted> {
         self.stages.set(&job.name, SiteStage::RunningHooks);
-        progress.hooks_started.get_or_insert_with(Instant::now);
+        if let Stage::Verified(_, verified) = &mut progress.stage {
+            verified.hooks_started.get_or_insert_with(Instant::now);
+        }
         // This text is hashed into the names of the hook Jobs, so it must not change.
         let of = format!("Restore {} ({}), site {}", self.restore, self.uid, job.name);
         let env = [

@@ -12,6 +12,7 @@ use crate::journal::archives::Archives;
 use crate::journal::read::{Journal, Query};
 use crate::kinds::format::listed;
 use crate::kinds::{ObjectOutcome, Reason, RestoreFailure};
+use crate::restore::action::rules::Sites;
 use crate::restore::archive::Plan;
 use crate::restore::job::{Job, failure};
 
@@ -59,7 +60,9 @@ impl LaterEvents {
 impl RestoreContext {
     pub async fn later_events(&self, job: &Job, plan: &Plan) -> Result<LaterEvents, Interrupted> {
         let mut found = LaterEvents::default();
-        let Some(since) = plan.index.time.filter(|_| self.whole_store) else { return Ok(found) };
+        let Some(since) = plan.index.time.filter(|_| self.rules.sites == Sites::Lost) else {
+            return Ok(found);
+        };
         let unavailable = |error| Interrupted::waiting(Reason::StoreUnavailable, error);
 
         // What the journal covered was recorded in the lost cluster.

@@ -1,9 +1,9 @@
 //! Restores one site: creates its missing objects, then reads all of them back and verifies them.
 
+pub mod actions;
 pub mod added;
 pub mod app;
 pub mod attempt;
-pub mod changes;
 mod closing;
 pub mod context;
 pub mod crd_defaults;
@@ -19,6 +19,7 @@ pub mod mounts;
 pub mod namespaces;
 pub mod newer_apps;
 pub mod operators;
+pub mod overwrite;
 pub mod prepare;
 pub mod primaries;
 pub mod read_back;
@@ -26,40 +27,40 @@ pub mod reader;
 pub mod readiness;
 pub mod recreated;
 pub mod redeployed;
+mod remainder;
 pub mod replacements;
 pub mod restart;
 pub mod results;
 mod retry;
-pub mod revert;
 pub mod safety;
 mod serving;
 pub mod stage;
 pub mod status;
 pub mod swap;
-pub mod undo;
+mod swapped;
+mod verification;
 pub mod verify;
 pub mod volumes;
 
 use std::sync::atomic::AtomicI64;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use kube::Resource;
-use serde_json::json;
-
-use crate::cluster::Result;
-use crate::kinds::{Reason, RestoreFailure, VerifiedSite};
-use crate::restore::archive::Plan;
-use crate::restore::job::{Job, JobScope};
-use crate::restore::objects::owners;
 use attempt::{Attempt, AttemptProgress, Created, Interrupted, Prepared};
 use closing::Repair;
 use context::RestoreContext;
 use creation::Creation;
+use kube::Resource;
 use namespaces::{NamespaceState, NamespaceStates, adopted, terminating};
+use serde_json::json;
 use stage::SiteStage;
 
-/// How long volumes may take to mount before the restore looks for the cause.
-const MOUNT_DELAY: Duration = Duration::from_secs(20);
+use crate::cluster::Result;
+use crate::kinds::{Reason, RestoreFailure, VerifiedSite};
+use crate::restore::action::rules::Sites;
+use crate::restore::archive::Plan;
+use crate::restore::job::{Job, JobScope};
+use crate::restore::objects::owners;
+use crate::restore::site::attempt::Stage;
 
 impl RestoreContext {
     /// Makes one attempt at a site. Creates the missing objects unless an earlier attempt did, then
@@ -72,8 +73,9 @@ impl RestoreContext {
         done: &AtomicI64,
     ) -> (Attempt, Vec<RestoreFailure>) {
         // The timeline leaves out the return of a lost Site, which would double the writes to the store.
-        let is_repair =
-            !self.whole_store && !prepared.fresh && !matches!(job.scope, JobScope::Drill { .. });
+        let is_repair = self.rules.sites == Sites::Named
+            && !prepared.fresh
+            && !matches!(job.scope, JobScope::Drill { .. });
         let _attribution =
             is_repair.then(|| self.cluster.journal.attribute(&job.site.name, &self.restore));
 
@@ -112,7 +114,7 @@ impl RestoreContext {
         // After a failed hook, the PVCs that it should have filled are still empty.
         if let Err(Interrupted::Failed(failures)) = &attempt
             && !matches!(job.scope, JobScope::Drill { .. })
-            && (progress.hooks_started.is_some()
+            && (progress.stage.hooks_started().is_some()
                 || failures.iter().any(|it| it.reason == Reason::DiskMissing.as_str()))
         {
             let recorded =
@@ -127,7 +129,7 @@ impl RestoreContext {
                 Err(waiting) => attempt = Err(waiting),
             }
         }
-        if let Some(repair) = Repair::of(&attempt, &plan, progress) {
+        if let Some(repair) = Repair::of(&attempt, progress) {
             attempt = Box::pin(self.back_up_repair(job, &plan, repair)).await.and(attempt);
         }
         (attempt, plan.notices)
@@ -150,19 +152,26 @@ impl RestoreContext {
         if let Some(verified) = self.verified_before(&live) {
             return Ok(verified);
         }
-        if progress.created.is_none() && !prepared.fresh {
+        if matches!(progress.stage, Stage::Writing) && !prepared.fresh {
             progress.swaps = self.ended_swaps(job, plan).await?;
         }
         self.check_restorable(job, &live).await?;
-        progress.created.iter().flat_map(|it| &it.unswapped).for_each(|key| plan.leave_out(key));
+        progress
+            .stage
+            .created()
+            .iter()
+            .flat_map(|it| &it.unswapped)
+            .for_each(|key| plan.leave_out(key));
         plan.claims = self.claim_policy(job, &live);
+        plan.is_second_try = self.is_second_try(job, &live).await?;
         if self.marks(job) && !namespaces::is_marked(&live) {
             let why =
                 "the reprieve.dev/restore annotation was removed from the Site during the restore";
             return Err(Interrupted::failed(job, Reason::SiteLives, why));
         }
-        if let Some((verified, notices)) = progress.verified.clone() {
-            plan.notices = notices;
+        if let Stage::Verified(_, before) = &progress.stage {
+            let verified = before.site.clone();
+            plan.notices.clone_from(&before.notices);
             return self.after_restore(job, live, verified, plan, progress).await;
         }
         let kinds = self.kinds_for(plan).await?;
@@ -172,7 +181,7 @@ impl RestoreContext {
             let writer = self.writer(job, &kinds, "");
             let missing = recreated::check(self, &writer, job, plan, &Created::default()).await?;
             plan.notices.extend(missing);
-            progress.verified = Some((verified.clone(), plan.notices.clone()));
+            progress.stage.set_verified(&verified, plan);
             return self.after_restore(job, live, verified, plan, progress).await;
         }
         let mut since =
@@ -181,7 +190,7 @@ impl RestoreContext {
         // A Site that was just created has no namespaces yet. For a site that was lost entirely,
         // only the creation step needs their state.
         let existed = namespaces::recorded(&live).is_some();
-        if !prepared.fresh && (existed || progress.created.is_none()) {
+        if !prepared.fresh && (existed || matches!(progress.stage, Stage::Writing)) {
             // A plan for single objects does not contain their namespaces.
             let all = if self.is_partial() { live.namespace_names() } else { plan.namespaces() };
             states = self.namespace_states(&live, &all).await?;
@@ -196,89 +205,30 @@ impl RestoreContext {
         }
         let writer = self.writer(job, &kinds, &since).with_fills(&progress.fills);
         owners::resolve_external(&writer, plan).await?;
-        if progress.created.is_none() {
+        if matches!(progress.stage, Stage::Writing) {
             self.stages.set(&job.name, SiteStage::Creating);
             terminating::release(self, &writer, job, plan, &states).await?;
             Box::pin(adopted::adopt(self, &writer, job, &live, plan, &states)).await?;
             let stage = Creation { context: self, writer: &writer, job, site: &live, done };
             let outcome = match Box::pin(stage.run(plan, progress, prepared.fresh)).await {
                 // A deployment may have created an object since the existing ones were listed.
-                Err(Interrupted::Failed(failures)) if self.replace && progress.begin_again() => {
+                Err(Interrupted::Failed(failures))
+                    if self.rules.overwrites_newcomers() && progress.begin_again() =>
+                {
                     let why = failures.first().map_or("", |it| &it.message);
                     return Err(Interrupted::waiting(Reason::Progressing, why));
                 }
                 outcome => outcome?,
             };
-            progress.created = Some(Box::new(outcome));
+            progress.stage = Stage::Verifying(Box::new(outcome));
             self.stages.set(&job.name, SiteStage::Verifying);
         }
-        let mut outcome = progress.created.take().unwrap_or_default();
-        let finished = readiness::finish_two_phase(
-            self,
-            &writer,
-            job,
-            plan,
-            &mut outcome,
-            progress.wait_expired,
-        )
-        .await;
-        progress.created = Some(outcome.clone());
-        finished?;
-        let mut verified =
-            match readiness::check_restored(self, &writer, job, plan, &outcome, progress).await {
-                Err(Interrupted::Waiting(Reason::WaitingForReady, why)) => {
-                    self.stages.set(&job.name, SiteStage::WaitingForReady);
-                    let mut why = vec![why];
-                    why.extend(writer.unbound_claim(plan).await);
-                    if outcome.at.is_none_or(|at| at.elapsed() > MOUNT_DELAY)
-                        && let Some(warning) = writer.unusable_claim(plan).await
-                    {
-                        self.check_disks(job, plan, progress).await?;
-                        why.push(warning);
-                    }
-                    let why = why.join("; ");
-                    return Err(Interrupted::Waiting(Reason::WaitingForReady, why));
-                }
-                result => result?,
-            };
-        Box::pin(self.await_mounts(job, plan, progress)).await?;
-        // A plan for single objects does not contain the Site.
-        verified.uid = live.metadata.uid.clone().unwrap_or_default();
-        let without_pods = operators::check(&writer, plan, &outcome, progress.wait_expired).await?;
-        let mut before = plan.notices.clone();
-        let checked = match recreated::check(self, &writer, job, plan, &outcome).await {
-            // Each of these checks would report an operator that has created no Pod.
-            Ok(none) if none.is_empty() && without_pods.is_empty() && verified.left_out == 0 => {
-                Box::pin(self.check_serving(plan, live.namespace_names(), &outcome, progress)).await
-            }
-            Ok(none) if none.is_empty() => Ok(without_pods),
-            other => other,
-        };
-        match checked {
-            Ok(mut failures) => {
-                failures.extend(Box::pin(self.deleters(plan)).await?);
-                verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
-                progress
-                    .created
-                    .iter_mut()
-                    .for_each(|created| created.refused.extend(failures.clone()));
-            }
-            Err(waiting) => {
-                // The next check finds these objects in place, and would not report them again.
-                let written =
-                    plan.notices[before.len()..].iter().filter(|it| recreated::is_about_write(it));
-                before.extend(written.clone().cloned());
-                if let Some(created) = &mut progress.created {
-                    created.notices.extend(written.cloned());
-                }
-                progress.cache_read_back(verified, before);
-                return Err(waiting);
-            }
-        }
+
+        let verified = Box::pin(self.verify_site(&writer, job, &live, plan, progress)).await?;
         if self.hooks_of(&live).is_empty() {
             return self.after_restore(job, live, verified, plan, progress).await;
         }
-        progress.verified = Some((verified.clone(), plan.notices.clone()));
+        progress.stage.set_verified(&verified, plan);
         // Read the Site again, because progress updates have changed its resource version.
         let live = self.live(job).await?.unwrap_or(live);
         self.after_restore(job, live, verified, plan, progress).await

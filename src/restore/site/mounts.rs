@@ -34,12 +34,12 @@ impl RestoreContext {
         progress: &mut AttemptProgress,
     ) -> Result<(), Interrupted> {
         let client = &self.cluster.client;
-        if progress.wait_expired || self.options.is_undo {
+        if progress.wait_expired || !self.rules.has_backup() {
             return Ok(());
         }
 
         let is_recent =
-            progress.created.iter().flat_map(|it| it.at).any(|at| at.elapsed() < POD_DELAY);
+            progress.stage.created().iter().flat_map(|it| it.at).any(|at| at.elapsed() < POD_DELAY);
         for key in plan.affected_claims() {
             let claim = key.claim_name();
             let live = self.read_claim(&claim).await?.unwrap_or_default();
@@ -83,7 +83,7 @@ impl RestoreContext {
         }
 
         let Some((claim, why)) = lost.first() else { return Ok(()) };
-        if !self.options.is_undo && progress.begin_again() {
+        if self.rules.has_backup() && progress.begin_again() {
             return Err(Interrupted::waiting(
                 Reason::Progressing,
                 format!("the disk of PVC {claim} is lost: {why}"),

@@ -38,7 +38,7 @@ impl RestoreContext {
             }
             for entry in self.newer_apps(job, &namespace.uid).await? {
                 // The archive of an undo lacks the Apps that the guard has kept.
-                if self.options.is_undo {
+                if !self.rules.has_backup() {
                     plan.include(&entry.key);
                 }
                 plan.replace(entry);

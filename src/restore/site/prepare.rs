@@ -13,6 +13,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{During, EntityRef, Pages, Result, lookup};
 use crate::kinds::format::listed;
 use crate::kinds::{DataSource, RESTORE_STOPPED, Reason, Site, Time, VerifiedSite, names};
+use crate::restore::action::rules::{Differing, Sites};
 use crate::restore::archive::{Item, Plan};
 use crate::restore::estimate::work_of;
 use crate::restore::job::{Job, JobScope};
@@ -91,7 +92,11 @@ impl RestoreContext {
     /// includes purged sites.
     async fn check_not_purged(&self, job: &Job) -> Result<(), Interrupted> {
         let mut why = self.purged_since(&job.site.id).await?;
-        if why.is_none() && !self.include_purged && !self.names_request && !self.whole_store {
+        if why.is_none()
+            && !self.include_purged
+            && !self.names_request
+            && self.rules.sites == Sites::Named
+        {
             why = self.purged_on_purpose(job).await?;
         }
         why.map_or(Ok(()), |why| Err(Interrupted::failed(job, Reason::PurgedOnPurpose, why)))
@@ -146,7 +151,8 @@ impl RestoreContext {
             let states = self.namespace_states(live, &namespaces::used_by(&plan)).await?;
             intact = states.values().all(|state| *state == NamespaceState::Present);
         }
-        if self.options.is_undo && !intact && !(job.recreates_namespace && live.is_some()) {
+        let has_namespaces = self.rules.has_backup() || job.recreates_namespace && live.is_some();
+        if !intact && !has_namespaces {
             let why = "the Site has lost a namespace since this undo began, or is not fully restored; \
            undo again, or restore the Site";
             return Err(Interrupted::failed(job, Reason::NamespaceLost, why));
@@ -168,11 +174,13 @@ impl RestoreContext {
                 ));
                 self.check_recorded(job, &live, &plan).await?;
             }
-            let loads_dumps =
-                !self.whole_store && self.hooks_of(&live).iter().any(|it| it.dump.is_some());
+            let loads_dumps = self.rules.sites == Sites::Named
+                && self.hooks_of(&live).iter().any(|it| it.dump.is_some());
             if intact
-                && !(loads_dumps || self.revert || self.options.is_undo)
-                && Box::pin(replacements::preview(&self.provider(job), &plan, &mut vec![]))
+                && !loads_dumps
+                && matches!(self.rules.differing, Differing::Keep | Differing::OverwriteNewcomer)
+                && !self.is_second_try(job, &live).await?
+                && Box::pin(replacements::preview(&self.provider(job), &plan, &[], &mut vec![]))
                     .await?
                     .is_empty()
                 && let Some(changed) = self.only_changed(job, &live, &mut plan).await?
@@ -181,7 +189,7 @@ impl RestoreContext {
                 return Ok(Preparation::Verified(verified));
             }
             // An existing, empty Site keeps its spec, which a GitOps tool manages.
-            if !self.options.is_undo
+            if self.rules.has_backup()
                 && (namespaces::existed_before(&live) || !namespaces::is_marked(&live))
             {
                 self.check_backup_fits(job, &live, &plan).await?;
@@ -281,7 +289,7 @@ impl RestoreContext {
         let why = if namespaces::existed_before(live) {
             let states = self.namespace_states(live, &live.namespace_names()).await?;
             let intact = states.values().all(|state| *state == NamespaceState::Present);
-            if !(intact && self.whole_store) {
+            if !intact || self.rules.sites == Sites::Named || self.is_second_try(job, live).await? {
                 return Ok(intact);
             }
             Some("the Site exists and has all its namespaces")

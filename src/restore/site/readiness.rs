@@ -2,7 +2,7 @@
 //! backup are ready again. While workloads start, only they are polled.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -15,9 +15,9 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::{Reason, VerifiedSite};
 use crate::restore::archive::{DesiredObject, Item, Plan};
 use crate::restore::job::Job;
-use crate::restore::objects::is_unfinished;
 use crate::restore::objects::two_phase::waits_for;
-use crate::restore::objects::{ObjectWriter, WriteError, WriteOutcome};
+use crate::restore::objects::{ObjectWriter, WriteError, WriteOutcome, is_unfinished};
+use crate::restore::site::attempt::{ReadBack, Stage};
 
 /// An older read-back is repeated before the site counts as restored, because objects may have
 /// changed while the workloads were starting.
@@ -101,31 +101,30 @@ pub async fn check_restored(
             ));
         }
     }
-    if let Some(before) = progress.read_back.take() {
-        match is_ready(writer, plan, &before.starting).await {
-            Ok(true) if before.at.elapsed() < MAX_READ_BACK_AGE => {
-                plan.notices = before.notices;
-                progress.measure(before.verified.objects, before.duration, true);
-                return Ok(before.verified);
-            }
-            Ok(_) => {}
-            Err(waiting) => {
-                // Keep the notices of the earlier read-back.
-                plan.notices.clone_from(&before.notices);
-                progress.read_back = Some(before);
-                return Err(waiting);
-            }
+    if let Stage::Starting(_, before) = &progress.stage
+        && !progress.wait_expired
+    {
+        let is_unchanged = is_ready(writer, plan, &before.starting).await;
+        // A wait keeps the notices of the earlier read-back.
+        if is_unchanged.inspect_err(|_| plan.notices.clone_from(&before.notices))?
+            && before.at.elapsed() < MAX_READ_BACK_AGE
+        {
+            let ReadBack { verified, notices, duration, .. } = *before.clone();
+            plan.notices = notices;
+            progress.stage.advance(Stage::Verifying);
+            progress.measure(verified.objects, duration, true);
+            return Ok(verified);
         }
     }
+
+    progress.stage.advance(Stage::Verifying);
     let mut current = verify(context, writer, job, plan, created).await?;
     let took = current.duration;
+    progress.stage.created_mut().read_back_at = Some(Instant::now());
     // A single failed object does not stop a site.
-    if let Some(created) = &mut progress.created {
-        let missing = current.refused.iter().filter(|failure| !created.refused.contains(failure));
-        let missing: Vec<_> = missing.cloned().collect();
-        created.refused.extend(missing);
-        current.refused.clear();
-    }
+    let refused = &mut progress.stage.created_mut().refused;
+    current.refused.retain(|failure| !refused.contains(failure));
+    refused.append(&mut current.refused);
     if progress.wait_expired {
         // The wait has timed out, so the site continues without them.
         let unready = std::mem::take(&mut current.starting);
@@ -134,10 +133,7 @@ pub async fn check_restored(
             writer.unusable_claim(plan).await.map(|why| format!("; {why}")).unwrap_or_default();
         for (key, why) in unready {
             let why = format!("restored, but not ready: {why}{cause}");
-            let failure = plan.notice(&key, Reason::WaitingForReady, why);
-            if let Some(created) = &mut progress.created {
-                created.refused.push(failure);
-            }
+            refused.push(plan.notice(&key, Reason::WaitingForReady, why));
         }
     }
     if !current.starting.is_empty() {
@@ -150,7 +146,7 @@ pub async fn check_restored(
         for (key, _) in custom {
             current.starting.entry(key.clone()).or_default();
         }
-        progress.read_back = Some(Box::new(current));
+        progress.stage.advance(|created| Stage::Starting(created, Box::new(current)));
     }
     let verified = current.ready()?;
     progress.measure(verified.objects, took, true);

@@ -6,7 +6,7 @@ use super::attempt::{Interrupted, Seen};
 use crate::cluster::Context;
 use crate::cluster::objects::key::ObjectKey;
 use crate::restore::archive::Plan;
-use crate::restore::source::undo::observe::reinstalled_at;
+use crate::restore::undo::observe::reinstalled_at;
 
 fn release_of(key: &ObjectKey) -> Option<(&str, &str)> {
     let name = key.name.strip_prefix("sh.helm.release.v1.").filter(|_| key.is("", "Secret"))?;

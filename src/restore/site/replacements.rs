@@ -1,5 +1,5 @@
 //! Finds the existing PVCs to which a restore from a backup must give another volume: those whose
-//! disk is lost, and those that were deployed before the restore. Each gets the source that it would
+//! disk is lost, and those from a deployment or an earlier try. Each gets the source that it would
 //! get if it were missing.
 
 use std::collections::BTreeSet;
@@ -13,9 +13,10 @@ use crate::cluster::create_if_absent;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::untyped;
-use crate::kinds::{ClaimContent, ClaimResult, Reason, RollbackClaim};
+use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Reason, Restore, RollbackClaim};
 use crate::restore::archive::Plan;
 use crate::restore::objects::volumes::wanted;
+use crate::restore::site::swapped::has_swapped;
 use crate::restore::volume::Provider;
 use crate::restore::volume::decide::{Chosen, predict, present};
 use crate::restore::volume::facts::{Facts, Source, Stop, Unusable, Wanted};
@@ -25,6 +26,7 @@ struct Replacement {
     /// Why its disk counts as lost.
     loss: Option<String>,
     current: Option<String>,
+    is_second_try: bool,
     /// The facts as they would be without the PVC.
     facts: Facts,
 }
@@ -32,11 +34,18 @@ struct Replacement {
 impl Replacement {
     /// A volume that works is better than an empty one.
     fn gains_from(&self, chosen: &Chosen) -> bool {
-        self.loss.is_some() || chosen.source != Source::Empty
+        self.loss.is_some()
+            || match self.is_second_try {
+                true => matches!(chosen.result.source, ClaimSource::Snapshot | ClaimSource::Store),
+                false => chosen.source != Source::Empty,
+            }
     }
 
     fn cause(&self) -> &str {
-        self.loss.as_deref().unwrap_or("it was deployed before the restore, without its data")
+        self.loss.as_deref().unwrap_or(match self.is_second_try {
+            true => "it has the data of a later backup",
+            false => "it was deployed before the restore, without its data",
+        })
     }
 
     fn refusal(&self, plan: &Plan, why: &str) -> Interrupted {
@@ -57,6 +66,7 @@ async fn observe(
     provider: &Provider<'_>,
     plan: &Plan,
     key: &ObjectKey,
+    swaps: &[Restore],
 ) -> Result<Option<Replacement>, Stop> {
     let live =
         untyped::get(&provider.ctx.client, &key.kind, key.namespace.as_deref(), &key.name).await?;
@@ -71,7 +81,11 @@ async fn observe(
         && !present(&existing).has_data()
         && plan.claims.content(&wanted.claim) != ClaimContent::Scratch
         && !has_former_storage(provider, &existing).await?;
-    if loss.is_none() && !is_placeholder {
+    let is_second_try = plan.is_second_try
+        && plan.claims.content(&wanted.claim) == ClaimContent::Data
+        && !has_swapped(swaps, key)
+        && ClaimResult::recorded_on(&live).is_none_or(|(by, _)| by != provider.owner.uid);
+    if loss.is_none() && !is_placeholder && !is_second_try {
         return Ok(None);
     }
 
@@ -80,14 +94,25 @@ async fn observe(
     if current == facts.wanted.volume {
         facts.failed.push((Source::Original, Unusable::Absent(String::new())));
     }
-    Ok(Some(Replacement { key: key.clone(), loss, current, facts }))
+    let has_no_copy = is_second_try && loss.is_none() && predict(&facts).is_err();
+    Ok((!has_no_copy).then(|| Replacement {
+        key: key.clone(),
+        loss,
+        current,
+        is_second_try,
+        facts,
+    }))
 }
 
-async fn find(provider: &Provider<'_>, plan: &Plan) -> Result<Vec<Replacement>, Stop> {
+async fn find(
+    provider: &Provider<'_>,
+    plan: &Plan,
+    swaps: &[Restore],
+) -> Result<Vec<Replacement>, Stop> {
     let with_data = plan.items().filter(|(_, item)| item.data_name().is_some());
     let mut all = vec![];
     for key in with_data.map(|(key, _)| key).collect::<BTreeSet<_>>() {
-        all.extend(observe(provider, plan, key).await?);
+        all.extend(observe(provider, plan, key, swaps).await?);
     }
     Ok(all)
 }
@@ -96,10 +121,11 @@ async fn find(provider: &Provider<'_>, plan: &Plan) -> Result<Vec<Replacement>, 
 pub async fn preview(
     provider: &Provider<'_>,
     plan: &Plan,
+    swaps: &[Restore],
     results: &mut Vec<ClaimResult>,
 ) -> Result<RollbackPreview, Interrupted> {
     let mut all = RollbackPreview::new();
-    for it in find(provider, plan).await? {
+    for it in find(provider, plan, swaps).await? {
         let outcome = match predict(&it.facts) {
             Err((_, why)) => Err(format!("{}; {why}", it.cause())),
             Ok(chosen) if !it.gains_from(&chosen) => continue,
@@ -123,10 +149,11 @@ pub async fn preview(
 pub async fn prepare(
     provider: &Provider<'_>,
     plan: &Plan,
+    swaps: &[Restore],
 ) -> Result<Vec<RollbackClaim>, Interrupted> {
     let mut claims = vec![];
     let mut waiting = None;
-    for it in find(provider, plan).await? {
+    for it in find(provider, plan, swaps).await? {
         let chosen = match provider.choose_tested(it.facts.clone()).await {
             Ok(chosen) if it.gains_from(&chosen) => chosen,
             Ok(_) => continue,

@@ -21,7 +21,7 @@ pub fn existing(
     claim: String,
     live: &serde_json::Value,
 ) -> ClaimResult {
-    let has_backup = !context.options.is_undo || !job.earlier.is_empty();
+    let has_backup = context.rules.has_backup() || !job.earlier.is_empty();
     let volume = live["spec"]["volumeName"].as_str().map(str::to_owned);
     ClaimResult {
         claim,
@@ -224,7 +224,7 @@ impl RestoreContext {
             }
             Verdict::Failed(problems) => failures(job, problems),
         };
-        let refused = &mut progress.created.get_or_insert_default().refused;
+        let refused = &mut progress.stage.created_mut().refused;
         found.retain(|it| {
             refused.iter().all(|known| known.object != it.object) || verified.left_out == 0
         });

@@ -1,12 +1,42 @@
-//! Builds the command that tries one failed Site again, from the same backup and with the same options.
+//! Lets a user try a Site again, from the same backup or from an earlier one.
 
 use super::context::RestoreContext;
 use crate::kinds::format::shell_word;
-use crate::kinds::{Command, DataSource, Reason, RestoreFailure, Time};
+use crate::kinds::{Command, DataSource, Reason, RestoreFailure, Site, Time};
 use crate::restore::job::Job;
+use crate::restore::site::attempt::Interrupted;
 use crate::store::StoreError;
 
+/// At this age, a restored Site has work of its own, and no restore overwrites it as a whole.
+const SECOND_TRY_SECONDS: i64 = 86_400;
+
 impl RestoreContext {
+    /// Whether a lost Site has just come back from a later backup, which the user now wants replaced.
+    pub async fn is_second_try(&self, job: &Job, live: &Site) -> Result<bool, Interrupted> {
+        let is_asked = self.rules.overwrites_newcomers() && !self.options.wants_latest;
+        let last = live.status.as_ref().and_then(|it| it.last_restore.as_ref());
+        let age = live
+            .metadata
+            .creation_timestamp
+            .as_ref()
+            .map(|it| self.created.seconds_since(it.into()));
+        let recent = last.filter(|_| age.is_some_and(|it| it < SECOND_TRY_SECONDS));
+        let Some(backup) = recent.and_then(|it| it.backup.as_ref()).filter(|_| is_asked) else {
+            return Ok(false);
+        };
+
+        let first = self
+            .store
+            .entry_of(&backup.location)
+            .await
+            .map_err(|it| Interrupted::unreadable(job, &it))?;
+        let time = self.backup_time(job).await?;
+        Ok(backup.location != job.backup.location
+            && first.is_some_and(|it| {
+                it.time >= time && Some(&it.site.uid) != live.metadata.uid.as_ref()
+            }))
+    }
+
     pub async fn retry_command(
         &self,
         job: &Job,
@@ -24,7 +54,7 @@ impl RestoreContext {
         let needs_consent =
             failures.iter().any(|it| it.reason == Reason::AwaitingConfirmation.as_str());
         let flags = [
-            (" --replace", self.replace || needs_consent),
+            (" --replace", self.rules.overwrites_newcomers() || needs_consent),
             (" --load-dumps", self.data.load_dumps),
             (" --run-hooks=false", !self.run_hooks),
             (" --accept-data-loss", self.accept_data_loss),

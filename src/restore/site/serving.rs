@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::attempt::{AttemptProgress, Created, Interrupted, WAIT_TIMEOUT};
 use super::context::RestoreContext;
-use super::swap;
+use super::swapped;
 use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::objects::third_party::rules_of;
@@ -32,8 +32,13 @@ impl RestoreContext {
         let remaining = self.check_removed(&plan.name, created, progress.wait_expired).await?;
         let mut expected = self.expected(plan, created);
         expected.namespaces.extend(namespaces);
-        expected.workloads.extend(created.restarted.iter().map(|path| (path.clone(), Need::Ready)));
-        swap::plans(&progress.swaps).for_each(|plan| expected.add_rollback(plan));
+        expected.workloads.extend(created.restarted.iter().map(|key| (path_of(key), Need::Ready)));
+        for key in progress.overwritten.keys().filter(|key| key.group == "apps") {
+            if plan.item(key).is_some_and(|it| it.state == ObjectState::Ready) {
+                expected.workloads.insert(path_of(key), Need::Ready);
+            }
+        }
+        swapped::plans(&progress.swaps).for_each(|plan| expected.add_rollback(plan));
 
         let problems = serving::check(&self.cluster, &expected).await?;
         if let Some(problem) = problems.iter().find(|it| it.may_pass && !progress.wait_expired) {
@@ -60,7 +65,7 @@ impl RestoreContext {
         let could_time_out =
             created.at.is_none_or(|at| at.elapsed() + START_TIMEOUT > WAIT_TIMEOUT);
         // The archive of an undo already marks such a workload as ready.
-        if self.options.is_undo || could_time_out {
+        if !self.rules.has_backup() || could_time_out {
             return Ok(());
         }
         let mut expected = Expected::default();
@@ -80,14 +85,19 @@ impl RestoreContext {
     }
 
     fn expected(&self, plan: &Plan, created: &Created) -> Expected {
-        let is_undo = self.options.is_undo;
+        // Unlike a backup, the journal does not say what was serving, but it has the time of the accident.
+        let knows_accident = !self.rules.has_backup();
         // A workload may need an object that the user has left out.
         let is_whole = self.selection.include.is_empty() && self.selection.exclude.is_empty();
-        let was_deployed = self.replace && created.existed.iter().any(|key| key.group == "apps");
+        let was_deployed = self.rules.overwrites_newcomers()
+            && created.existed.iter().any(|key| key.group == "apps");
         let services = || plan.items().map(|(key, _)| key).filter(|key| key.is("", "Service"));
 
         let mut expected = Expected {
-            disturbed_since: plan.index.time.filter(|_| is_whole && (is_undo || was_deployed)),
+            disturbed_since: plan
+                .index
+                .time
+                .filter(|_| is_whole && (knows_accident || was_deployed)),
             archived_services: services()
                 .filter(|it| plan.index.served.contains(it))
                 .cloned()
@@ -97,14 +107,14 @@ impl RestoreContext {
                 .index
                 .time
                 .map(|time| if is_whole { time } else { self.created })
-                .filter(|_| is_undo),
-            covers_everything: is_undo && is_whole,
+                .filter(|_| knows_accident),
+            covers_everything: knows_accident && is_whole,
             has_removed_workloads: created.removed.iter().any(|key| key.group == "apps"),
             ..Expected::default()
         };
 
         // Any other restore has awaited the workloads that it has created, while it read them back.
-        for (key, item) in plan.items().filter(|_| is_undo || was_deployed) {
+        for (key, item) in plan.items().filter(|_| knows_accident || was_deployed) {
             let is_workload = key.group == "apps" && key.kind != "ReplicaSet";
             if is_workload && item.state == ObjectState::Ready {
                 expected.workloads.insert(path_of(key), Need::Ready);
@@ -114,7 +124,7 @@ impl RestoreContext {
 
             // The journal does not have the Pods of a database.
             let owner = if key.is_pvc() { plan.index.owner_of(key) } else { Some(key.clone()) };
-            let database = owner.filter(|it| is_undo && rules_of(it).pods.is_some());
+            let database = owner.filter(|it| knows_accident && rules_of(it).pods.is_some());
             expected.workloads.extend(database.map(|it| (path_of(&it), Need::Ready)));
         }
         expected

@@ -22,6 +22,7 @@ use crate::kinds::{
     Command, ConditionStatus, ConditionType, Conditions, PlanBackup, RESTORE_STOPPED, Reason,
     RestoreFailure, Site, SiteHistory, SiteRestore, SiteState, Time, VerifiedSite, names,
 };
+use crate::restore::action::rules::Sites;
 use crate::restore::archive::index::Index;
 use crate::restore::estimate::SiteEstimate;
 use crate::restore::job::{Job, JobScope};
@@ -183,7 +184,7 @@ impl RestoreContext {
     ///
     /// Returns the Site's history, if its ID has had several.
     async fn record_in_ledger(&self, job: &Job) -> Option<SiteHistory> {
-        if !self.marks(job) || self.options.is_undo {
+        if !self.marks(job) || !self.rules.has_backup() {
             return None;
         }
         let lineage = self.store.lineage(&job.site.id, None).await.ok();
@@ -275,8 +276,8 @@ impl RestoreContext {
                 status["history"] = json!(history);
             }
             // The archive of an undo is no backup, and has only a part of the Site.
-            let index = index.filter(|_| !self.options.is_undo);
-            if let Some(before) = live.status.as_ref().filter(|_| self.options.is_undo) {
+            let index = index.filter(|_| self.rules.has_backup());
+            if let Some(before) = live.status.as_ref().filter(|_| !self.rules.has_backup()) {
                 status["lastRestore"]["backup"] =
                     json!(before.last_restore.as_ref().map(|it| &it.backup));
                 status["missingVolumes"] = json!(before.missing_volumes);
@@ -331,7 +332,7 @@ impl RestoreContext {
             false => self.retry_command(job, failures).await.ok(),
         };
         if let (Some(first), Some(command), true) =
-            (failures.first_mut(), &command, self.whole_store)
+            (failures.first_mut(), &command, self.rules.sites == Sites::Lost)
         {
             first.message += &format!(". To try this Site again, run `{command}`");
         }

@@ -2,25 +2,21 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use kube::{Api, ResourceExt};
+use kube::Api;
 use serde_json::json;
 
 use super::attempt::{Interrupted, Seen};
-use super::changes::unswappable_volume;
-use super::context::{RestoreContext, RollbackPreview};
+use super::context::RestoreContext;
 use super::replacements;
-use super::verify::find_existing;
+use super::swapped::outcome;
 use super::volumes::claim_key;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
-use crate::kinds::{
-    ConditionType, Conditions, Reason, Restore, RestoreFailure, RestoreIds, RollbackClaim,
-    RollbackStatus, names,
-};
+use crate::kinds::{Reason, Restore, RestoreFailure, RestoreIds, RollbackClaim, names};
 use crate::restore::archive::Plan;
-use crate::restore::job::{Job, Overwrite, failure};
+use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::volumes::wanted;
 use crate::restore::volume::decide::needs_rebinding;
@@ -29,19 +25,8 @@ use crate::restore::volume::decide::needs_rebinding;
 const MAX_CLAIMS: usize = 32;
 /// A rollback is refused while controllers still react to the deletion, so it is repeated with growing pauses.
 const MAX_RETRIES: usize = 4;
-/// For the same reason, a refused preview is final only after this time.
+/// Controllers and finalizers get this long to react to the accident before a refusal is final.
 const SETTLE_SECONDS: i64 = 30;
-
-fn outcome(rollback: &Restore) -> (bool, String) {
-    let conditions = rollback.status.as_ref().map(|it| &it.conditions);
-    let message = conditions
-        .and_then(|it| it.get(ConditionType::Succeeded))
-        .map_or("starting", |it| &it.message);
-    (
-        conditions.is_some_and(|it| it.is_true(ConditionType::Succeeded)),
-        format!("Restore {}: {message}", rollback.name_any()),
-    )
-}
 
 /// The result of the rollbacks of one Site.
 #[derive(Default)]
@@ -62,7 +47,7 @@ fn has_running_owner(plan: &Plan, seen: &HashMap<ObjectKey, Seen>, claim: &Objec
 }
 
 /// Returns these PVCs, the workloads that must not start without them, and what those own.
-fn with_workloads(plan: &Plan, claims: &[ObjectKey]) -> Vec<ObjectKey> {
+pub fn with_workloads(plan: &Plan, claims: &[ObjectKey]) -> Vec<ObjectKey> {
     let workloads: Vec<_> =
         claims.iter().flat_map(|claim| plan.index.workloads_of(claim)).collect();
     let is_affected = |key: &&ObjectKey| {
@@ -74,9 +59,13 @@ fn with_workloads(plan: &Plan, claims: &[ObjectKey]) -> Vec<ObjectKey> {
 }
 
 impl RestoreContext {
+    pub(super) fn is_settling(&self) -> bool {
+        self.cluster.now().seconds_since(self.created) < SETTLE_SECONDS
+    }
+
     fn rollback_name(&self, job: &Job, number: usize) -> String {
         let digest = digest_of(format!("{}/{}", self.uid, job.name).as_bytes());
-        let prefix = if self.options.is_undo { "undo" } else { "replace" };
+        let prefix = if self.rules.has_backup() { "replace" } else { "undo" };
         format!("{prefix}-{}-{number}", &digest["sha256:".len()..][..12])
     }
 
@@ -105,7 +94,7 @@ impl RestoreContext {
         let is_taken = |key: &ObjectKey| {
             seen.get(key).map_or_else(|| has_running_owner(plan, seen, key), |it| !it.same)
         };
-        if !self.options.is_undo || !plan.items().any(|(key, _)| key.is_pvc() && is_taken(key)) {
+        if self.rules.has_backup() || !plan.items().any(|(key, _)| key.is_pvc() && is_taken(key)) {
             return Ok(None);
         }
         let (provider, mut claims, mut exists) = (self.provider(job), vec![], false);
@@ -142,9 +131,10 @@ impl RestoreContext {
         writer: &ObjectWriter<'_>,
         job: &Job,
         plan: &Plan,
-        number: usize,
+        ended: &[Restore],
     ) -> Result<Option<Restore>, Interrupted> {
-        let claims = replacements::prepare(writer.provider(), plan).await?;
+        let number = ended.len();
+        let claims = replacements::prepare(writer.provider(), plan, ended).await?;
         if claims.is_empty() {
             return Ok(None);
         }
@@ -156,7 +146,7 @@ impl RestoreContext {
         next.spec.source.sites = Some(RestoreIds { ids: vec![job.site.id.clone()], at_time });
         next.spec.data = Some(self.data.clone());
         next.spec.include_purged = self.include_purged;
-        if plan.redeployed.is_empty() || number > 0 {
+        if plan.redeployed.is_empty() && !plan.is_second_try || number > 0 {
             return Ok(Some(next));
         }
 
@@ -164,7 +154,7 @@ impl RestoreContext {
         let preview = (self.preview_rollback)(self, next.clone()).await?;
         match preview.into_iter().find_map(|(claim, planned)| Some((claim, planned.err()?))) {
             None => Ok(Some(next)),
-            Some((_, why)) if self.cluster.now().seconds_since(self.created) < SETTLE_SECONDS => {
+            Some((_, why)) if self.is_settling() => {
                 Err(Interrupted::Waiting(Reason::RollingBack, why))
             }
             Some((claim, why)) => Err(Interrupted::Failed(vec![plan.notice(
@@ -189,32 +179,6 @@ impl RestoreContext {
         }
         let lacks_data = |it| RestoreFailure { reason: Reason::DiskMissing.to_string(), ..it };
         Err(Interrupted::Failed(swapped.failures.into_iter().map(lacks_data).collect()))
-    }
-
-    /// Plans the next rollback if recorded state depends on it. What the rollback does not move
-    /// is written first, so that the Pods find it when they start on their earlier volumes.
-    pub async fn preview_swap(
-        &self,
-        writer: &ObjectWriter<'_>,
-        job: &Job,
-        plan: &Plan,
-    ) -> Result<RollbackPreview, Interrupted> {
-        if job.overwrites.values().all(|it| it.volumes.is_empty()) {
-            return Ok(RollbackPreview::new());
-        }
-        let seen = find_existing(writer, plan).await?;
-        let Some(swap) = self.next_swap(job, plan, &seen, 0).await? else {
-            return Ok(RollbackPreview::new());
-        };
-
-        let preview = (self.preview_rollback)(self, swap).await?;
-        let refusal = job.overwrites.values().find_map(|it| unswappable_volume(it, plan, &preview));
-        match refusal {
-            Some(why) if self.cluster.now().seconds_since(self.created) < SETTLE_SECONDS => {
-                Err(Interrupted::Waiting(Reason::RollingBack, why))
-            }
-            _ => Ok(preview),
-        }
     }
 
     /// Returns once no PVC needs a rollback, or the remaining ones have been refused for good.
@@ -276,44 +240,10 @@ impl RestoreContext {
                 ));
             }
         }
+        for it in next.spec.rollback.iter().flat_map(|it| &it.claims) {
+            self.attribute(job, &claim_key(&it.claim));
+        }
         create_if_absent(&Api::all(self.cluster.client.clone()), &next).await?;
         Err(Interrupted::Waiting(Reason::RollingBack, outcome(&next).1))
     }
-}
-
-/// Returns the PVCs whose recorded state could not go back, with their workloads. They stay as they
-/// are, so that the next undo can take both back.
-pub fn held_back(
-    job: &Job,
-    plan: &Plan,
-    refused: &[RestoreFailure],
-    swaps: &[Restore],
-) -> Vec<ObjectKey> {
-    let is_refused = |key| refused.iter().any(|it| it.object == plan.object_label(key));
-    let stuck =
-        job.overwrites.iter().filter(|(key, it)| is_refused(key) && !has_resumed(swaps, it));
-    let claims: Vec<_> = stuck.flat_map(|(_, planned)| planned.volumes.clone()).collect();
-    with_workloads(plan, &claims)
-}
-
-/// Whether these rollbacks have started Pods on the volumes that an object describes. Their software
-/// has maintained the object since then.
-pub fn has_resumed(swaps: &[Restore], planned: &Overwrite) -> bool {
-    let done = swaps.iter().filter(|swap| outcome(swap).0).flat_map(|swap| &swap.spec.rollback);
-    let mut claims = done.flat_map(|it| &it.claims);
-    claims.any(|it| planned.volumes.contains(&claim_key(&it.claim)))
-}
-
-/// Returns the workloads that these rollbacks have stopped and started, as `Kind/namespace/name`.
-pub fn restarted(swaps: &[Restore]) -> BTreeSet<String> {
-    plans(swaps).flat_map(|plan| plan.workloads.clone()).collect()
-}
-
-/// Returns the plans of those that have succeeded.
-pub fn plans(swaps: &[Restore]) -> impl Iterator<Item = &RollbackStatus> {
-    swaps
-        .iter()
-        .filter(|swap| outcome(swap).0)
-        .flat_map(|swap| &swap.status)
-        .flat_map(|it| &it.rollback)
 }

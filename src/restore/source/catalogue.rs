@@ -8,13 +8,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use kube::{Api, ResourceExt};
 
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
-use super::{complete, fuller, undo};
+use super::{complete, fuller};
 use crate::cluster::{Context, describe, lookup};
 use crate::kinds::{
     DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, Site, TargetKind, Time,
 };
-use crate::restore::job::Earlier;
-use crate::restore::job::Overwrites;
+use crate::restore::job::{Earlier, Overwrites};
+use crate::restore::undo;
 use crate::store::lineage::Lineage;
 use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Restored, Store, StoreError};
 

@@ -6,7 +6,6 @@ mod complete;
 mod fuller;
 pub mod selection;
 pub mod single;
-pub mod undo;
 
 use super::job::Earlier;
 use crate::cluster::EventRecord;
@@ -28,11 +27,20 @@ pub struct Facts {
     pub choice: Option<Result<Choice, SourceError>>,
     /// The notices from restoring DeletionPolicies.
     pub policies: Vec<RestoreFailure>,
+    /// Why the Restore must not start.
+    pub obstacle: Option<SourceError>,
 }
 
 impl Facts {
     pub fn of(restore: Restore) -> Self {
-        Self { restore, request: None, backups: vec![], choice: None, policies: vec![] }
+        Self {
+            restore,
+            request: None,
+            backups: vec![],
+            choice: None,
+            policies: vec![],
+            obstacle: None,
+        }
     }
 }
 
@@ -44,6 +52,7 @@ pub struct RestoreScope {
 }
 
 pub fn scope(facts: &Facts) -> Result<RestoreScope, SourceError> {
+    facts.obstacle.clone().map_or(Ok(()), Err)?;
     let source = &facts.restore.spec.source;
     let mut scope = match (&source.drill, &source.deletion_request_ref, &source.backup_refs) {
         (Some(drill), ..) => RestoreScope { jobs: drill_jobs(drill), failed: vec![] },

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
+use crate::journal::reversals::Reversal;
 use crate::kinds::format::listed;
 use crate::kinds::{PlanBackup, Reason, RestoreFailure, TargetKind, Time};
-use crate::restore::job::{Earlier, failure};
-use crate::restore::job::{FollowUp, Overwrites};
-use crate::store::Safety;
-use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Purge, StoreError, layout};
+use crate::restore::job::{Earlier, FollowUp, Overwrites, failure};
+use crate::store::{
+    CatalogueEntry, CataloguedApp, Identity, Listing, Purge, Safety, StoreError, layout,
+};
 
 const MAX_NAMED: usize = 50;
 
@@ -23,6 +24,16 @@ pub struct Choice {
     /// For an undo of entries, the token that limits another one to the same events.
     #[serde(skip)]
     pub confirm: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reversals: Vec<SiteReversal>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SiteReversal {
+    pub site: Identity,
+    pub keep_seconds: i64,
+    pub reversal: Reversal,
 }
 
 /// A site, or one App of a site, and the backup to restore it from.

@@ -339,7 +339,7 @@ fn existing(facts: &Facts) -> Candidate {
 
 /// Whether an undo has found the very volume that the PVC had when it was deleted.
 fn is_undone(facts: &Facts) -> bool {
-    facts.options.is_undo
+    facts.options.trusts_volume_name
         && facts.volume.as_ref().is_some_and(|it| !it.is_replaced && it.claim_uid.is_some())
 }
 

@@ -134,7 +134,7 @@ pub struct Options {
     /// Whether the user asked for the latest state, and not for a time or a backup.
     pub wants_latest: bool,
     /// Whether the archive has the PVC as it was deleted, so that the volume which it names is the right one.
-    pub is_undo: bool,
+    pub trusts_volume_name: bool,
     pub accepts_loss: bool,
     pub skips_safety: bool,
     /// The only paths to restore.

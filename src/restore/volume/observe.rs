@@ -56,8 +56,9 @@ impl Provider<'_> {
         let is_new = |it: &ClaimResult| {
             matches!(it.source, ClaimSource::Store | ClaimSource::Snapshot | ClaimSource::Empty)
         };
-        if let Some(live) =
-            live.as_mut().filter(|it| !self.options.is_undo && !it.restored.iter().any(is_new))
+        if let Some(live) = live
+            .as_mut()
+            .filter(|it| !self.options.trusts_volume_name && !it.restored.iter().any(is_new))
             && let Some(bound) = &live.volume
         {
             live.disk_error = lost_disk(&self.ctx.client, &wanted.target, &bound.name).await?;

@@ -42,7 +42,7 @@ impl Options {
         Self {
             from: data.from.unwrap_or_default(),
             wants_latest: !has_time && source.backup_refs.is_none() && spec.rollback.is_none(),
-            is_undo: source.recycle_bin.is_some(),
+            trusts_volume_name: source.recycle_bin.is_some(),
             accepts_loss: spec.accept_data_loss,
             skips_safety: data.skip_safety_backup,
             paths: spec.volume.iter().flat_map(|it| it.paths.clone()).collect(),

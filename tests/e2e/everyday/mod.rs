@@ -96,14 +96,10 @@ impl Office {
         User::new(&self.sandbox, self.kubeconfig(name))
     }
 
-    /// Runs the plugin with space-separated arguments. See [`PluginUser::expect_run`].
+    /// Runs the plugin with space-separated arguments. See [`PluginUser::expect_planned`].
     #[track_caller]
     fn run(&self, user: &str, args: &str, code: i32, fragments: &[&str]) -> String {
-        PluginUser(self.kubeconfig(user)).expect_run(
-            &args.split(' ').collect::<Vec<_>>(),
-            code,
-            fragments,
-        )
+        PluginUser(self.kubeconfig(user)).expect_planned(args, code, fragments)
     }
 
     /// Runs the plugin with `-o json`. Standard output must be exactly one JSON value.

@@ -11,13 +11,15 @@ use serde_json::{Value, json};
 
 use super::upgraded_accident::Accident;
 use super::{Pod, REPRIEVE};
+use crate::restore::new_cluster::{ended, restore};
 use crate::support::cluster::new_sandbox;
 use crate::support::user::{SITE, USERS, User, condition, expect_condition, request, sample};
 use crate::tools::{cargo, prerequisites, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-const RELEASES: [&str; 6] = ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df1", "726ae27"];
+const RELEASES: [&str; 7] =
+    ["f2dcbdd", "d43bc6b", "66691e3", "288179e", "4259df1", "726ae27", "bcb1c04"];
 
 const FIRST_WITH_RECYCLE_BIN: usize = 4;
 const FIRST_WITH_CHANGES: usize = 5;
@@ -117,6 +119,52 @@ async fn upgrades_from_the_sixth_release() {
     upgrade_from(RELEASES[5]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn upgrades_from_the_seventh_release() {
+    upgrade_from(RELEASES[6]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn an_undo_that_the_seventh_release_has_started_finishes() {
+    let Some((sandbox, operator)) = install_release(RELEASES[6], &[]).await else { return };
+    let admin = User::admin(&sandbox);
+    let run = |line: &str| _ = admin.kubectl(&format!("{line} -n acme")).expect_ok();
+    sandbox.wait_for_journal().await.expect("the journal starts");
+    admin.set_up(&sample(SITE, "acme", 1));
+    run("wait --for=condition=Ready site/acme");
+    run("create configmap settings --from-literal=host=production");
+    run("create deployment web --image=web");
+    run("rollout status deployment/web");
+    // The quota keeps the undo waiting for its Pod.
+    run("create quota pods --hard=pods=0");
+
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    let since = chrono::Utc::now().format("%FT%TZ").to_string();
+    run(r#"patch configmap settings -p {"data":{"host":"staging"}}"#);
+    run("create configmap extra");
+    run("delete deployment web");
+    let source = json!({"recycleBin": {"sinceTime": since, "changes": true, "removeAdded": true}});
+    admin.create(&restore("open", &source)).expect_ok();
+    admin.wait_until("restore open", "its plan", |it| it["status"]["sites"].is_object());
+    drop(operator);
+
+    let _operator = upgrade(&sandbox);
+    run("delete quota pods");
+    expect_condition(&ended(&admin, "open"), "Succeeded", &["True"]);
+    assert_eq!(admin.get("configmap settings -n acme")["data"]["host"], "production");
+    assert_eq!(admin.get("deployment web -n acme")["status"]["readyReplicas"], 1);
+    assert!(admin.try_get("configmap extra -n acme").is_err());
+}
+
+fn upgrade(sandbox: &Sandbox) -> Pod {
+    let store = format!("--store-url={}", sandbox.store_url());
+    let manifests = run_checked(Command::new(REPRIEVE).args(["manifests", &store]));
+    User::admin(sandbox).apply(&manifests).expect_ok();
+    Pod::start(sandbox)
+}
+
 /// Starts a cluster with the manifests and the operator of a release.
 pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(Sandbox, Pod)> {
     let (source, binary) = released(commit)?;
@@ -173,10 +221,7 @@ async fn upgrade_from(commit: &str) {
     drop(operator);
 
     // Upgrade. This version must read the state that the release stored.
-    let store = format!("--store-url={}", sandbox.store_url());
-    let manifests = run_checked(Command::new(REPRIEVE).args(["manifests", &store]));
-    admin.apply(&manifests).expect_ok();
-    let _operator = Pod::start(&sandbox);
+    let _operator = upgrade(&sandbox);
     sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
     if let Some(accident) = accident {
         accident.recover(&sandbox);

@@ -171,6 +171,7 @@ pub fn full(kind: &str) -> Value {
         object["spec"]["include"] = json!([selector()]);
         object["spec"]["restart"] = json!(true);
         object["spec"]["replace"] = json!(true);
+        object["spec"]["confirmPlan"] = json!("9f86d081884c7d65");
         (object["spec"]["revert"], object["spec"]["dryRun"]) = (json!(true), json!(true));
         object["spec"]["report"] =
             json!({"type": "Diff", "fromBackup": "a", "toBackup": "b", "toTime": time});

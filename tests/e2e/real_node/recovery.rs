@@ -127,3 +127,37 @@ async fn rows_come_back_after_a_deleted_pvc() {
     bolt.wait_until_up();
     bolt.expect_rows(&of_bolt, &Rows::new());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all snapshots"]
+async fn a_second_try_gets_the_objects_and_rows_of_an_earlier_backup() {
+    let Some(stage) = Stage::start(None, &[]).await else { return };
+    let [acme] = Database::create(&stage, ["acme"]);
+    let host = || stage.admin.get("configmap settings -n acme")["data"]["host"].take();
+    stage
+        .admin
+        .kubectl("create configmap settings -n acme --from-literal=host=production")
+        .expect_ok();
+    let saved = acme.committed();
+    stage.back_up("acme", "good");
+    let second_try =
+        format!("restore all --include-purged --yes --at={}", chrono::Utc::now().format("%FT%TZ"));
+
+    let later = acme.wait_for_writes();
+    stage
+        .admin
+        .kubectl(r#"patch configmap settings -n acme -p {"data":{"host":"staging"}}"#)
+        .expect_ok();
+    stage.restorer.expect_planned(&second_try, 3, &["nothing was changed"]);
+    stage.purge("loss", &["acme"]);
+    stage.restorer.expect_line("restore site site-acme --include-purged", 0, &[]);
+    assert_eq!(host(), "staging");
+
+    stage.restorer.expect_planned(&second_try, 0, &["from the snapshot"]);
+    assert_eq!(host(), "production");
+    acme.expect_rows(&saved, &later);
+
+    let newest = acme.wait_for_writes();
+    stage.restorer.expect_planned(&second_try, 3, &["nothing was changed"]);
+    acme.expect_rows(&newest, &later);
+}

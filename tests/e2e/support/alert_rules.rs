@@ -59,7 +59,7 @@ impl Scraper {
             "expr": r#"count_over_time(ALERTS{alertstate="firing"}[1d])"#,
             "eval_time": seconds(length - 1),
         });
-        let test = json!({"input_series": Vec::from_iter(input), "promql_expr_test": [query]});
+        let test = json!({"interval": seconds(1), "input_series": Vec::from_iter(input), "promql_expr_test": [query]});
         let file = tempfile::NamedTempFile::new().expect("a file");
         let content =
             json!({"rule_files": [RULES], "evaluation_interval": seconds(1), "tests": [test]});

@@ -26,6 +26,10 @@ pub struct ChangedField {
 }
 
 impl ChangedField {
+    pub fn is_new(&self) -> bool {
+        self.before == digest(None)
+    }
+
     /// Whether Pods read this field, if it belongs to a Secret or a ConfigMap.
     pub fn is_value(&self) -> bool {
         self.path.starts_with("data.") || self.path.starts_with("binaryData.")
@@ -109,6 +113,30 @@ impl<'a> Write<'a> {
         }
     }
 
+    /// Like [`Self::reverted`], for only the fields that the `later` write has changed.
+    fn reverted_under(&self, later: &Write<'_>, current: &mut Value) {
+        let Some((own, theirs)) = self.split().zip(later.split()) else { return };
+        for (name, write) in own {
+            let Some((_, later)) = theirs.iter().find(|it| it.0 == name) else { continue };
+            let Some(now) = parts(Some(current)) else { return };
+
+            let mut all: Map<_, _> =
+                now.iter().map(|(name, it)| ((*name).to_owned(), (*it).clone())).collect();
+            match all.get_mut(name).filter(|_| write.split().is_some() && later.split().is_some()) {
+                Some(inner) => write.reverted_under(later, inner),
+                None => match write.reverted(all.get(name), &mut vec![]) {
+                    Some(value) => _ = all.insert(name.to_owned(), value),
+                    None => _ = all.remove(name),
+                },
+            }
+            *current = if current.is_array() {
+                in_order(all, self.before, Some(current))
+            } else {
+                all.into()
+            };
+        }
+    }
+
     fn reverted(&self, current: Field<'_>, kept: &mut Vec<String>) -> Option<Value> {
         if self.before == self.after || current == self.before {
             return current.cloned();
@@ -170,6 +198,15 @@ pub fn revert(before: &Value, after: &Value, current: &mut Value) -> Vec<String>
         .reverted(Some(current), &mut kept);
     *current = reverted.unwrap_or_default();
     kept
+}
+
+/// Like [`revert`] for the `earlier` write, but leaves the fields that the `later` one has not changed.
+/// Each is a version before and after.
+pub fn revert_under(earlier: [&Value; 2], later: [&Value; 2], current: &mut Value) {
+    let [before, after] = earlier.map(comparable);
+    let later = later.map(comparable);
+    Write::of_object(&before, &after)
+        .reverted_under(&Write::of_object(&later[0], &later[1]), current);
 }
 
 #[cfg(test)]

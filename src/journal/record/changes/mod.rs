@@ -65,7 +65,7 @@ impl Recorder {
 
         let after = Content::of(live);
         let file = self.changes.known.lock().update(uid, after, record.time);
-        let restore = self.ctx.journal.restore_of(&record.site.name);
+        let restore = self.ctx.journal.restore_of(&record.site.name, &record.key);
         let content = match file {
             // A restarted operator no longer knows its Restores.
             _ if is_own_creation

@@ -12,7 +12,7 @@ use crate::kinds::{
 };
 use crate::restore::rollback::facts::{Effect, Facts};
 use crate::restore::rollback::replace::Step;
-use crate::restore::source::undo::changes::state::is_recorded_by;
+use crate::restore::undo::changes::state::is_recorded_by;
 
 /// Returns why the state cannot be saved, so that it must not be overwritten.
 pub fn unsaved(facts: &Facts) -> Option<String> {

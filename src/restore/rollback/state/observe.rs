@@ -24,8 +24,8 @@ use crate::restore::backups;
 use crate::restore::rollback::facts::{Facts, FoundState, original, starts_empty};
 use crate::restore::rollback::outcome::has_data;
 use crate::restore::site::context::RestoreContext;
-use crate::restore::source::undo::changes::state::{self, Tie, Workload};
-use crate::restore::source::undo::changes::workloads::{self, may_write};
+use crate::restore::undo::changes::state::{self, Tie, Workload};
+use crate::restore::undo::changes::workloads::{self, may_write};
 
 const KINDS: [(&str, &str); 3] =
     [("ConfigMap", "configmaps"), ("Endpoints", "endpoints"), ("Secret", "secrets")];

@@ -17,14 +17,16 @@ mod write;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicI64;
 
-use super::attempt::{Created, Interrupted, Seen};
-use super::context::RestoreContext;
-use crate::cluster::objects::key::ObjectKey;
-use crate::restore::archive::Plan;
-use crate::restore::job::Job;
-use crate::restore::objects::ObjectWriter;
 use inputs::Inputs;
 use results::Results;
+
+use super::attempt::{Created, Interrupted, Seen};
+use super::context::RestoreContext;
+use crate::cluster::objects::discovery::Kind;
+use crate::cluster::objects::key::ObjectKey;
+use crate::restore::archive::{DesiredObject, Plan};
+use crate::restore::job::Job;
+use crate::restore::objects::ObjectWriter;
 
 /// Creates the objects that are missing, and counts the objects that exist in `done`.
 ///
@@ -52,4 +54,26 @@ pub async fn create(
     let late = follow_up::briefly_without_status(inputs, &created);
     created.notices.extend(follow_up::missing_references(inputs).await?.into_iter().chain(late));
     Ok(created)
+}
+
+/// Whether [`create`] would fail for an object that exists in a lost namespace.
+pub async fn conflicts(
+    context: &RestoreContext,
+    writer: &ObjectWriter<'_>,
+    kind: &Kind,
+    desired: &DesiredObject<'_>,
+) -> bool {
+    let policy = policy::Policy {
+        on_conflict: context.rules.on_conflict,
+        site: desired.site,
+        is_site: true,
+        listed: true,
+        wait_expired: false,
+        halted: false,
+    };
+    let compared = writer.compare_existing(kind, desired).await;
+    matches!(
+        policy.decide(desired.key(), desired.item.id.as_deref(), compared),
+        policy::Verdict::Conflict(_)
+    )
 }

@@ -10,7 +10,8 @@ use super::results::Results;
 use super::write::write_object;
 use crate::cluster::objects::apply_order::{APPS, CLAIMS, REVISIONS, rank, stage};
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::Reason;
+use crate::restore::action::Action;
+use crate::restore::action::decide::decide;
 use crate::restore::archive::{DesiredObject, Item};
 use crate::restore::memory_budget;
 use crate::restore::objects::revisions::{self, Orphans};
@@ -133,8 +134,11 @@ impl ObjectPass<'_, '_> {
         self.pool.wait_for_slot(self.results).await;
         let permit = self.pool.drive(self.results, memory_budget::take(item.size * COPIES)).await;
         let seen = seen.and_then(|seen| seen.get(&key));
-        if seen.is_none() && self.skip_missing(&entry, item) {
+        if seen.is_none() && self.skip_missing(&entry) {
             return;
+        }
+        if seen.is_none() {
+            self.inputs.context.attribute(self.inputs.job, &key);
         }
         self.orphans.record(&entry);
         let mut desired = DesiredObject::new(item, entry, &plan.name);
@@ -150,25 +154,15 @@ impl ObjectPass<'_, '_> {
     }
 
     /// Returns whether a missing object must not be created, and if so records why.
-    fn skip_missing(&mut self, entry: &RawEntry, item: &Item) -> bool {
-        let key = &entry.key;
-        // In a running site, workloads have newer revisions, and finished objects were cleaned up.
-        if (entry.derived || item.ended) && self.inputs.plan.is_in_running_part(key) {
-            let (reason, why) = match item.ended {
-                true => (
-                    Reason::NotRunAgain,
-                    "not recreated, because it had finished and the site is still running",
-                ),
-                false => (
-                    Reason::NotRecreated,
-                    "left to the controller of its owner, which is still running",
-                ),
-            };
-            self.results.leave_out(key, reason, why.to_owned());
-            return true;
+    fn skip_missing(&mut self, entry: &RawEntry) -> bool {
+        let Inputs { context, plan, .. } = self.inputs;
+        let absent = self.results.created.left_out.iter().chain(&self.results.missing_claims);
+
+        match decide(&context.rules, &entry.key, plan.missing(entry, absent)) {
+            Action::Keep(reason, why) => self.results.leave_out(&entry.key, reason, why),
+            Action::Refuse(reason, why) => self.results.refuse(&entry.key, reason, why),
+            _ => return false,
         }
-        let Some(why) = self.results.blocked_by_claim(key) else { return false };
-        self.results.refuse(key, Reason::DiskMissing, why);
         true
     }
 

@@ -88,7 +88,7 @@ impl<'a> Results<'a> {
         Self {
             inputs,
             policy: Policy {
-                on_conflict: context.on_conflict,
+                on_conflict: context.rules.on_conflict,
                 site: &job.site.name,
                 is_site: job.is_site(),
                 listed: seen.is_some(),
@@ -124,7 +124,7 @@ impl<'a> Results<'a> {
             Verdict::Restored(live) => {
                 // For a running site, the user wants to know which objects were missing.
                 let was_missing = seen.is_some_and(|seen| !seen.contains_key(&key))
-                    && !self.inputs.context.options.is_undo;
+                    && self.inputs.context.rules.has_backup();
                 let is_new = seen.is_none_or(|seen| seen.get(&key).is_none_or(|it| it.is_ours));
                 if is_new && !self.in_owner_pass && plan.item(&key).is_some_and(|item| item.runs) {
                     self.add_notice(&key, Reason::RunsAgain, RUNS_AGAIN.to_owned());
@@ -153,7 +153,7 @@ impl<'a> Results<'a> {
             }
             // Unlike a restore, an undo has been asked for this very object.
             Verdict::LeftOut(reason @ Reason::SnapshotMissing, why)
-                if self.inputs.context.options.is_undo =>
+                if !self.inputs.context.rules.has_backup() =>
             {
                 self.refuse(&key, reason, why)
             }
@@ -268,13 +268,6 @@ impl<'a> Results<'a> {
 
     pub fn is_in_unusable_namespace(&self, key: &ObjectKey) -> bool {
         key.namespace.as_ref().is_some_and(|name| self.unusable_namespaces.contains(name))
-    }
-
-    /// Returns why a workload cannot be created without one of its PVCs.
-    pub fn blocked_by_claim(&self, workload: &ObjectKey) -> Option<String> {
-        self.inputs
-            .plan
-            .blocked_by(workload, self.created.left_out.iter().chain(&self.missing_claims))
     }
 
     /// Interrupts the attempt after a [`Verdict::Blocked`].

@@ -14,6 +14,7 @@ use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::site_objects::{Collected, Walk};
 use crate::cluster::{ObjectVersion, patch_if_unchanged};
 use crate::kinds::{Reason, Site, names};
+use crate::restore::action::rules::Sites;
 use crate::restore::archive::{Plan, app_id};
 use crate::restore::job::Job;
 use crate::restore::objects::{ObjectWriter, is_default_object};
@@ -116,7 +117,7 @@ pub async fn adopt(
     for live in context.namespaces(&lost).await?.into_iter().flatten() {
         let name = live.name_any();
         let is_new = !is_in_service(site) && !has_survived(plan, &live);
-        let redeployed = (context.replace && is_new).then(|| name.clone());
+        let redeployed = (context.rules.overwrites_newcomers() && is_new).then(|| name.clone());
         if let Some(owner) = live.labels().get(names::LABEL_SITE) {
             // This restore adopted the namespace before it was interrupted.
             if plan.recorded_namespaces.is_empty() && *owner == job.name {
@@ -130,7 +131,9 @@ pub async fn adopt(
         }
         // These cover Sites that nobody has named, and an empty namespace can be anybody's.
         let is_replaced = plan.recorded_namespaces.iter().any(|it| it.name == name);
-        if (context.options.is_undo || context.whole_store && is_replaced) && !opts_in(&live, job) {
+        if (!context.rules.has_backup() || context.rules.sites == Sites::Lost && is_replaced)
+            && !opts_in(&live, job)
+        {
             continue;
         }
         // The namespace may have been created while the Site was waiting for its turn.
@@ -145,7 +148,7 @@ pub async fn adopt(
                 plan.foreign.insert(name, what);
                 continue;
             }
-            if !context.replace {
+            if !context.rules.overwrites_newcomers() {
                 let key = ObjectKey::new("", "Namespace", None, &name);
                 let why = "the tenant was deployed before the restore, and was not changed. Replacing its PVCs and \
                    regenerated Secrets needs spec.replace";

@@ -6,7 +6,7 @@ use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::journal::facts::{Entries, Version};
 use crate::kinds::ClaimSource;
-use crate::restore::source::undo::databases::deletion_of;
+use crate::restore::undo::databases::deletion_of;
 
 /// The data that a restore gives to one PVC of a database.
 pub struct Disk {

@@ -19,7 +19,7 @@ use crate::restore::archive::Plan;
 use crate::restore::archive::databases::Database;
 use crate::restore::job::Job;
 use crate::restore::objects::volumes::wanted;
-use crate::restore::source::undo::databases::is_evidence;
+use crate::restore::undo::databases::is_evidence;
 use crate::restore::volume::decide::predict;
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl RestoreContext {
     ) -> Result<Primaries, Interrupted> {
         let mut chosen = Primaries::default();
         // Without a backup, an undo has only the last status and the last volumes.
-        if self.options.is_undo && job.earlier.is_empty() {
+        if !self.rules.has_backup() && job.earlier.is_empty() {
             return Ok(chosen);
         }
 

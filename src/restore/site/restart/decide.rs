@@ -43,17 +43,18 @@ impl Reader {
         })
     }
 
-    pub fn has_started_within(&self, (start, end): (Time, Time)) -> bool {
-        self.started.is_some_and(|it| (start..end).contains(&it))
+    pub fn has_started_before(&self, end: Time) -> bool {
+        self.started.is_some_and(|it| it < end)
     }
 
-    /// Whether it holds an outdated value of a reverted object or a ServiceAccount, which was `created` at this time.
+    /// Whether it holds an outdated value of an object whose bad value was `created` at this time, or of a
+    /// ServiceAccount that was.
     pub fn is_outdated_by(&self, key: &ObjectKey, created: Time) -> bool {
         self.reads.contains(key)
             && match key.kind.as_str() {
                 // A token names the UID of its ServiceAccount.
                 "ServiceAccount" => self.created < Some(created),
-                // A Pod that is older than a replacement has read the original.
+                // A Pod that is older than the bad value has read the original.
                 _ => self.started.is_none_or(|started| started >= created),
             }
     }
@@ -76,13 +77,24 @@ fn collect<'a>(value: &'a Value, account: &'a Value, named: &mut Vec<(&'static s
 
 /// Whether a change to the Pod template replaces all Pods of a workload, and stays in place.
 pub fn can_roll(workload: &Value) -> bool {
-    let strategy = &workload["spec"]["updateStrategy"];
     let mut owners = workload["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     matches!(workload["kind"].as_str(), Some("Deployment" | "StatefulSet" | "DaemonSet"))
         && workload["spec"]["paused"] != true
-        && strategy["type"] != "OnDelete"
-        && strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0) == 0
+        && is_rolling(workload)
         && !owners.any(|owner| owner["controller"] == true)
+}
+
+/// Whether a StatefulSet would replace a Pod of this revision, if only that Pod were ready.
+pub fn is_superseded(set: &Value, revision: &str) -> bool {
+    is_rolling(set)
+        && set["status"]["observedGeneration"] == set["metadata"]["generation"]
+        && set["status"]["updateRevision"].as_str().is_some_and(|it| it != revision)
+}
+
+fn is_rolling(workload: &Value) -> bool {
+    let strategy = &workload["spec"]["updateStrategy"];
+    strategy["type"] != "OnDelete"
+        && strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0) == 0
 }
 
 #[cfg(test)]

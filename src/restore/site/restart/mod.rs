@@ -2,6 +2,7 @@
 //! ServiceAccount, or else names the command for that.
 
 mod decide;
+mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 use self::decide::{Reader, can_roll, time_of};
 use super::attempt::{Created, Interrupted};
 use super::context::RestoreContext;
-use super::swap;
+use super::swapped;
 use crate::cluster::client::request;
 use crate::cluster::describe;
 use crate::cluster::objects::discovery::object_path;
@@ -18,24 +19,36 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::{self, api_kind};
 use crate::kinds::{Reason, Restore, Time};
+use crate::restore::action::facts::Subject;
+use crate::restore::action::{self, Action};
 use crate::restore::archive::Plan;
 use crate::restore::archive::derived::owner_of;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::outcome::is_transient;
+use crate::restore::serving;
 
 /// Flux removes the fields of kubectl's managers, which would restart the Pods a second time.
 const MANAGER: &str = "reprieve-restart";
 
 /// The outdated Pods of one workload.
-struct Outdated {
+pub struct Outdated {
     /// The workload, if it is in the API group `apps`.
     live: Value,
     pods: Vec<String>,
-    cause: ObjectKey,
+    pub cause: ObjectKey,
 }
 
-/// An object that Pods may hold in an outdated form. With a period, only those that have started in it do.
-type Cause<'a> = (&'a ObjectKey, Option<(Time, Time)>);
+impl Outdated {
+    fn held(&self) -> String {
+        match self.cause.kind.as_str() {
+            "ServiceAccount" => format!("a token of the deleted {}", self.cause),
+            _ => format!("the previous value of {}", self.cause),
+        }
+    }
+}
+
+/// An object that Pods may hold in an outdated form, with the start and the end of its bad value.
+type Cause<'a> = (&'a ObjectKey, Option<Time>, Option<Time>);
 
 impl RestoreContext {
     fn causes<'a>(
@@ -49,36 +62,61 @@ impl RestoreContext {
         let accounts = plan.items().map(|(key, _)| key).filter(|key| {
             key.is("", "ServiceAccount")
                 && plan.is_in_running_part(key)
-                && (self.options.is_undo || created.is_new(key))
+                && (!self.rules.has_backup() || created.is_new(key))
         });
         let values = reverted.iter().filter(|key| {
             (key.is("", "Secret") || key.is("", "ConfigMap"))
                 && job.overwrites.get(key).is_none_or(|it| !it.keeps_values)
         });
-        let repaired = job.follow_up.repaired.iter().map(|(key, period)| (key, Some(*period)));
-        accounts.chain(values).map(|key| (key, None)).chain(repaired).collect()
+        let bad_since =
+            |key| job.overwrites.get(key).map_or(plan.index.time_of(key), |it| it.bad_since);
+        let repaired = job
+            .follow_up
+            .repaired
+            .iter()
+            .map(|(key, (start, end))| (key, Some(*start), Some(*end)));
+
+        let accounts = accounts.map(|key| (key, None, None));
+        accounts.chain(values.map(|key| (key, bad_since(key), None))).chain(repaired).collect()
     }
 
-    /// For a dry run, returns the workloads that would be restarted, each with its cause.
-    pub async fn planned_restarts(
+    /// Decides for a run and for its dry run. The workloads that `swaps` have restarted have read the reverted values.
+    pub async fn plan_restarts(
         &self,
         job: &Job,
         plan: &Plan,
         reverted: &[ObjectKey],
-    ) -> Result<Vec<(ObjectKey, ObjectKey)>, Interrupted> {
-        let causes = self.causes(job, plan, reverted, &Created::default());
-        if !self.restart || causes.is_empty() {
-            return Ok(vec![]);
+        swaps: &[Restore],
+        created: &Created,
+    ) -> Result<Vec<(ObjectKey, Outdated, Action)>, Interrupted> {
+        let causes = self.causes(job, plan, reverted, created);
+        let mut all = vec![];
+        if causes.is_empty() {
+            return Ok(all);
         }
-        let outdated = self.find_outdated(&causes).await?;
-        Ok(outdated
-            .into_iter()
-            .filter(|(_, it)| can_roll(&it.live))
-            .map(|(key, it)| (key, it.cause))
-            .collect())
+
+        let swapped = swapped::restarted(swaps);
+        for (key, outdated) in self.find_outdated(&causes).await? {
+            let is_fresh = swapped.contains(&serving::path_of(&key))
+                || plan.item(&key).is_some() && created.is_new(&key);
+            if is_fresh && outdated.cause.kind != "ServiceAccount" || created.removed.contains(&key)
+            {
+                continue;
+            }
+
+            let advice = &format!("still holds {}; {}", outdated.held(), advice(&key, &outdated));
+            let subject = Subject::Outdated {
+                place: plan.place(&key),
+                can_roll: can_roll(&outdated.live),
+                advice,
+            };
+            let action = action::decide::decide(&self.rules, &key, subject);
+            all.push((key, outdated, action));
+        }
+        Ok(all)
     }
 
-    /// Adds its results to `created`. The workloads that `swaps` have restarted have read the reverted values.
+    /// Adds its results to `created`.
     pub async fn restart_readers(
         &self,
         job: &Job,
@@ -87,45 +125,29 @@ impl RestoreContext {
         swaps: &[Restore],
         created: &mut Created,
     ) -> Result<(), Interrupted> {
-        let causes = self.causes(job, plan, reverted, created);
-        if causes.is_empty() {
-            return Ok(());
-        }
-
-        let swapped = swap::restarted(swaps);
-        for (key, outdated) in self.find_outdated(&causes).await? {
+        for (key, outdated, action) in
+            self.plan_restarts(job, plan, reverted, swaps, created).await?
+        {
             let path = format!("{}/{}", key.kind, key.claim_name());
-            let is_fresh = swapped.contains(&path)
-                || swapped.contains(&key.to_string())
-                || plan.item(&key).is_some() && created.is_new(&key);
-            if is_fresh && outdated.cause.kind != "ServiceAccount" || created.removed.contains(&key)
-            {
+            let report = |reason, what| failure(&plan.name, None, reason, format!("{path} {what}"));
+            if let Action::Keep(reason, why) = action {
+                created.notices.push(report(reason, why));
                 continue;
             }
 
-            let report =
-                |reason, what: String| failure(&plan.name, None, reason, format!("{path} {what}"));
-            let held = match outdated.cause.kind.as_str() {
-                "ServiceAccount" => format!("a token of the deleted {}", outdated.cause),
-                _ => format!("the previous value of {}", outdated.cause),
-            };
-            let advice = format!("still holds {held}; {}", advice(&key, &outdated));
-            if !(self.restart || plan.is_redeployed(&key)) || !can_roll(&outdated.live) {
-                created.notices.push(report(Reason::RestartNeeded, advice));
-                continue;
-            }
             match self.roll(&key, &outdated.live).await {
                 Ok(()) => {
-                    created.notices.push(report(
-                        Reason::Restarted,
-                        format!("was restarted, because it held {held}"),
-                    ));
-                    created.restarted.push(path);
+                    let why = format!("was restarted, because it held {}", outdated.held());
+                    created.notices.push(report(Reason::Restarted, why));
+                    created.restarted.push(key);
                 }
                 Err(error) if is_transient(&error) => return Err(error.into()),
                 Err(error) => {
-                    let why =
-                        format!("could not be restarted ({}), and {advice}", describe(&error));
+                    let why = format!(
+                        "could not be restarted ({}); {}",
+                        describe(&error),
+                        advice(&key, &outdated)
+                    );
                     created.refused.push(report(Reason::RestartNeeded, why));
                 }
             }
@@ -139,13 +161,13 @@ impl RestoreContext {
     ) -> Result<BTreeMap<ObjectKey, Outdated>, Interrupted> {
         let client = &self.cluster.client;
         let namespaces: BTreeSet<_> =
-            causes.iter().filter_map(|(key, _)| key.namespace.clone()).collect();
+            causes.iter().filter_map(|(key, ..)| key.namespace.clone()).collect();
         let pods = api_kind("v1", "Pod", "pods", true);
         let readers = in_namespaces(client, &pods, &namespaces, |pod| Reader::of(&pod)).await?;
         let mut readers: Vec<_> = readers.into_iter().flatten().collect();
 
         let mut all = BTreeMap::new();
-        for &(cause, period) in causes {
+        for &(cause, start, end) in causes {
             if !readers.iter().any(|reader| reader.reads.contains(cause)) {
                 continue;
             }
@@ -159,8 +181,8 @@ impl RestoreContext {
 
             let outdated: Vec<_> = readers
                 .extract_if(.., |it| {
-                    it.is_outdated_by(cause, created)
-                        && period.is_none_or(|period| it.has_started_within(period))
+                    it.is_outdated_by(cause, start.into_iter().fold(created, Time::max))
+                        && end.is_none_or(|end| it.has_started_before(end))
                 })
                 .collect();
             for reader in outdated {

@@ -48,7 +48,10 @@ pub async fn find_existing(
         let is_ours = created_by_us(&live, writer.since) || summary.unfinished;
         let has_owners = live["metadata"]["ownerReferences"].is_array();
         let same = !needs_work && plan.is_equal(&key, live, owners);
-        seen.insert(key, Seen { live: summary, same, is_ours, has_owners });
+        seen.insert(
+            key,
+            Seen { live: summary, same, is_ours, has_owners, is_deleting: terminating },
+        );
     };
     read_back(writer, reads(writer, plan, |_, _| true), &mut take).await?;
     Ok(seen)

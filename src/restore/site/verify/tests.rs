@@ -10,11 +10,10 @@ use serde_json::{Value, json};
 use super::*;
 use crate::cluster::Context;
 use crate::cluster::objects::discovery::{Kinds, discover};
-use crate::kinds::OnConflict;
 use crate::restore::archive::Selection;
 use crate::restore::fixtures::{Server, indexing, job, verified};
 use crate::restore::objects::Contents;
-use crate::restore::site::attempt::AttemptProgress;
+use crate::restore::site::attempt::{AttemptProgress, Stage, Verified};
 use crate::restore::site::read_back::MAX_RESTARTS;
 use crate::restore::site::readiness::check_restored;
 use crate::restore::site::stage::Stages;
@@ -56,7 +55,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         restore: "r".to_owned(),
         uid: "u".to_owned(),
         created: chrono::DateTime::UNIX_EPOCH.into(),
-        on_conflict: OnConflict::Fail,
+        rules: Default::default(),
         stages: Stages::default(),
         contents: Contents::default(),
         began: None,
@@ -64,10 +63,7 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         is_dry_run: false,
         names_request: false,
         include_purged: false,
-        whole_store: false,
-        revert: false,
-        restart: false,
-        replace: false,
+
         data: Default::default(),
     };
     (context, job("acme"))
@@ -174,13 +170,15 @@ async fn reuses_a_recent_read_back() {
             at: Instant::now().checked_sub(Duration::from_secs(seconds)).unwrap(),
             duration: Duration::ZERO,
         };
-        let mut progress =
-            AttemptProgress { read_back: Some(Box::new(read_back)), ..AttemptProgress::default() };
+        let mut progress = AttemptProgress {
+            stage: Stage::Starting(Box::default(), Box::new(read_back)),
+            ..AttemptProgress::default()
+        };
         let created = Created::default();
         let is_back =
             check_restored(&context, &writer, &job, &mut plan, &created, &mut progress).await;
         match is_back {
-            Ok(verified) => assert!(restored && verified.objects == 10),
+            Ok(verified) => assert_eq!((verified.objects, verified.left_out == 0), (10, restored)),
             // A difference is looked up in the archive, which this test does not have.
             Err(Interrupted::Failed(_) | Interrupted::Waiting(Reason::StoreUnavailable, _)) => {
                 assert!(!restored);
@@ -193,12 +191,16 @@ async fn reuses_a_recent_read_back() {
 #[test]
 fn measures_hooks_only_for_measured_sites() {
     let ago = |seconds| Instant::now().checked_sub(Duration::from_secs(seconds));
-    let mut progress = AttemptProgress { hooks_started: ago(7), ..AttemptProgress::default() };
+    let hooks = Verified { site: verified("acme", 3), notices: vec![], hooks_started: ago(7) };
+    let mut progress = AttemptProgress {
+        stage: Stage::Verified(Box::default(), Box::new(hooks)),
+        ..AttemptProgress::default()
+    };
     // Nothing was measured, as after an operator restart.
     progress.measure_hooks();
     assert_eq!(progress.durations, None);
     progress.started = ago(20);
-    progress.created = Some(Box::new(Created { at: ago(10), ..Created::default() }));
+    progress.stage.created_mut().at = ago(10);
     progress.measure(3, Duration::ZERO, true);
     assert_eq!(
         progress.durations.map(|took| took.hooks),

@@ -77,8 +77,12 @@ async fn overwritten_objects_come_back_and_the_undo_can_be_reversed() {
     office.set("hook", "bad");
     office.set("replaced", "bad");
 
-    let plain =
-        office.run("oncall", &format!("{undo} --dry-run"), 0, &["in acme, bolt", "--changes"]);
+    let plain = office.run(
+        "oncall",
+        &format!("{undo} --dry-run"),
+        3,
+        &["in acme, bolt", "--changes", "another value"],
+    );
     assert!(!plain.contains("Revert"), "{plain}");
     let expected = [
         "kubectl-patch changed data.password",

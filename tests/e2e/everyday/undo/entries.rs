@@ -14,8 +14,15 @@ pub(super) fn command(entry: &Value) -> &str {
     text(&entry["command"]).strip_prefix("kubectl reprieve ").expect("a command")
 }
 
+/// Returns the undo that a failure advises.
+#[track_caller]
+pub(super) fn advised_undo(output: &str) -> String {
+    let ids = output.split('`').find_map(|it| it.strip_prefix("kubectl reprieve undo "));
+    format!("undo {} --yes", ids.expect(output))
+}
+
 /// A busy machine can delay the writes of one command so much that they make several entries.
-fn undo_all(entries: &[Value]) -> String {
+pub(super) fn undo_all(entries: &[Value]) -> String {
     assert!(!entries.is_empty(), "the timeline lacks the entry");
     format!("undo {}", Vec::from_iter(entries.iter().map(|it| text(&it["id"]))).join(" "))
 }
@@ -36,11 +43,29 @@ impl Office {
             .collect()
     }
 
-    fn entries_of(&self, manager: &str) -> Vec<Value> {
+    /// Returns the ID of the entry that an action makes.
+    pub(super) fn entry_for(&self, action: impl FnOnce()) -> String {
+        // A shorter pause would continue the previous entry.
+        std::thread::sleep(std::time::Duration::from_secs(4));
+        action();
+        text(&self.entries(|_| true).last().expect("an entry")["id"]).to_owned()
+    }
+
+    pub(super) fn entry(&self, id: &str) -> Value {
+        self.entries(|it| it["id"] == id).pop().expect("the entry")
+    }
+
+    /// Runs the command that the timeline prints now.
+    #[track_caller]
+    pub(super) fn undo(&self, id: &str, code: i32, fragments: &[&str]) -> String {
+        self.run("oncall", &format!("{} --yes", command(&self.entry(id))), code, fragments)
+    }
+
+    pub(super) fn entries_of(&self, manager: &str) -> Vec<Value> {
         self.entries(|it| it["manager"] == manager)
     }
 
-    async fn with_shops(sites: &[&str]) -> Option<Self> {
+    pub(super) async fn with_shops(sites: &[&str]) -> Option<Self> {
         let office = Self::with_databases(sites).await?;
         for site in sites {
             office.deploy(site, "helm", &SHOP.replace("SHOP", "shop"));
@@ -50,18 +75,18 @@ impl Office {
         Some(office)
     }
 
-    fn setting(&self, site: &str, name: &str) -> Value {
+    pub(super) fn setting(&self, site: &str, name: &str) -> Value {
         self.admin.get(&format!("configmap shop -n {site}"))["data"][name].take()
     }
 
-    fn configure(&self, site: &str, manager: &str, name: &str, value: &str) {
+    pub(super) fn configure(&self, site: &str, manager: &str, name: &str, value: &str) {
         self.kubectl(&format!(
             "patch configmap shop -n {site} --field-manager={manager} -p {}",
             json!({"data": {name: value}})
         ));
     }
 
-    fn generation(&self, site: &str) -> i64 {
+    pub(super) fn generation(&self, site: &str) -> i64 {
         self.admin.get(&format!("deployment shop -n {site}"))["metadata"]["generation"]
             .as_i64()
             .expect("a number")
@@ -75,6 +100,7 @@ async fn an_entry_is_undone_without_later_work_and_the_undo_can_be_undone() {
     let claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: uploads}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
     office.deploy("acme", "pipeline", &format!("{}---\n{claim}", STAGING.replace("SHOP", "shop")));
     office.configure("acme", "helm", "LIMIT", "20");
+    office.kubectl("delete pods -l track=stable -n acme");
     let state = || {
         json!([
             office.setting("acme", "DB_HOST"),
@@ -171,12 +197,12 @@ async fn a_replacement_is_reverted_and_a_repeated_addition_is_removed() {
     assert_eq!(both[0]["undone"], "None");
     office.run(
         "oncall",
-        &format!("{} --yes", command(&both[1])),
-        0,
+        &format!("{} --remove-added --yes", undo_all(&both[1..])),
+        3,
         &["undo both entries", text(&both[0]["id"])],
     );
     for _ in 0..2 {
-        office.run("oncall", &(undo_all(&both) + " --remove-added --yes"), 0, &[]);
+        office.run("oncall", &format!("{} --yes", command(&both[1])), 0, &[]);
         assert_eq!(
             [office.setting("acme", "DB_HOST"), office.setting("acme", "PLAN")],
             ["db.production", "basic"]

@@ -1,4 +1,5 @@
-//! One seeded incident in the busy fleet. On-call takes each command from the timeline, and runs it twice.
+//! One seeded incident in the busy fleet. On-call takes each command from the timeline, in a random order,
+//! and runs it twice. The accident has the field manager of the healthy upgrades.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use super::Office;
 use super::busy_fleet::{SITES, in_parallel};
 use super::churn::Tenant;
-use super::entries::{SHOP, STAGING, command};
+use super::entries::{SHOP, STAGING, advised_undo, command};
 use crate::support::checks::{elements, text};
 use crate::support::user::condition;
 
@@ -46,6 +47,7 @@ pub(super) struct GameDay {
     /// The last of these loses nothing, and is repaired in part by hand.
     applied_in: Vec<&'static str>,
     crash: Crash,
+    seed: u64,
 }
 
 type State = BTreeMap<String, Value>;
@@ -56,6 +58,7 @@ impl GameDay {
         let mut sites = SITES;
         random.shuffle(&mut sites);
         Self {
+            seed,
             shop: format!("day{seed}"),
             deletion: DELETIONS[random.usize(..DELETIONS.len())],
             overwrites: random.choose_multiple(OVERWRITES, 2),
@@ -101,10 +104,12 @@ impl GameDay {
             });
         }
         let is_accident = |entry: &Value| {
-            let is_in_script =
-                elements(&entry["sites"]).iter().any(|it| self.deleted_in.contains(&text(it)));
+            let is_in = |sites: &[&str]| {
+                elements(&entry["sites"]).iter().any(|it| sites.contains(&text(it)))
+            };
             earlier.iter().all(|it| it["id"] != entry["id"])
-                && (entry["manager"] == "pipeline" || entry["manager"].is_null() && is_in_script)
+                && (entry["manager"] == "helm" && is_in(&self.applied_in)
+                    || entry["manager"].is_null() && is_in(&self.deleted_in))
         };
         let entries = office.entries(is_accident);
         alarm(office, &entries);
@@ -126,9 +131,9 @@ impl GameDay {
 
     fn accident(&self, tenant @ Tenant(office, site): &Tenant<'_>, work: &impl Fn(&Tenant<'_>)) {
         if self.applied_in.contains(&site.as_str()) {
-            office.deploy(site, "pipeline", &self.named(STAGING));
+            office.deploy(site, "helm", &self.named(STAGING));
             self.overwrites.iter().for_each(|line| {
-                tenant.kubectl(&format!("{} --field-manager=pipeline", self.named(line)))
+                tenant.kubectl(&format!("{} --field-manager=helm", self.named(line)))
             });
         }
         if self.deleted_in.contains(&site.as_str()) {
@@ -160,14 +165,21 @@ impl GameDay {
             ["PLAN"] = json!("silver");
     }
 
-    /// The deletions came last in each Site, so they are undone first. Returns the output.
+    /// Returns the output.
     async fn respond(&self, office: &mut Office, mut entries: Vec<Value>) -> String {
-        entries.sort_by_key(|it| it["objects"][0]["action"] == "Deleted");
-        entries.reverse();
+        Rng::with_seed(self.seed).shuffle(&mut entries);
         let mut log = format!("{}\n", json!(entries));
 
         for (index, entry) in entries.iter().enumerate() {
             let undo = format!("{} --yes", command(entry));
+
+            // The plan says which tenants need another entry in order to serve.
+            let plan = office.json("oncall", &format!("{} --dry-run", command(entry)));
+            let messages = elements(&plan["failures"]).iter().map(|it| text(&it["message"]));
+            for message in messages.filter(|it| it.contains("stays down")) {
+                log += &office.run("oncall", &advised_undo(message), 0, &[]);
+            }
+
             if self.crash == Crash::DuringUndo && index + 1 == entries.len() {
                 let restore = format!("restore {}", self.shop);
                 office.run("oncall", &format!("{undo} --no-wait --name={}", self.shop), 0, &[]);

@@ -77,7 +77,7 @@ async fn the_journal_is_verified_and_expires_unless_it_is_held() {
 
     office.run("lawyer", "legal-hold bolt --reason=case", 0, &[]);
     let housekeeper = Housekeeper::new(&office.sandbox).await;
-    for (days, expected) in [(6, [2, 4]), (8, [0, 4])] {
+    for (days, expected) in [(6, [2, 5]), (8, [0, 5])] {
         housekeeper.run_after_days(days).await;
         assert_eq!(files().map(|it| it.len()), expected, "after {days} days");
     }

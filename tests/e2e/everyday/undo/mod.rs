@@ -1,5 +1,6 @@
 //! On-call reverses a script that has deleted objects inside Sites.
 
+mod any_order;
 mod breaker;
 mod broken_watch;
 mod busy_fleet;
@@ -15,7 +16,9 @@ mod incomplete;
 mod journal;
 mod lost_namespace;
 mod no_harm;
+mod passwords;
 mod recreated;
+mod remainders;
 mod restarts;
 mod routine;
 mod slow_script;

@@ -25,11 +25,9 @@ async fn undo_swaps_taken_pvcs_and_names_what_it_cannot_undo() {
         .expect_ok();
     office.admin.wait_until("sts db -n bolt", "ready", |it| it["status"]["readyReplicas"] == 1);
 
-    run("--dry-run", 3, &["second is kept", "StatefulSet/acme/db is restarted", "--revert"]);
-    run("--yes", 3, &["Secret bolt/db", "--revert", "kept in second"]);
-    assert_eq!(office.database("acme"), before[0]);
-    assert_ne!(office.database("bolt")[2], before[1][2]);
-    run("--yes --revert", 0, &["has the previous version"]);
+    run("--dry-run", 0, &["second is kept", "StatefulSet/acme/db is restarted", "Secret/bolt/db"]);
+    run("--yes", 0, &["Secret bolt/db", "has the previous version", "kept in second"]);
+    assert_eq!(databases(), before);
     run("--yes", 0, &["2 of 2 sites"]);
     assert_eq!(databases(), before);
 

@@ -40,7 +40,7 @@ async fn fields_keep_their_managers_and_outdated_pods_are_restarted() {
     };
     let advice = "`kubectl rollout restart deployment/web -n acme`";
     apply("good");
-    let first = only_pod();
+    only_pod();
     office.admin.set_up(
         "{apiVersion: reprieve.dev/v1alpha1, kind: Backup, metadata: {name: good}, \
          spec: {siteRef: {name: acme}}}",
@@ -48,6 +48,8 @@ async fn fields_keep_their_managers_and_outdated_pods_are_restarted() {
     office.kubectl("wait --for=condition=Verified bkp/good");
 
     apply("bad");
+    office.kubectl("delete pods -l app=web -n acme");
+    let first = only_pod();
     office.run("oncall", "restore site site-1 --object=configmap/settings --revert", 0, &[advice]);
     assert_eq!(office.admin.get("configmap settings -n acme")["data"]["mode"], "good");
     apply("fixed");

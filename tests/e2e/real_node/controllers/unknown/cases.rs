@@ -27,8 +27,7 @@ impl<P: Program> Tenant<'_, P> {
     }
 
     pub fn is_deleted(&self) {
-        let undo = self.undo_from_now();
-        self.remove();
+        let undo = self.undo_of(|| self.remove());
 
         self.reprieve(&undo, 0, &[]);
         self.reprieve(&undo, 0, &[]);
@@ -36,11 +35,11 @@ impl<P: Program> Tenant<'_, P> {
     }
 
     pub fn is_hit_by_a_script(&self, has_operator: bool) {
-        let undo = self.undo_from_now() + " --revert --restart";
         let uids =
             || Vec::from_iter(self.list("pods").iter().map(|it| it["metadata"]["uid"].clone()));
         let before = uids();
-        self.kubectl("delete pvc,secret,sts --all --wait=false");
+        let undo =
+            self.undo_of(|| self.kubectl("delete pvc,secret,sts --all --wait=false")) + " --revert";
         patiently("the end of the Pods", || uids().iter().all(|uid| !before.contains(uid)));
         let promised = self.acknowledged();
         if has_operator {
@@ -53,8 +52,7 @@ impl<P: Program> Tenant<'_, P> {
     }
 
     pub fn is_recreated_by_a_sync(&self, state: &[&str]) {
-        let undo = self.undo_from_now() + " --revert --restart";
-        self.remove();
+        let undo = self.undo_of(|| self.remove()) + " --revert";
         let promised = self.acknowledged();
         self.deploy();
         self.wait_until_healthy();
@@ -67,41 +65,28 @@ impl<P: Program> Tenant<'_, P> {
 
     /// `meanwhile` runs once the Pod with the highest number has the wrong image.
     pub fn gets_a_wrong_image(&self, meanwhile: impl Fn()) {
-        let undo = self.undo_from_now() + " --changes";
         let is_wrong = |spec: &Value| spec.to_string().contains(":typo");
-        self.deploy_with(":sandbox", ":typo");
+        let undo = self.undo_of(|| self.deploy_with(":sandbox", ":typo"));
         patiently("the wrong image", || self.list("pods").iter().any(|it| is_wrong(&it["spec"])));
         meanwhile();
 
-        let restorer = &self.stage.restorer;
-        std::thread::scope(|scope| {
-            scope.spawn(|| eprintln!("{}", restorer.expect_line(&undo, 0, &[])));
-
-            // A StatefulSet may keep a Pod that never became ready, as docs/undo-changes.md says.
-            patiently("the old image", || !self.list("sts").iter().any(|it| is_wrong(&it["spec"])));
-            for pod in self.list("pods").iter().filter(|it| is_wrong(&it["spec"])) {
-                self.kubectl(&format!(
-                    "delete pod {} --ignore-not-found",
-                    text(&pod["metadata"]["name"])
-                ));
-            }
-        });
+        self.reprieve(&undo, 0, &[]);
         self.reprieve(&undo, 0, &[]);
         self.expect_serving("a wrong image", &self.acknowledged());
     }
 
     pub fn is_scaled_to_zero(&self) {
-        let undo = self.undo_from_now();
-        self.scale_to(0);
+        let period = self.undo_from_now();
+        let undo = self.undo_of(|| self.scale_to(0));
         patiently("the end of the PVCs", || self.list("pvc").is_empty());
 
-        self.reprieve(&undo, 3, &["does not serve"]);
-        self.reprieve(&format!("{undo} --changes --restart"), 0, &[]);
+        self.reprieve(&period, 3, &["does not serve"]);
+        self.reprieve(&undo, 0, &[]);
         assert!(
             self.list("pods").iter().any(|it| condition(it, "Ready").starts_with("True")),
             "verified too early"
         );
-        self.reprieve(&format!("{undo} --changes --restart"), 0, &[]);
+        self.reprieve(&format!("{period} --changes --restart"), 0, &[]);
         self.expect_serving("scaled to zero", &self.acknowledged());
     }
 

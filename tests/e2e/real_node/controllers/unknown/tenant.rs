@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::real_node::stage::Stage;
 use crate::real_node::tenant::{Database, Rows};
-use crate::support::checks::elements;
+use crate::support::checks::{elements, text};
 use crate::support::user::{WAIT_TIMEOUT, condition};
 
 pub trait Program {
@@ -76,7 +76,7 @@ impl<'a, P: Program> Tenant<'a, P> {
     /// Runs the plugin with the role `reprieve-restorer`.
     #[track_caller]
     pub fn reprieve(&self, line: &str, code: i32, fragments: &[&str]) -> String {
-        let output = self.stage.restorer.expect_line(line, code, fragments);
+        let output = self.stage.restorer.expect_planned(line, code, fragments);
         eprintln!("$ kubectl reprieve {line}\n{output}");
         output
     }
@@ -85,6 +85,30 @@ impl<'a, P: Program> Tenant<'a, P> {
     pub fn undo_from_now(&self) -> String {
         std::thread::sleep(Duration::from_millis(1100));
         format!("undo --site=acme --yes --since={}", chrono::Utc::now().format("%FT%TZ"))
+    }
+
+    /// Causes an accident, and returns the undo of its entries. The software's own writes are other entries.
+    pub fn undo_of(&self, accident: impl FnOnce()) -> String {
+        let entries = || {
+            let output = self.stage.restorer.output(&["timeline", "acme", "-ojson"]);
+            let timeline: Value = serde_json::from_slice(&output.stdout).expect("a timeline");
+            let is_by_person = |it: &&Value| match it["manager"].as_str() {
+                Some(manager) => manager.starts_with("kubectl"),
+                None => it["objects"][0]["action"] == "Deleted",
+            };
+            Vec::from_iter(
+                elements(&timeline["entries"])
+                    .iter()
+                    .filter(is_by_person)
+                    .map(|it| text(&it["id"]).to_owned()),
+            )
+        };
+
+        let earlier = entries();
+        accident();
+        let mut ids = entries();
+        ids.retain(|id| !earlier.contains(id));
+        format!("undo {} --site=acme --yes", ids.join(" "))
     }
 
     pub fn acknowledged(&self) -> Rows {

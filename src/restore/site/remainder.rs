@@ -1,0 +1,57 @@
+//! Plans a Site again after its recovery. Whatever is left to do prevents "verified".
+
+use super::actions::Planner;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::transient::is_undoable;
+use crate::kinds::{Reason, RestoreFailure};
+use crate::restore::action::Action;
+use crate::restore::action::decide::CHANGED_AGAIN;
+use crate::restore::site::attempt::{Created, Interrupted, Overwritten};
+
+impl Planner<'_> {
+    pub async fn remainder(
+        &self,
+        created: &Created,
+        written: &Overwritten,
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let Self { context, job, plan, seen, .. } = *self;
+        let is_open = |key: &ObjectKey| {
+            let differs = seen.get(key).is_none_or(|it| !it.same && written.contains_key(key));
+            plan.item(key).is_some()
+                && !created.left_out.contains(key)
+                && (differs || self.may_act_on(key))
+        };
+        let mut failures = vec![];
+        if !plan.items().any(|(key, _)| is_open(key)) {
+            return Ok(failures);
+        }
+
+        let mut reader = context.open(job, plan).await?;
+        while let Some(entry) = reader.next().await? {
+            // Jobs, Pods and revisions come and go.
+            let key = &entry.key;
+            if !is_open(key) || entry.derived || !is_undoable(key, &entry.object()) {
+                continue;
+            }
+
+            let recreated = job
+                .follow_up
+                .fields
+                .get(key)
+                .map(|all| all.iter().map(|it| (it.clone(), None)).collect());
+            let step = self.step(&entry, written.get(key).or(recreated.as_ref())).await?;
+            let (reason, why) = match step.map_or(Action::Create, |it| it.action) {
+                Action::Refuse(reason, why) => (reason, why),
+                Action::Create => {
+                    (Reason::VerifyFailed, "was deleted during the recovery".to_owned())
+                }
+                Action::Overwrite => (Reason::VerifyFailed, CHANGED_AGAIN.to_owned()),
+                _ => continue,
+            };
+            failures.push(plan.notice(key, reason, why));
+        }
+
+        failures.retain(|new| created.refused.iter().all(|known| known.object != new.object));
+        Ok(failures)
+    }
+}

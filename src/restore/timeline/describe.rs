@@ -1,0 +1,214 @@
+//! Turns entries and gaps into the report of a dry run, within a fixed size. Pure.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::cluster::objects::gaps::Gap;
+use crate::journal::details::Writer;
+use crate::journal::timeline::entries::Entry;
+use crate::journal::timeline::event::Event;
+use crate::kinds::format::{MAX_NAME_BYTES, displayed};
+use crate::kinds::{
+    Burst, Time, TimelineAction as Action, TimelineEntry, TimelineGap, TimelineObjects, UndoFlags,
+    UndoReport, Undone, names, undo_command,
+};
+use crate::restore::removal::is_removable_kind;
+use crate::restore::serving::State;
+
+const MAX_BYTES: usize = 600_000;
+const MAX_SITES: usize = 1000;
+const MAX_NAMES: usize = 10;
+const MAX_GAPS: usize = 50;
+/// The list of bursts has this many of the newest, and as many of the largest others.
+const MAX_BURSTS: usize = 5;
+
+pub struct Describer<'a> {
+    /// By the name of the Site.
+    pub states: &'a BTreeMap<String, State>,
+    /// Whether only some Sites were read, so that a command must name them.
+    pub is_partial: bool,
+    /// The released list of bursts has no command that deletes anything.
+    pub offers_removal: bool,
+    pub now: Time,
+}
+
+/// Whether somebody else has deleted or overwritten something.
+pub fn is_destructive(entry: &Entry) -> bool {
+    !entry.writer().is_reprieve() && (entry.has(Action::Deleted) || entry.has(Action::Changed))
+}
+
+pub fn undone<'a>(events: impl Iterator<Item = &'a Event> + Clone) -> Undone {
+    let weight = |it: &Event| (!it.is_routine, !it.is_controlled);
+    let highest = events.clone().map(weight).max();
+    let (done, open): (Vec<_>, Vec<_>) =
+        events.filter(|it| Some(weight(it)) == highest).partition(|it| it.is_undone);
+    match (done.is_empty(), open.is_empty()) {
+        (true, _) => Undone::None,
+        (_, true) => Undone::Fully,
+        _ => Undone::Partly,
+    }
+}
+
+/// Returns the command with every ID and flag that the undo of an entry needs.
+pub fn command(entry: &Entry, site_ids: &[&str], offers_removal: bool) -> String {
+    let ids =
+        Vec::from_iter([&entry.id()].into_iter().chain(&entry.needs).map(ToString::to_string));
+    let has_removable =
+        entry.events().any(|it| it.action == Action::Added && is_removable_kind(&it.key));
+    undo_command(
+        &ids,
+        site_ids,
+        UndoFlags { remove_added: offers_removal && has_removable, revert: entry.has_stand_in },
+    )
+}
+
+impl Describer<'_> {
+    /// Returns as many of the newest entries as fit.
+    pub fn newest(&self, entries: &[&Entry]) -> Vec<TimelineEntry> {
+        let mut bytes = 0;
+        let fits = |it: &TimelineEntry| {
+            bytes += serde_json::to_vec(it).map_or(0, |text| text.len());
+            bytes <= MAX_BYTES
+        };
+        let mut all: Vec<_> =
+            entries.iter().rev().map(|it| self.entry(it)).take_while(fits).collect();
+        all.reverse();
+        all
+    }
+
+    fn entry(&self, entry: &Entry) -> TimelineEntry {
+        let sites: BTreeMap<_, _> =
+            entry.parts.iter().map(|it| (&it.site.name, it.site.id.as_str())).collect();
+        let count = |is_wanted: fn(&State) -> bool| {
+            sites.keys().filter(|it| self.states.get(**it).is_some_and(is_wanted)).count() as i64
+        };
+        let (manager, restore) = match entry.writer() {
+            Writer::Unknown => (None, None),
+            Writer::Manager(name) => (Some(displayed(name, MAX_NAME_BYTES)), None),
+            Writer::Reprieve(restore) => (Some(names::FIELD_MANAGER.to_owned()), restore.clone()),
+        };
+        let named = Vec::from_iter(sites.values().copied().filter(|_| self.is_partial));
+
+        TimelineEntry {
+            id: entry.id().to_string(),
+            start_time: entry.start(),
+            end_time: entry.end(),
+            replayed: entry.events().any(|it| it.earliest.is_some()),
+            ongoing: entry.is_ongoing(self.now),
+            site_count: sites.len() as i64,
+            sites: sites.keys().take(MAX_SITES).map(|it| (*it).clone()).collect(),
+            down_count: count(|it| matches!(it, State::Down(_))),
+            serving_count: count(|it| *it == State::Serving),
+            objects: objects(entry),
+            undone: undone(entry.events()),
+            command: command(entry, &named, self.offers_removal),
+            manager,
+            restore,
+        }
+    }
+
+    /// Returns the entries in the fields that `listBursts` has released.
+    pub fn bursts(&self, entries: &[&Entry]) -> UndoReport {
+        let [bursts, change_bursts] = [true, false].map(|deletes| {
+            let mut all = Vec::from_iter(
+                entries.iter().rev().filter(|it| it.has(Action::Deleted) == deletes),
+            );
+            if let Some(older) = all.get_mut(MAX_BURSTS..) {
+                older.sort_by_cached_key(|it| Reverse(it.events().count()));
+            }
+            all.truncate(2 * MAX_BURSTS);
+            all.sort_by_key(|it| (it.start(), it.parts[0].first().position));
+            Vec::from_iter(all.into_iter().map(|it| self.burst(it)))
+        });
+        let omitted = (entries.len() - bursts.len() - change_bursts.len()) as i64;
+        UndoReport { bursts, change_bursts, omitted, ..UndoReport::default() }
+    }
+
+    fn burst(&self, entry: &Entry) -> Burst {
+        let TimelineEntry {
+            start_time,
+            end_time,
+            ongoing,
+            site_count,
+            sites,
+            objects,
+            command,
+            ..
+        } = self.entry(entry);
+        let mut kinds = BTreeMap::new();
+        for it in objects.into_iter().filter(|it| it.action != Action::Added) {
+            *kinds.entry(it.kind).or_default() += it.count;
+        }
+        Burst { start_time, end_time, ongoing, site_count, sites, kinds, command }
+    }
+}
+
+fn objects(entry: &Entry) -> Vec<TimelineObjects> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for event in entry.events() {
+        groups.entry((event.action, event.key.qualified_kind())).or_default().push(event);
+    }
+
+    let first = |all: &BTreeSet<&String>| {
+        all.iter().take(MAX_NAMES).map(|it| displayed(it, MAX_NAME_BYTES)).collect()
+    };
+    let describe = |((action, kind), events): (_, Vec<&Event>)| {
+        let names: BTreeSet<_> = events.iter().map(|it| &it.key.name).collect();
+        let fields: BTreeSet<_> =
+            events.iter().flat_map(|it| &it.fields).map(|it| &it.path).collect();
+        let truncated = names.len().max(fields.len()) > MAX_NAMES;
+        TimelineObjects {
+            action,
+            kind,
+            count: events.len() as i64,
+            names: first(&names),
+            fields: first(&fields),
+            truncated,
+        }
+    };
+    groups.into_iter().map(describe).collect()
+}
+
+/// Joins the gaps of one cause that overlap. Those of one object are all joined, because it may change all week.
+pub fn gaps(mut all: Vec<(Gap, Vec<Arc<str>>)>) -> Vec<TimelineGap> {
+    all.sort_by(|(a, _), (b, _)| (&a.cause, a.from).cmp(&(&b.cause, b.from)));
+    let mut joined: Vec<(Gap, BTreeSet<Arc<str>>)> = vec![];
+    for (gap, sites) in all {
+        match joined
+            .last_mut()
+            .filter(|(it, _)| it.cause == gap.cause && (gap.from <= it.to || gap.object.is_some()))
+        {
+            Some((last, its)) => {
+                last.to = last.to.max(gap.to);
+                its.extend(sites);
+            }
+            None => joined.push((gap, sites.into_iter().collect())),
+        }
+    }
+
+    // The least important ones become one, so that nothing goes unnamed.
+    joined.sort_by_key(|(gap, _)| (gap.object.is_some(), Reverse(gap.to)));
+    let rest = joined.split_off(joined.len().min(MAX_GAPS - 1));
+    joined.extend(rest.into_iter().reduce(|(one, mut sites), (other, more)| {
+        sites.extend(more);
+        (
+            Gap::new(
+                one.from.min(other.from),
+                one.to.max(other.to),
+                "there are more gaps than can be listed",
+            ),
+            sites,
+        )
+    }));
+
+    joined.sort_by_key(|(gap, _)| gap.from);
+    let describe = |(gap, sites): (Gap, BTreeSet<Arc<str>>)| TimelineGap {
+        start_time: gap.from,
+        end_time: gap.to,
+        cause: gap.cause,
+        site_count: sites.len() as i64,
+        sites: sites.iter().take(MAX_NAMES).map(ToString::to_string).collect(),
+    };
+    joined.into_iter().map(describe).collect()
+}

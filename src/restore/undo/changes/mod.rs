@@ -1,0 +1,128 @@
+//! Adds the changed objects of one Site to its undo.
+
+pub mod cause;
+pub mod decide;
+pub mod facts;
+mod kept;
+mod needs;
+mod object;
+mod planned;
+pub mod recorded;
+mod reverse;
+pub mod state;
+pub mod workloads;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::object::{Planner, read_live};
+pub use self::planned::Planned;
+use self::recorded::Recorded;
+use self::workloads::Workloads;
+use super::decide::Selected;
+use super::failures;
+use super::fleet::Undo;
+use crate::cluster::Result;
+use crate::cluster::objects::gaps::{Fault, Gap};
+use crate::cluster::objects::managers::created_by_us;
+use crate::cluster::objects::routine::Routine;
+use crate::journal::archives::Archives;
+use crate::journal::facts::{Origin, Version};
+use crate::kinds::Site;
+use crate::store::Identity;
+
+/// Puts the state from before the selected events into `selected`, which has the deleted objects.
+pub async fn plan<'a>(
+    undo: &Undo<'a>,
+    site: &Site,
+    recorded: &'a Recorded,
+    archives: &Archives,
+    deleted: &'a [Version],
+    selected: &mut Selected<'a>,
+) -> Result<Planned> {
+    let mut claims = vec![];
+    for claim in selected.restored.iter().filter(|it| it.key.is_pvc() && undo.is_selected(&it.key))
+    {
+        let live = read_live(undo, site, &claim.key).await?;
+        // A PVC that was created again keeps its new volume if the old one is gone.
+        let has_volume = claim.volume.iter().any(|it| undo.disks.volumes.contains_key(it));
+        let goes_back = live.is_none_or(|it| has_volume && !created_by_us(&it, ""));
+        claims.extend(goes_back.then_some(*claim));
+    }
+    let mut deletions = BTreeMap::<_, Vec<_>>::new();
+    for version in deleted.iter().filter(|it| it.origin == Origin::Deletion) {
+        deletions.entry(&version.key).or_default().push(version);
+    }
+    let described = undo.described_in(site).await?;
+    let chosen: BTreeMap<_, _> = selected.restored.drain(..).map(|it| (&it.key, it)).collect();
+    let written = recorded.versions.keys().chain(recorded.busy.keys());
+    let keys: BTreeSet<_> = written
+        .chain(selected.renewed.keys().copied())
+        .chain(chosen.keys().copied())
+        .filter(|key| undo.is_selected(key))
+        .collect();
+
+    let events = recorded.versions.values().flatten().chain(deleted);
+    let writers = events
+        .filter(|it| undo.source.selects(it) && !undo.source.spares(it))
+        .map(|it| &it.details.writer)
+        .collect();
+    let workloads = Workloads::new(undo, archives, deleted, &described);
+    let mut planner = Planner {
+        site,
+        recorded,
+        deletions,
+        claims,
+        workloads,
+        chosen,
+        planned: Planned::default(),
+        request: undo.source,
+        removed_autoscalers: vec![],
+        writers,
+    };
+    let mut keys = Vec::from_iter(keys);
+    keys.sort_by_key(|key| key.group != "autoscaling");
+    for key in keys {
+        Box::pin(planner.add(key, selected.renewed.get(key).copied())).await?;
+    }
+    planner.add_passwords().await?;
+
+    let Planner { chosen, mut planned, writers, .. } = planner;
+    if undo.include.is_empty() && undo.exclude.is_empty() {
+        planned.takes_back = writers.into_iter().filter_map(|it| it.restore().cloned()).collect();
+    }
+
+    selected.routine.retain(|(key, class)| *class != Routine::Renewal || !chosen.contains_key(key));
+    selected.restored.extend(chosen.into_values());
+
+    let gap = joined_gap(undo, &recorded.gaps);
+    planned.gap = gap.map(|gap| failures::unrecorded_changes(&Identity::of(site), &gap));
+    Ok(planned)
+}
+
+/// Returns one gap for all those that concern the period and the selected kinds.
+fn joined_gap(undo: &Undo<'_>, all: &[Gap]) -> Option<Gap> {
+    let is_selected = |qualified: &String| {
+        let (kind, group) = qualified.split_once('.').unwrap_or((qualified, ""));
+        undo.include.is_empty()
+            || undo.include.iter().any(|it| {
+                it.selects(
+                    group,
+                    kind,
+                    it.namespace.as_deref(),
+                    it.name.as_deref().unwrap_or_default(),
+                )
+            })
+    };
+    let is_relevant = |gap: &&Gap| {
+        undo.source.until_time.is_none_or(|until| gap.from <= until)
+            && gap.kind.iter().all(is_selected)
+            && !(undo.source.has_entries() && gap.fault == Fault::Unrecorded)
+    };
+
+    all.iter().filter(is_relevant).cloned().reduce(|joined, next| Gap {
+        from: joined.from.min(next.from),
+        to: joined.to.max(next.to),
+        kind: joined.kind.filter(|kind| next.kind.as_ref() == Some(kind)),
+        ..next
+    })
+}

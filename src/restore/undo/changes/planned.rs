@@ -1,0 +1,113 @@
+//! The result of planning the changes of one Site. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::cause::Cause;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::managers::deploying_tool;
+use crate::journal::facts::Version;
+use crate::journal::reversals::{Hidden, Reversal};
+use crate::kinds::format::listed;
+use crate::kinds::{Reason, RestoreFailure, Time};
+use crate::restore::job::{FollowUp, Overwrite, Overwrites, failure};
+use crate::restore::undo::decide::Selected;
+use crate::restore::undo::notices::named;
+
+#[derive(Default)]
+pub struct Planned {
+    pub overwrites: Overwrites,
+    pub follow_up: FollowUp,
+    pub(super) hidden: Hidden,
+    pub(super) takes_back: BTreeSet<String>,
+    pub gap: Option<RestoreFailure>,
+    /// The fields that have got a third value, each with its object.
+    kept_fields: BTreeSet<String>,
+    /// The chosen versions that keep some later values.
+    pub adjusted: BTreeMap<ObjectKey, Version>,
+    /// The missing objects that the chosen versions need.
+    pub needed: BTreeSet<ObjectKey>,
+    left: BTreeMap<Cause, Vec<ObjectKey>>,
+    /// The overwritten objects, by the tool that deploys them.
+    deployed: BTreeMap<String, Vec<ObjectKey>>,
+}
+
+impl Planned {
+    /// The Restore adds its name when it starts.
+    pub fn reversal(&self, since: Time) -> Option<Reversal> {
+        let is_needed = !self.hidden.is_empty() || !self.takes_back.is_empty();
+        is_needed.then(|| Reversal {
+            restore: String::new(),
+            since,
+            hidden: self.hidden.clone(),
+            takes_back: self.takes_back.clone(),
+        })
+    }
+
+    pub(super) fn leave(&mut self, key: &ObjectKey, cause: Cause) {
+        self.left.entry(cause).or_default().push(key.clone());
+    }
+
+    pub(super) fn keep_fields(&mut self, key: &ObjectKey, paths: Vec<String>) {
+        self.kept_fields.extend(paths.iter().map(|path| format!("{} ({path})", key.displayed())));
+    }
+
+    pub(super) fn overwrite(&mut self, key: &ObjectKey, live: &Value, planned: Overwrite) {
+        self.overwrites.insert(key.clone(), planned);
+        if let Some(tool) = deploying_tool(live) {
+            self.deployed.entry(tool.to_owned()).or_default().push(key.clone());
+        }
+    }
+
+    /// Adds the needed objects to `selected`. `wider` is a selection that has asked for them.
+    pub fn add_needed<'a>(&mut self, selected: &mut Selected<'a>, wider: Selected<'a>) {
+        let known: BTreeSet<_> = selected.restored.iter().map(|it| &it.key).collect();
+        let mut added = wider.restored;
+        added.retain(|it| self.needed.contains(&it.key) && !known.contains(&it.key));
+
+        let is_added = |key: &ObjectKey| added.iter().any(|it| it.key == *key);
+        selected.routine.retain(|(key, _)| !is_added(key));
+        selected.after.retain(|it| !is_added(&it.key));
+        self.left.values_mut().for_each(|keys| keys.retain(|key| !is_added(key)));
+        selected.restored.extend(added);
+    }
+
+    fn left_for(&self, site: &str, is_remainder: bool) -> impl Iterator<Item = RestoreFailure> {
+        let left = self.left.iter().filter(move |(cause, _)| cause.is_remainder() == is_remainder);
+        left.filter_map(move |(cause, keys)| {
+            let why = format!(
+                "{}, because {}: {}",
+                cause.outcome(),
+                cause.describe(),
+                named(keys.iter())?
+            );
+            Some(failure(site, None, Reason::ChangesNotUndone, why))
+        })
+    }
+
+    pub fn failures(&self, site: &str) -> Vec<RestoreFailure> {
+        self.left_for(site, true).chain(self.gap.clone()).collect()
+    }
+
+    pub fn notices(&self, site: &str) -> Vec<RestoreFailure> {
+        let kept = (!self.kept_fields.is_empty()).then(|| {
+            let fields = listed(&Vec::from_iter(self.kept_fields.iter().cloned()), 10);
+            failure(
+                site,
+                None,
+                Reason::ChangesNotUndone,
+                format!("not changed back, because they were changed again later: {fields}"),
+            )
+        });
+        let left = self.left_for(site, false).chain(kept);
+        let deployed = self.deployed.iter().filter_map(|(tool, keys)| {
+            let why = format!(
+                "{tool} may apply the change again, so fix its source and suspend it until then: {}",
+                named(keys.iter())?
+            );
+            Some(failure(site, None, Reason::MayBeAppliedAgain, why))
+        });
+        left.chain(deployed).collect()
+    }
+}
