@@ -136,7 +136,7 @@ fn is_recreated(deleted: &Version, created: &Version, seconds: i64) -> bool {
 
 /// Returns the index of the first event of the object that has followed a deleted one. An object that an
 /// undo has removed does not count, unless another undo has brought it back.
-pub fn successor(later: &[&Version]) -> usize {
+pub fn successor(later: &[&Version], hidden: &Hidden) -> usize {
     let mut first = 0;
     if later.first().is_none_or(|it| it.origin != Origin::Creation) {
         return first;
@@ -146,8 +146,8 @@ pub fn successor(later: &[&Version]) -> usize {
         later.windows(2).enumerate().filter(|(_, it)| it[0].origin == Origin::Deletion)
     {
         match (pair[0].is_by_reprieve(), pair[1].is_by_reprieve()) {
-            (false, false) => break,
-            (false, true) => {}
+            (false, true) if hidden.contains_key(&event_hash(later[first])) => {}
+            (false, _) => break,
             (true, true) if have_one_result(pair[0], pair[1]) => {}
             (true, _) => first = at + 1,
         }
@@ -206,8 +206,9 @@ impl Record<'_> {
 
     fn counterpart(&self) -> Option<&Version> {
         let Self { version, earlier, later, .. } = *self;
-        let stand_in =
-            later.get(successor(later)).filter(|new| is_recreated(version, new, i64::MAX));
+        let stand_in = later
+            .get(successor(later, self.hidden))
+            .filter(|new| is_recreated(version, new, i64::MAX));
         let other = stand_in.or(earlier.last().filter(|old| replaces(old, version)))?;
         let differs = can_overwrite(&version.key)
             && version.release.is_none()
@@ -243,7 +244,7 @@ impl Record<'_> {
                 creation.is_some_and(|it| self.was_reversed(it, version))
             }
             Action::Deleted => {
-                let successor = later[successor(later)];
+                let successor = later[successor(later, self.hidden)];
                 let is_restored =
                     |it: &&Version| it.origin == Origin::Creation && it.is_by_reprieve();
                 is_restored(&successor)

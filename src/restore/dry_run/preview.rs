@@ -142,6 +142,14 @@ pub async fn site(
         let is_reported = key.is("", "Namespace") && plan.redeployed.contains(&key.name);
         let Some(item) = plan.archived(&key).filter(|_| !is_reported) else { continue };
         let desired = DesiredObject::new(item, entry, &plan.name);
+        let namespace = key
+            .namespace
+            .as_ref()
+            .and_then(|it| seen.get(&ObjectKey::new("", "Namespace", None, it)));
+        if seen.contains_key(&key) && namespace.is_some_and(|it| it.is_deleting) {
+            tally.add(&key, Create, "is deleted with its namespace, and then restored");
+            continue;
+        }
         if let Some(planned) = swapped.get(&key.claim_name()).filter(|_| key.is_pvc()) {
             match decide(&context.rules, &key, Subject::Claim(planned)) {
                 Action::Swap(what) => {

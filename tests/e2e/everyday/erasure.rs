@@ -248,6 +248,8 @@ async fn a_released_id_is_erasable_within_the_limit_and_is_named_until_then() {
     assert!(is_verified && record.contains("1 backup under the earlier ID site-1"), "{record}");
 
     start("erase", 1);
+    // A policy that changes before the approvals are counted would change the plan.
+    admin.kubectl("wait --for=condition=Approved dreq/erase-1").expect_ok();
     set_policy(json!({"blastRadius": {"rolling": {"maxEntities": 1}}}));
     admin.wait_until("dreq erase-1", "the limit", |it| {
         condition(it, "WithinBlastRadius").contains("1 of 1 Site erased")

@@ -153,7 +153,7 @@ async fn a_second_try_gets_the_objects_and_rows_of_an_earlier_backup() {
     stage.restorer.expect_line("restore site site-acme --include-purged", 0, &[]);
     assert_eq!(host(), "staging");
 
-    stage.restorer.expect_planned(&second_try, 0, &["from the snapshot"]);
+    stage.restorer.expect_planned(&second_try, 0, &["rolled back acme/data-db-0"]);
     assert_eq!(host(), "production");
     acme.expect_rows(&saved, &later);
 

@@ -103,7 +103,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the index of the event that has the version after this one.
     pub fn next(&self, at: usize) -> usize {
-        at + 1 + successor(&self.events[at + 1..])
+        at + 1 + successor(&self.events[at + 1..], self.hidden)
     }
 
     /// Returns the indices of the [`Bodies`] that a decision may need.

@@ -98,12 +98,24 @@ fn writes_for_tenant(write: &AuditRecord) -> bool {
 }
 
 fn is_planned(plan: &Value, write: &AuditRecord) -> bool {
+    // A very large undo only counts some of its objects.
+    if plan["undo"]["omitted"].as_u64() > Some(0) {
+        return true;
+    }
+
     let is_its_kind = |kind: &str| {
         let kind = kind.split('.').next().unwrap_or_default().to_lowercase();
         write.resource.starts_with(kind.trim_end_matches('y'))
     };
     let path = format!("/{}/{}", write.namespace, write.name);
-    let is_it = |object: &str| object.strip_suffix(&path).is_some_and(is_its_kind);
+    // A plan escapes control characters, and cuts long names.
+    let cut = path.char_indices().find(|(at, it)| it.is_control() || *at > 100);
+    let is_it = |object: &str| match cut {
+        Some((end, _)) => {
+            object.split_once(&path[..end]).is_some_and(|(kind, _)| is_its_kind(kind))
+        }
+        None => object.strip_suffix(&path).is_some_and(is_its_kind),
+    };
     let is_write = |it: &&Value| ["Create", "Revert", "New", "Run"].contains(&text(&it["outcome"]));
 
     let mut rows = vec![];
