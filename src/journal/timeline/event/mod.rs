@@ -2,6 +2,8 @@
 //!
 //! Only the journal decides what is an event. An ID would otherwise lose its meaning when the cluster changes.
 
+mod undone;
+
 use std::collections::{HashMap, HashSet};
 
 use sha2::{Digest as _, Sha256};
@@ -155,13 +157,13 @@ pub fn successor(later: &[&Version], hidden: &Hidden) -> usize {
     first
 }
 
-pub fn replaces(deleted: &Version, created: &Version) -> bool {
-    !deleted.is_by_reprieve() && is_recreated(deleted, created, STAND_IN_SECONDS)
-}
-
 /// Whether both events are known to have left the same content. A PVC is more than that.
 fn have_one_result(one: &Version, other: &Version) -> bool {
     !one.key.is_pvc() && one.details.result.is_some() && one.details.result == other.details.result
+}
+
+pub fn replaces(deleted: &Version, created: &Version) -> bool {
+    !deleted.is_by_reprieve() && is_recreated(deleted, created, STAND_IN_SECONDS)
 }
 
 impl Record<'_> {
@@ -202,121 +204,6 @@ impl Record<'_> {
                 Lifetime::Temporary | Lifetime::OfPod | Lifetime::OfJob => false,
             },
         }
-    }
-
-    fn counterpart(&self) -> Option<&Version> {
-        let Self { version, earlier, later, .. } = *self;
-        let stand_in = later
-            .get(successor(later, self.hidden))
-            .filter(|new| is_recreated(version, new, i64::MAX));
-        let other = stand_in.or(earlier.last().filter(|old| replaces(old, version)))?;
-        let differs = can_overwrite(&version.key)
-            && version.release.is_none()
-            && !have_one_result(version, other);
-        differs.then_some(other)
-    }
-
-    /// Whether an undo has reversed an event after the `later` one had happened.
-    fn was_reversed(&self, version: &Version, later: &Version) -> bool {
-        self.hidden.get(&event_hash(version)).is_some_and(|last| *last >= later.position())
-    }
-
-    /// Whether its undo has nothing left to do. The journal's digests answer this without reading an
-    /// object, and the simulation in `restore/tests` holds the answer against the real plan.
-    fn is_undone(&self) -> bool {
-        let Self { version, earlier, later, .. } = *self;
-        let is_repaired = later.iter().any(|it| it.origin == Origin::Repair);
-        let last = later.last().unwrap_or(&version);
-        let exists = last.origin != Origin::Deletion;
-        let is_back = |deleted: &Version, stand_in: &Version| {
-            have_one_result(deleted, last)
-                || self.was_reversed(deleted, stand_in)
-                    && !have_one_result(stand_in, last)
-                    && !self.has_relapsed()
-                || is_repaired && deleted.details.result.is_none()
-        };
-
-        match action_of(version) {
-            Action::Deleted if !exists => {
-                let creation = earlier
-                    .iter()
-                    .rfind(|it| it.origin == Origin::Creation && !it.is_by_reprieve());
-                creation.is_some_and(|it| self.was_reversed(it, version))
-            }
-            Action::Deleted => {
-                let successor = later[successor(later, self.hidden)];
-                let is_restored =
-                    |it: &&Version| it.origin == Origin::Creation && it.is_by_reprieve();
-                is_restored(&successor)
-                    || have_one_result(version, successor)
-                    || is_back(version, successor)
-                    || !can_overwrite(&version.key) && later.iter().any(is_restored)
-            }
-            Action::Added
-                if earlier.last().is_some_and(|old| {
-                    !version.is_by_reprieve()
-                        && is_repaired
-                        && is_back(old, version)
-                        && (replaces(old, version) || self.was_reversed(old, version))
-                }) =>
-            {
-                true
-            }
-            Action::Added => match later.iter().rfind(|it| !it.is_change()) {
-                Some(successor) => {
-                    !exists
-                        || !(successor.is_by_reprieve()
-                            || is_repaired && have_one_result(version, last))
-                        || version.key.is_pvc()
-                }
-                None => false,
-            },
-            Action::Changed if version.details.fields.is_empty() => is_repaired,
-            Action::Changed => version.details.fields.iter().all(|it| self.has_lost_value(it)),
-        }
-    }
-
-    /// Whether a value is back that a later Restore has overwritten.
-    fn has_relapsed(&self) -> bool {
-        let writes = || self.later.iter().flat_map(|it| &it.details.fields);
-        let mut repaired =
-            self.later.iter().filter(|it| it.is_by_reprieve()).flat_map(|it| &it.details.fields);
-        repaired.any(|field| {
-            writes().rfind(|it| it.path == field.path).is_some_and(|it| it.after == field.before)
-        })
-    }
-
-    /// Follows one field through the later events.
-    fn has_lost_value(&self, field: &ChangedField) -> bool {
-        let version = self.version;
-        // The undo of an earlier event also overwrites a repetition of its value.
-        let may_be_repeat = !self.was_reversed(version, version)
-            && self.earlier.iter().any(|it| self.was_reversed(it, version));
-        let mut is_undone = false;
-        let mut has_returned = false;
-        // What the field was like in each content that the object has had.
-        let mut known = vec![(version, false)];
-
-        for event in self.later {
-            let is_reversed = self.was_reversed(version, event);
-            if let Some(write) = event.details.fields.iter().find(|it| it.path == field.path) {
-                has_returned |= write.after == field.before
-                    || is_reversed
-                    || event.is_by_reprieve() && write.before == field.after && !may_be_repeat;
-                is_undone = write.after != field.after && has_returned;
-            } else if event.origin == Origin::Creation {
-                let equal = known.iter().rfind(|(it, _)| have_one_result(it, event));
-                is_undone = equal.map_or(
-                    is_reversed || is_undone && event.is_by_reprieve() && !version.is_by_reprieve(),
-                    |it| it.1,
-                );
-            }
-
-            known.push((event, is_undone));
-            is_undone |= is_reversed && event.origin == Origin::Deletion;
-            has_returned |= is_undone;
-        }
-        is_undone
     }
 
     fn event(&self, is_routine: bool) -> Event {
