@@ -16,6 +16,7 @@ use crate::cluster::objects::untyped;
 use crate::kinds::{ClaimContent, ClaimResult, ClaimSource, Reason, Restore, RollbackClaim};
 use crate::restore::archive::Plan;
 use crate::restore::objects::volumes::wanted;
+use crate::restore::serving::path_of;
 use crate::restore::site::swapped::has_swapped;
 use crate::restore::volume::Provider;
 use crate::restore::volume::decide::{Chosen, predict, present};
@@ -131,11 +132,14 @@ pub async fn preview(
             Ok(chosen) if !it.gains_from(&chosen) => continue,
             Ok(Chosen { result, .. }) => {
                 let kept = it.current.iter().map(|name| format!(", and its volume {name} is kept"));
+                let workloads = plan.index.workloads_of(&it.key).filter(|it| it.kind != "App");
+                let effects =
+                    kept.chain(workloads.map(|it| format!("; {} is restarted", path_of(it))));
                 results.push(result.clone());
                 Ok(format!(
                     "{}; its workloads restart{}; {}",
                     it.cause(),
-                    String::from_iter(kept),
+                    String::from_iter(effects),
                     result.message
                 ))
             }
