@@ -15,6 +15,8 @@ struct Done {
     position: u64,
     act: Act,
     is_undone: bool,
+    /// Whether it is undone because the object that it had replaced is back.
+    is_stand_in: bool,
     /// The index of the undone action whose value it has written again.
     repeats: Option<usize>,
 }
@@ -50,6 +52,7 @@ impl Oracle {
             position,
             act,
             is_undone: false,
+            is_stand_in: false,
             repeats: None,
         }));
     }
@@ -110,9 +113,10 @@ impl Oracle {
                         is_returning = other.is_undone;
                     }
                     Act::Create(_) if is_returning => {
-                        mistakes.extend(
-                            (mistakes.is_empty() || !other.is_undone).then(|| other.clone()),
-                        );
+                        other.is_stand_in |= !other.is_undone;
+                        let is_first = mistakes.is_empty()
+                            || other.is_stand_in && mistakes.iter().all(|it| !it.is_stand_in);
+                        mistakes.extend((is_first || !other.is_undone).then(|| other.clone()));
                         other.is_undone = true;
                     }
                     _ => {}

@@ -149,6 +149,13 @@ pub fn successor(later: &[&Version], hidden: &Hidden) -> usize {
     {
         match (pair[0].is_by_reprieve(), pair[1].is_by_reprieve()) {
             (false, true) if hidden.contains_key(&event_hash(later[first])) => {}
+            (false, false)
+                if [later[first], pair[0]]
+                    .iter()
+                    .all(|it| hidden.contains_key(&event_hash(it))) =>
+            {
+                first = at + 1
+            }
             (false, _) => break,
             (true, true) if have_one_result(pair[0], pair[1]) => {}
             (true, _) => first = at + 1,

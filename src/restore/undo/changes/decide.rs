@@ -128,6 +128,9 @@ fn existence<'a>(facts: &Facts<'a>, decision: &mut Decision<'a>) -> Option<Wante
             return Some(Wanted::Absent);
         }
     }
+    if let Some(deleted) = facts.deleted.filter(|it| stays_deleted && !it.is_by_reprieve()) {
+        decision.hidden.insert(event_hash(deleted), deleted.position());
+    }
     if stays_deleted && facts.live.is_none() {
         decision.causes.push(Cause::Added);
     }
