@@ -1217,6 +1217,10 @@ spec:
                       `spec.confirmPlan`.
                     nullable: true
                     type: string
+                  interruptedSites:
+                    description: The number of serving Sites in which the plan stops or restarts a workload.
+                    format: int64
+                    type: integer
                   objects:
                     description: |-
                       At most 600 objects. Unchanged objects are only counted. Without `include`, at most 20 are
@@ -1255,6 +1259,10 @@ spec:
                     description: The number of older backups that are not listed.
                     format: int64
                     type: integer
+                  reducedSites:
+                    description: The number of serving Sites from which the plan removes objects.
+                    format: int64
+                    type: integer
                 type: object
               rollback:
                 description: The plan and the progress of a rollback.
@@ -1266,6 +1274,9 @@ spec:
                   digest:
                     description: The digest of this plan, for `spec.rollback.confirm`.
                     type: string
+                  interrupts:
+                    description: True if one of those workloads has a ready Pod.
+                    type: boolean
                   location:
                     description: The path of its archive, relative to the backup store.
                     type: string
@@ -1313,6 +1324,13 @@ spec:
                     description: Why the rollback is being reverted, or was reverted.
                     nullable: true
                     type: string
+                  savedClaims:
+                    description: >-
+                      The other PVCs of those workloads. They keep their newer data, and are saved
+                      first.
+                    items:
+                      type: string
+                    type: array
                   services:
                     description: "The Services that must have a ready endpoint afterwards. Example: `Service/acme/db`."
                     items:
@@ -1861,6 +1879,10 @@ spec:
                             ongoing:
                               description: True if more Sites may follow.
                               type: boolean
+                            refusal:
+                              description: Why that command would be refused in all its Sites.
+                              nullable: true
+                              type: string
                             replayed:
                               description: >-
                                 True if the operator saw the events late, and knows only that they lie between

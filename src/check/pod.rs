@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::files::Task;
 use super::run::{Run, Stop};
-use crate::cluster::objects::disks::warnings::{means_lost, volume_warnings};
+use crate::cluster::objects::disks::warnings::{says_not_found, volume_warnings};
 use crate::cluster::objects::untyped;
 use crate::cluster::runtime::schedule::hash;
 use crate::hooks::job::{pod_problem, pod_summary};
@@ -118,7 +118,7 @@ async fn wait_for_phase(run: &Run<'_>, name: &str, claim: &str, wanted: &str) ->
         let volume = live["spec"]["volumeName"].as_str();
         let warnings = volume_warnings(&run.ctx.client, &run.name).await;
         if let Some(lost) =
-            volume.and_then(|it| warnings.about_volume(it)).filter(|it| means_lost(it))
+            volume.and_then(|it| warnings.about_volume(it)).filter(|it| says_not_found(it))
         {
             return Err(Stop::because(format!("the disk no longer exists: {lost}")));
         }

@@ -6,6 +6,7 @@
 
 mod act;
 pub mod decide;
+mod deleted_policies;
 pub(crate) mod etcd_rollback;
 pub mod facts;
 mod gates;

@@ -24,10 +24,11 @@ pub async fn run(ctx: Context, store: Store, down: Shutdown) {
     let policies: Api<DeserializeGuard<DeletionPolicy>> = Api::all(ctx.client.clone());
     let controller = Controller::new(policies, watcher::Config::default());
     let context = ctx.clone();
-    drive("policy", controller, ctx, TIMEOUT, down, move |policy| {
+    let deletions = super::deleted_policies::run(ctx.clone(), store.clone(), down.clone());
+    let policies = drive("policy", controller, ctx, TIMEOUT, down, move |policy| {
         reconcile(context.clone(), store.clone(), policy)
-    })
-    .await;
+    });
+    tokio::join!(policies, deletions);
 }
 
 async fn reconcile(ctx: Context, store: Store, policy: Arc<DeletionPolicy>) -> Result<Action> {
@@ -41,19 +42,21 @@ async fn reconcile(ctx: Context, store: Store, policy: Arc<DeletionPolicy>) -> R
             Err(error) if error.is_conflict() => {}
             written => drop(written?),
         }
-        save_to_store(&store, &policy, ctx.now()).await?;
+        save_to_store(&ctx, &store, &policy).await?;
     }
     Ok(Action::await_change())
 }
 
 /// Saves the policy in the backup store, so that it survives the loss of the cluster.
-async fn save_to_store(store: &Store, policy: &DeletionPolicy, now: Time) -> Result<()> {
+async fn save_to_store(ctx: &Context, store: &Store, policy: &DeletionPolicy) -> Result<()> {
     let name = policy.name_any();
     let stored = StoredPolicy {
         format: policies::FORMAT.to_owned(),
         name: name.clone(),
         uid: policy.uid().unwrap_or_default(),
-        time: now,
+        time: ctx.now(),
+        cluster: Some(ctx.cluster_id().await?.to_string()),
+        deletion_time: None,
         spec: policy.spec.clone(),
     };
     let saved = store.record_policy(&stored).await;

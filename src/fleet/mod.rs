@@ -4,6 +4,7 @@
 //! requeue. A stale cache only causes an extra reconcile, because writes are confirmed with live
 //! reads where it matters (see `site::observe`).
 
+pub mod approved;
 pub mod facts;
 pub mod index;
 pub mod inventory;

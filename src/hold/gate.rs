@@ -23,6 +23,8 @@ pub enum Action<'a> {
     /// Replace the holders that wait for a PVC with the operation that is about to bind one. `claim` is the PVC that
     /// the volume names, if it exists.
     TakeOver { volume: &'a Value, claim: Option<&'a Value>, own: &'a Holder },
+    /// Keep a volume retained that the rollback with this UID has not replaced after all, so that a later recovery can use it.
+    Abandon { volume: &'a Value, rollback_uid: &'a str },
     /// Remove the recycle bin's holder from a volume that is bound to `claim`. One that `is_shared` stays retained.
     LeaveBin { volume: &'a Value, claim: Option<&'a Value>, is_shared: bool },
     /// Remove all holders of an unbound volume, as a user with the verb `weaken` has ordered. One that `is_shared` stays
@@ -104,6 +106,19 @@ pub fn permit(action: Action<'_>) -> Result<VolumeToken, String> {
             record.holders.push(own.clone());
             record.release_time = None;
             let edit = is_needed.then(|| (disk.edit(json!({}), Some(&record)), None));
+            Ok(VolumeToken { target: disk.precondition, edit })
+        }
+        Action::Abandon { volume, rollback_uid } => {
+            let disk = held(volume);
+            let mut record = OriginalState::of(volume).unwrap_or_default();
+            let own = record
+                .holders
+                .iter_mut()
+                .find(|it| **it == Holder::Rollback(rollback_uid.to_owned()));
+            *own.ok_or("that rollback does not hold it")? =
+                Holder::Binding(rollback_uid.to_owned());
+
+            let edit = Some((disk.edit(json!({}), Some(&record)), None));
             Ok(VolumeToken { target: disk.precondition, edit })
         }
         Action::Expire { disk, shared_with, now } => {

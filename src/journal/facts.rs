@@ -1,12 +1,16 @@
 //! The versions of deleted and changed objects, and the gaps between them. Pure.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 
 use super::details::{Details, revision_of};
+use super::kinship::{bound_by, likeness};
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::gaps::Gap;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::{created_by_us, entries, is_controlled};
+use crate::cluster::objects::outline::Outline;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::routine::{Lifetime, PULL_SECRET};
 use crate::cluster::objects::third_party::{Controller, Member, Roles};
@@ -89,6 +93,11 @@ pub struct Version {
     pub starts_pause: bool,
     /// Its field managers.
     pub managers: Vec<String>,
+    pub outline: Option<Arc<Outline>>,
+    /// For a creation, see [`likeness`].
+    pub likeness: Option<u32>,
+    /// For a RoleBinding, its Role and its ServiceAccounts.
+    pub binds: Vec<ObjectKey>,
     /// Without the patch, which stays in the body.
     pub details: Details,
     pub body: Body,
@@ -165,6 +174,11 @@ impl Version {
         Self {
             revision: revision_of(live).unwrap_or(0),
             managers: entries(live).filter_map(|it| text(&it["manager"])).collect(),
+            outline: (origin != Origin::Creation)
+                .then(|| Outline::of(&key, live).map(Arc::new))
+                .flatten(),
+            likeness: (origin == Origin::Creation).then(|| likeness(&key, live)).flatten(),
+            binds: bound_by(&key, live),
             details: Details::default(),
             content: None,
             uses: vec![],

@@ -3,6 +3,7 @@
 pub mod archives;
 pub mod details;
 pub mod facts;
+mod kinship;
 pub mod read;
 pub mod record;
 pub mod reversals;

@@ -80,7 +80,11 @@ pub(crate) const ANNOTATION_CLAIM: &str = "reprieve.dev/claim";
 pub(crate) const ANNOTATION_KEPT_BECAUSE: &str = "reprieve.dev/kept-because";
 /// On a PersistentVolume that a restore has created: why it has failed its mount test.
 pub(crate) const ANNOTATION_UNMOUNTABLE: &str = "reprieve.dev/mount-test-failed";
-/// On such a PersistentVolume: when it has passed that test.
+/// On a rollback whose PVCs a program has chosen: what the user has agreed to, as JSON.
+pub(crate) const ANNOTATION_CONSENT: &str = "reprieve.dev/consent";
+/// On a rollback: its owner has already restored the password of the earlier volumes.
+pub(crate) const ANNOTATION_PASSWORD_RESTORED: &str = "reprieve.dev/password-restored";
+/// On a PersistentVolume: when it has last passed a mount test.
 pub(crate) const ANNOTATION_MOUNTED: &str = "reprieve.dev/mount-test-passed";
 /// On a Backup: the Restore that cannot wait for its snapshots. The Backup then fails.
 pub(crate) const ANNOTATION_STOPPED_FOR: &str = "reprieve.dev/stopped-for";

@@ -171,6 +171,12 @@ async fn restore(
             "the volume {volume} names no PVC of a Site. To use it, create a PVC with that spec.volumeName"
         );
     }
+    // These PVCs are the plugin's choice, which is no consent to leave newer ones beside them.
+    let annotations = if chosen.is_empty() {
+        json!({ (crate::kinds::names::ANNOTATION_CONSENT): "{}" })
+    } else {
+        json!({})
+    };
     if chosen.is_empty() {
         let current = own.iter().filter(|it| it.is_restorable && !it.replaced);
         chosen = current
@@ -186,7 +192,7 @@ async fn restore(
     let claims: Vec<_> =
         chosen.iter().map(|it| json!({ "claim": it.claim, "volume": it.volume })).collect();
     let spec = json!({ "source": { "sites": { "ids": [site.spec.id] } }, "rollback": { "claims": claims } });
-    rollback::run(session, spec, review).await
+    rollback::run(session, spec, annotations, review).await
 }
 
 async fn empty(session: &Session, selection: &Selection, yes: bool) -> Result<Exit> {

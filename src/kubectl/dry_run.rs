@@ -123,13 +123,15 @@ pub async fn plan(session: &Session, spec: Value, is_all: bool) -> Result<Restor
 
 fn show_plan(session: &Session, status: &RestoreStatus, is_fleet: bool) {
     let reader = &session.reader;
+    let report = status.report.clone().unwrap_or_default();
+    show!("{}", report::impact(report.interrupted_sites, report.reduced_sites));
+
     if let Some(plan) = &status.undo {
         let render = if is_fleet { fleet_plan::render } else { undo::plan };
         show!("{}", render(plan, status, reader));
         return;
     }
 
-    let report = status.report.clone().unwrap_or_default();
     show!("{}{}", report::volumes(&status.volumes, reader), report::preview(&report, reader));
     for it in status.failures.iter().chain(&status.notices) {
         say!("{}", format!("{}: {}", it.site, with_flags(&it.message)).trim_start_matches(": "));

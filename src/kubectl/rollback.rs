@@ -58,6 +58,9 @@ pub struct Review {
     /// Also use the backups and volumes of an earlier Site with this ID. They may be another tenant's.
     #[arg(long)]
     pub include_purged: bool,
+    /// Replace the named PVCs without saving the other volumes of their workloads first.
+    #[arg(long)]
+    skip_safety_backup: bool,
     /// Print the plan and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -81,19 +84,28 @@ pub async fn rollback(session: &Session, args: &Args) -> Result<Exit> {
         Some(earlier) => undo_spec(session, earlier).await?,
         None => spec(session, args).await?,
     };
-    run(session, spec, &args.review).await
+    run(session, spec, json!({}), &args.review).await
 }
 
 /// Creates the Restore with this spec, confirms its plan and follows it.
-pub async fn run(session: &Session, mut spec: Value, args: &Review) -> Result<Exit> {
+pub async fn run(
+    session: &Session,
+    mut spec: Value,
+    annotations: Value,
+    args: &Review,
+) -> Result<Exit> {
     spec["includePurged"] = json!(args.include_purged);
+    if args.skip_safety_backup {
+        spec["data"]["skipSafetyBackup"] = json!(true);
+    }
+
     if !args.yes && !args.dry_run && !is_interactive() {
         bail!(
             "cannot ask for confirmation without a terminal. Review the plan with --dry-run, then pass --yes"
         );
     }
     let interrupt = Interrupt::catch();
-    let metadata = json!({ "generateName": "rollback-" });
+    let metadata = json!({ "generateName": "rollback-", "annotations": annotations });
     let manifest = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "metadata": metadata, "spec": spec });
     let created = create(session, manifest).await?;
     let name = created.name_any();
@@ -265,7 +277,8 @@ fn describe(plan: &RollbackStatus, reader: &Reader) -> String {
         false => "",
     };
     format!(
-        "Rollback of Site {} (ID {})\n\n{table}\n{notes}\nWorkloads that stop and start again: {stopped}\n{undo}",
+        "{}Rollback of Site {} (ID {})\n\n{table}\n{notes}\nWorkloads that stop and start again: {stopped}\n{undo}",
+        super::view::report::impact(plan.interrupts.into(), 0),
         plan.site,
         quoted(&plan.site_id, 60)
     )

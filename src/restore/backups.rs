@@ -1,8 +1,13 @@
 //! Builds the Backups that a Restore takes before or after it changes something.
 
-use kube::ResourceExt;
+use kube::{Api, Client, ResourceExt};
 
-use crate::kinds::{Backup, BackupPurpose, BackupSpec, Site, SiteRef, Time, names};
+use crate::cluster::create_if_absent;
+use crate::kinds::{
+    Backup, BackupPurpose, BackupSpec, ConditionType, Conditions, Reason, Site, SiteRef, Time,
+    names,
+};
+use crate::restore::volume::facts::{Safety, Stop};
 use crate::store::{Store, StoreError};
 
 /// How long the state from before a change is kept.
@@ -40,4 +45,50 @@ pub fn new(site: &Site, when: &str, uid: &str, keep_until: Time, is_safety: bool
 /// After a repair from an older one, the default has the damage, so the next backup must replace it.
 pub async fn default_location(store: &Store, id: &str) -> Result<Option<String>, StoreError> {
     Ok(store.site_catalogue(id).await?.default_backup().await?.map(|entry| entry.location))
+}
+
+/// Creates a Backup of only these PVCs, and returns it once it has saved them all.
+pub async fn save_volumes(
+    client: &Client,
+    mut new: Backup,
+    claims: &[String],
+    method: Safety,
+) -> Result<Backup, Stop> {
+    new.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), claims.join(","));
+    if method == Safety::Copy {
+        new.labels_mut().insert(names::LABEL_DATA_ASKED.to_owned(), "true".to_owned());
+    }
+
+    let api = Api::<Backup>::all(client.clone());
+    let name = new.name_any();
+    let live = api.get_opt(&name).await?;
+    if live.is_none() {
+        create_if_absent(&api, &new).await?;
+    }
+    let Some(backup) = live.filter(Backup::has_ended) else {
+        return Err(Stop::Wait(
+            Reason::BackingUp,
+            format!("waiting for Backup {name} of the newer volumes"),
+        ));
+    };
+
+    let status = backup.status.clone().unwrap_or_default();
+    let is_saved = |claim: &String| {
+        status.snapshots.iter().any(|it| it.claim == *claim)
+            || status
+                .data
+                .iter()
+                .flat_map(|data| &data.copies)
+                .any(|it| it.name == *claim && it.content.is_some())
+    };
+    if backup.is_verified() && claims.iter().all(is_saved) {
+        return Ok(backup);
+    }
+    let cause = status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message);
+    Err(Stop::Failed(
+        Reason::NoSafetyBackup,
+        format!(
+            "Backup {name} has not saved the volumes with newer data: {cause}. Fix that and try again. If you have saved the data yourself, add --skip-safety-backup"
+        ),
+    ))
 }

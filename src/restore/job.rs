@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::objects::key::ObjectKey;
-use crate::kinds::ClaimResult;
+use crate::journal::reversals::Reversal;
 use crate::kinds::format::{MAX_NAME_BYTES, displayed};
-use crate::kinds::{Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, Time, VerifiedSite};
+use crate::kinds::{
+    ClaimResult, Hook, PlanBackup, PlanEntity, Reason, RestoreFailure, Time, VerifiedSite,
+};
 use crate::store::{CataloguedApp, Identity};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +39,9 @@ pub struct FollowUp {
     /// The fields that go back in the objects that are created again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fields: BTreeMap<ObjectKey, Vec<String>>,
+    /// The objects that need no write, each with the paths and digests of the bad values that must not return.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub bad_values: BTreeMap<ObjectKey, Vec<(String, u32)>>,
     /// Whether the tenant cannot serve without the undo of another entry, so that waiting is useless.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stays_down: bool,
@@ -46,6 +51,12 @@ pub struct FollowUp {
     /// The objects that a DeletionPolicy declares as the state of stateful software.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub state: Vec<ObjectKey>,
+    /// The added objects that stay because of later work.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub built_on: Vec<ObjectKey>,
+    /// What the journal must remember once the gate has passed the plan, and for how many seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reversal: Option<(Reversal, i64)>,
 }
 
 impl FollowUp {

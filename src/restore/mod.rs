@@ -16,6 +16,7 @@ mod dry_run;
 mod estimate;
 #[cfg(test)]
 mod fixtures;
+mod gate;
 mod history;
 mod job;
 mod memory_budget;
@@ -24,7 +25,7 @@ mod new_claim;
 mod objects;
 mod observe;
 mod orphans;
-mod policies;
+
 mod registry;
 mod removal;
 mod rollback;
@@ -213,6 +214,7 @@ impl Reconciler {
         RestoreContext {
             cluster,
             defaults: Arc::default(),
+            policies: Arc::default(),
             store: self.store.clone(),
             restore: restore.name_any(),
             uid: uid.to_owned(),
@@ -262,8 +264,9 @@ impl Reconciler {
                 none.insert(Forecast::load(&self.store, drill, movers).await)
             }
         };
+        let mut unreadable = vec![];
         if facts.restore.spec.source.store.is_some() && !facts.restore.spec.cancel {
-            facts.policies = policies::restore_policies(context).await?;
+            unreadable = context.read_policies().await?;
         }
         if facts.restore.status.as_ref().is_none_or(|status| status.start_time.is_none()) {
             // Report what the cluster lacks before creating any site.
@@ -279,6 +282,7 @@ impl Reconciler {
         let reporter = async {
             while receiver.changed().await.is_ok() {
                 let update = receiver.borrow_and_update().clone();
+                facts.policies = [unreadable.clone(), context.policy_notices().await].concat();
                 let started = Instant::now();
                 // A failed update is repeated by the final write or the next reconcile.
                 if let Err(error) = self.report_progress(facts, scope, &state, update).await {
@@ -322,6 +326,7 @@ impl Reconciler {
             }
             facts.restore = now.restore;
         }
+        facts.policies = [unreadable, context.policy_notices().await].concat();
         let update = ProgressUpdate::of(&scope.jobs, sites, forecast);
         let decision = self.report_progress(facts, scope, &state, update).await?;
         if decision.requeue.is_none()

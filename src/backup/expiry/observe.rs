@@ -129,7 +129,10 @@ pub async fn open(ctx: &Context, store: &Store, has_snapshots: bool) -> Result<O
         Arc::new(if has_snapshots { cleanup::other_contents(ctx).await? } else { vec![] });
     let mut requests = BTreeSet::new();
     // A request can wait for its date for months. Its hold takes new backups.
-    for request in all.into_iter().filter(|request| ScheduledRecord::of(request).is_none()) {
+    for request in all
+        .into_iter()
+        .filter(|request| ScheduledRecord::of(request).is_none_or(|it| !it.awaits_date()))
+    {
         requests.extend(request.uid());
         needed.ids.extend(request.spec.target.ids);
         let plan = request.status.and_then(|status| status.plan);

@@ -74,12 +74,13 @@ impl Records {
         for request in &self.requests {
             all.extend(request.targets.iter().map(|target| of_request(request, target)));
         }
-        for ScheduledRecord { request, .. } in &self.scheduled {
+        for ScheduledRecord { request, not_before_time, .. } in &self.scheduled {
+            let outcome = if not_before_time.is_some() { "Scheduled" } else { "Approved" };
             all.extend(
                 request
                     .targets
                     .iter()
-                    .map(|it| Row { outcome: "Scheduled".to_owned(), ..of_request(request, it) }),
+                    .map(|it| Row { outcome: outcome.to_owned(), ..of_request(request, it) }),
             );
         }
         let known: HashSet<&str> = self.requests.iter().map(|it| it.uid.as_str()).collect();

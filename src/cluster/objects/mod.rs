@@ -22,6 +22,7 @@ pub mod json_text;
 pub mod key;
 pub mod legal_holds;
 pub mod managers;
+pub mod outline;
 pub mod pages;
 pub mod readiness;
 pub mod references;

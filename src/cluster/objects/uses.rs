@@ -28,11 +28,23 @@ const OTHERS: [(&str, &str); 6] = [
 
 /// Custom resources use the same names for such fields, so this searches any spec.
 pub fn used_by(object: &Value) -> BTreeSet<ObjectKey> {
+    search(object, |_, _| true)
+}
+
+/// Returns the objects without which the Pods of a workload cannot start.
+pub fn required_by(workload: &Value) -> BTreeSet<ObjectKey> {
+    search(workload, |field, value| value["optional"] != true && field != "imagePullSecrets")
+}
+
+fn search(object: &Value, counts: impl Fn(&str, &Value) -> bool) -> BTreeSet<ObjectKey> {
     let namespace = object["metadata"]["namespace"].as_str();
     let mut used = BTreeSet::new();
     let mut pending = vec![("", &object["spec"])];
 
     while let Some((field, value)) = pending.pop() {
+        if !counts(field, value) {
+            continue;
+        }
         let kind = VALUE_SOURCES.iter().chain(&OTHERS).find(|it| it.0 == field);
         let name = value.as_str().or(value["name"].as_str());
         used.extend(

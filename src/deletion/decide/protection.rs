@@ -38,9 +38,11 @@ pub(super) fn retain_and_quarantine(
     events: &mut Vec<EventRecord>,
 ) -> Vec<Effect> {
     // A PVC without a snapshot can be copied only after its workload has stopped.
-    let backed_up = status.conditions.get(ConditionType::BackedUp).is_some_and(|gate| {
-        gate.status == ConditionStatus::True || gate.reason == Reason::DataNotStored.as_str()
-    });
+    // The final backup closes that gate again, and the hold stays in force meanwhile.
+    let backed_up = status.retention.is_some()
+        || status.conditions.get(ConditionType::BackedUp).is_some_and(|gate| {
+            gate.status == ConditionStatus::True || gate.reason == Reason::DataNotStored.as_str()
+        });
     let uid = input.facts.request_uid();
     let stops = stops_workloads(input);
     let mut orders = vec![];

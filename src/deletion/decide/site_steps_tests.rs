@@ -8,7 +8,7 @@ use crate::deletion::tests::fixtures::{
 };
 use crate::deletion::tests::simulator::{Crash, Simulator};
 use crate::hold::workload::Disk;
-use crate::kinds::{EntityPhase, RequestState};
+use crate::kinds::{ConditionType, Conditions, EntityPhase, RequestState};
 
 fn deletes(decision: &Decision) -> usize {
     let destroys = |e: &&Effect| matches!(e, Effect::Purge(_, step) if step.is_delete());
@@ -384,6 +384,25 @@ fn extends_a_backup_that_would_expire_too_early() {
     assert!(decision.effects.iter().any(|e| matches!(e, Effect::KeepLonger { .. })));
     assert_eq!(deletes(&decision), 0);
     assert_eq!(sim.run(100), RequestState::Completed);
+}
+
+#[test]
+fn the_hold_stays_in_force_during_a_later_backup() {
+    let mut sim =
+        until(&["a"], |it| it.facts.request.status.iter().any(|it| it.retention.is_some()));
+    sim.store_works = false;
+    let backups = &mut sim.facts.site_mut("a").backups;
+    let mut running = backups[0].clone();
+    running.metadata.name = Some("a-final-2".to_owned());
+    running.status = None;
+    backups.push(running);
+    sim.scale("a", 2);
+
+    sim.run(3);
+    assert!(
+        !sim.facts.request.status.as_ref().unwrap().conditions.is_true(ConditionType::BackedUp)
+    );
+    assert_eq!(sim.facts.site_mut("a").held[0].value["spec"]["replicas"], 0);
 }
 
 #[test]

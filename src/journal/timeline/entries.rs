@@ -145,7 +145,7 @@ struct Run {
     parts: Vec<Part>,
 }
 
-/// The actions, kinds and fields of a part.
+/// The actions and kinds of a part, with the changed fields or the added names.
 type Shape = BTreeSet<(TimelineAction, String, Vec<String>)>;
 
 fn is_restore(part: &Part) -> bool {
@@ -153,9 +153,17 @@ fn is_restore(part: &Part) -> bool {
 }
 
 fn shape_of(part: &Part) -> Shape {
+    // Kustomize and Helm put a hash or a revision into these names.
+    let may_be_generated = |it: &Event| it.key.is("", "ConfigMap") || it.key.is("", "Secret");
+    let has_others = !part.events.iter().all(may_be_generated)
+        || part.events.iter().any(|it| it.action != TimelineAction::Added);
+
     let describe = |event: &Event| {
         let fields = event.fields.iter().map(|it| without_tenant(&it.path, part, event));
-        (event.action, event.key.qualified_kind(), fields.collect())
+        let is_named =
+            event.action == TimelineAction::Added && (!may_be_generated(event) || !has_others);
+        let name = is_named.then(|| without_tenant(&event.key.name, part, event));
+        (event.action, event.key.qualified_kind(), fields.chain(name).collect())
     };
     part.events.iter().filter(|_| !is_restore(part)).map(describe).collect()
 }
@@ -181,8 +189,7 @@ fn by_values(parts: Vec<Part>) -> Vec<Entry> {
         part.events
             .iter()
             .filter(|_| !is_restore(part))
-            .flat_map(|it| &it.fields)
-            .map(|it| it.after)
+            .flat_map(|it| it.fields.iter().map(|field| field.after).chain(it.likeness))
             .collect()
     };
     let mut counts: HashMap<_, usize> = HashMap::new();

@@ -103,6 +103,7 @@ impl Draft {
 enum Series {
     Writes(Writer),
     Deletions,
+    Revocations,
     /// The order of replayed events says little, so a revocation stays apart from an accident.
     Replayed {
         writer: Writer,
@@ -112,12 +113,13 @@ enum Series {
 }
 
 impl Series {
-    fn of(event: &Event) -> Self {
+    fn of(event: &Event, is_revocation: bool) -> Self {
         match event.writer.clone() {
             writer if writer.is_reprieve() => Self::Writes(writer),
             writer if event.earliest.is_some() => {
                 Self::Replayed { writer, action: event.action, is_access: event.key.is_rbac() }
             }
+            _ if is_revocation => Self::Revocations,
             _ if event.action == Action::Deleted => Self::Deletions,
             writer => Self::Writes(writer),
         }
@@ -132,6 +134,7 @@ struct Drafts {
     parents: HashMap<String, (usize, Time)>,
     /// The times of the deletions that no writer explains.
     unexplained: BTreeSet<Time>,
+    revocations: HashSet<u64>,
 }
 
 impl Drafts {
@@ -169,7 +172,7 @@ impl Drafts {
     }
 
     fn open_for(&mut self, event: &Event) -> usize {
-        let series = Series::of(event);
+        let series = Series::of(event, self.revocations.contains(&event.hash));
         if let Some(index) =
             self.open.get(&series).filter(|it| self.all[**it].is_continued_by(event))
         {
@@ -186,12 +189,48 @@ impl Drafts {
     }
 }
 
+/// Returns the hashes of the deleted Roles and RoleBindings, unless their ServiceAccount, its workload or their Helm release
+/// went with them.
+fn revocations(deletions: &[Event]) -> HashSet<u64> {
+    let around = |event: &Event| {
+        let [start, end] = [-DELETION_SECONDS - 1, DELETION_SECONDS].map(|offset| {
+            deletions.partition_point(|it| it.time.seconds_since(event.time) <= offset)
+        });
+        &deletions[start..end]
+    };
+    let has_followed = |event: &Event, deleted: &Deleted| {
+        let is_helms = deleted.managers.iter().any(|it| it.starts_with("helm"));
+        around(event).iter().any(|other| {
+            is_helms && other.deleted.iter().any(|it| it.is_release)
+                || deleted.binds.iter().any(|key| {
+                    !key.is_rbac()
+                        && (other.key == *key
+                            || other.outline.iter().any(|it| it.uses.contains(key)))
+                })
+        })
+    };
+
+    let access = deletions
+        .iter()
+        .filter(|it| it.key.is_rbac())
+        .filter_map(|it| Some((it, &**it.deleted.as_ref()?)));
+    let (followed, alone): (Vec<_>, Vec<_>) =
+        access.partition(|(event, deleted)| has_followed(event, deleted));
+    let is_bound = |role: &Event| {
+        followed.iter().any(|(event, it)| {
+            it.binds.contains(&role.key)
+                && event.time.seconds_since(role.time).abs() <= DELETION_SECONDS
+        })
+    };
+    alone.into_iter().filter(|(it, _)| !is_bound(it)).map(|(it, _)| it.hash).collect()
+}
+
 /// `events` are in the order of time.
 pub fn split(site: &Arc<Identity>, events: Vec<Event>) -> Vec<Part> {
     // A deletion has no writer, so it looks for one among the finished drafts.
     let (deletions, writes): (Vec<_>, Vec<_>) =
         events.into_iter().partition(|it| it.action == Action::Deleted && !it.writer.is_reprieve());
-    let mut drafts = Drafts::default();
+    let mut drafts = Drafts { revocations: revocations(&deletions), ..Drafts::default() };
     writes.into_iter().for_each(|event| drafts.add(event));
 
     let is_unexplained = |event: &&Event| {

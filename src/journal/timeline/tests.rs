@@ -102,6 +102,18 @@ fn an_entry_is_one_action() {
             "0 a deleted Key/db; 8 a deleted Web/x; 9 b deleted Key/other; 30 c deleted Key/c; 30 c deleted Web/c",
             "0134 2",
         ),
+        (
+            "0 a added Web/preview ci; 0 a added Net/preview ci; 2 b added Web/billing ci; 2 b added Net/billing ci",
+            "01 23",
+        ),
+        (
+            "0 a added Web/a-shop ci; 0 a added Net/shop ci; 2 b added Web/b-shop ci; 2 b added Net/shop ci",
+            "0123",
+        ),
+        (
+            "0 a deleted RoleBinding.rbac.authorization.k8s.io/guest; 5 a deleted Key/db; 6 a deleted Web/x",
+            "0 12",
+        ),
         ("0 a deleted Key/db; 1 b deleted Key/other", "0 1"),
         (
             "0 a deleted Key/db; 1 a added Key/db undo-1; 99 b deleted Web/x undo-1; 99 a deleted Key/db undo-2",

@@ -31,6 +31,10 @@ pub(crate) enum Command<'a> {
     Undo {
         restore: &'a str,
     },
+    /// Requests the deletion of a Site.
+    Request {
+        id: &'a str,
+    },
     /// Gives these retained volumes back to their PVCs.
     FromBin {
         id: &'a str,
@@ -45,6 +49,9 @@ impl fmt::Display for Command<'_> {
             Self::Rollback { id, at, claims } => ("rollback", id, Some(*at), &claims[..], ""),
             Self::Rebind { id, at, claims } => ("rollback", id, *at, &claims[..], " --from=volume"),
             Self::FromBin { id, volumes } => ("bin restore", id, None, &volumes[..], ""),
+            Self::Request { id } => {
+                return write!(f, "{PLUGIN} request site {} --reason TEXT", site_argument(id));
+            }
             Self::Undo { restore } => return write!(f, "{PLUGIN} rollback --undo {restore}"),
         };
         write!(f, "{PLUGIN} {verb} {}", site_argument(id))?;

@@ -124,6 +124,12 @@ pub struct RollbackStatus {
     /// The workloads that are stopped and started again. Example: `StatefulSet/acme/db`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<String>,
+    /// True if one of those workloads has a ready Pod.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupts: bool,
+    /// The other PVCs of those workloads. They keep their newer data, and are saved first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub saved_claims: Vec<String>,
     /// For each of those that is a custom resource without a built-in rule, the number of its Pods on the PVCs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pods: BTreeMap<String, u32>,

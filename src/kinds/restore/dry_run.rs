@@ -53,6 +53,12 @@ pub struct DryRunReport {
     /// The number of older backups that are not listed.
     #[serde(default, skip_serializing_if = "super::report::is_none")]
     pub older_backups: i64,
+    /// The number of serving Sites in which the plan stops or restarts a workload.
+    #[serde(default, skip_serializing_if = "super::report::is_none")]
+    pub interrupted_sites: i64,
+    /// The number of serving Sites from which the plan removes objects.
+    #[serde(default, skip_serializing_if = "super::report::is_none")]
+    pub reduced_sites: i64,
     /// Identifies the objects that the plan overwrites, swaps or removes, for `spec.confirmPlan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,

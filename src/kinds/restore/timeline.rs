@@ -78,6 +78,9 @@ pub struct TimelineEntry {
     pub undone: Undone,
     /// The command that reverses it.
     pub command: String,
+    /// Why that command would be refused in all its Sites.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 /// Returns the command that reverses entries. `site_ids` is empty for all their Sites.

@@ -150,3 +150,13 @@ pub fn volumes(all: &[ClaimResult], reader: &Reader) -> String {
         false => reader.table(&["PVC", "SOURCE", "DATA FROM"], all.iter().map(row).collect()),
     }
 }
+
+/// Returns the first line of a plan.
+pub fn impact(interrupted: i64, reduced: i64) -> String {
+    let tenants = |count| crate::kinds::format::counted::<i64>(count, "serving tenant");
+    format!(
+        "This plan stops or restarts {}, and takes objects from {}.\n",
+        tenants(interrupted),
+        tenants(reduced)
+    )
+}

@@ -23,6 +23,7 @@ use crate::restore::objects::diff::is_edited_since_restore;
 use crate::restore::objects::differences;
 use crate::restore::removal::is_removable;
 
+const HEALTH_PORT: &str = "healthCheckNodePort";
 pub const CHANGED_AGAIN: &str =
     "has changed again during the recovery; stop whatever changes it, then run the command again";
 
@@ -88,7 +89,12 @@ fn existing(rules: &Rules, key: &ObjectKey, object: &Existing<'_>) -> Action {
     if let Some(reverted) = object.written {
         let is_incidental = planned.is_none() && !object.is_named;
         let has_password = key.is("", "Secret") && live["data"] == target["data"];
-        return if is_incidental && (is_controlled(live) || has_password) {
+        // A controller may renew its own Secret, but the value that was made for another disk locks the clients out.
+        let has_wrong_password = *disk != Disk::Unaffected
+            && fields::changed(target, live)
+                .iter()
+                .any(|it| it.is_value() && reverted.get(&it.path) == Some(&Some(it.after)));
+        return if is_incidental && (is_controlled(live) && !has_wrong_password || has_password) {
             Action::Nothing
         } else {
             written(key, reverted, target, live)
@@ -107,9 +113,7 @@ fn existing(rules: &Rules, key: &ObjectKey, object: &Existing<'_>) -> Action {
     let has_consent = rules.differing != Differing::RefuseStandIn
         || planned.is_some_and(|it| !it.is_stand_in)
         || matches!(disk, Disk::Returns(_));
-    let deletes_claims = target["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"]
-        == "Delete"
-        && target["spec"]["replicas"].as_i64() < live["spec"]["replicas"].as_i64();
+
     match disk {
         Disk::ReturnsWithState => Action::Swap("its state goes back with its volumes".to_owned()),
         Disk::Stays(claim, why) => conflict(format!(
@@ -119,9 +123,6 @@ fn existing(rules: &Rules, key: &ObjectKey, object: &Existing<'_>) -> Action {
             "a PVC cannot be reverted; to get its data back, use kubectl reprieve rollback",
         ),
         _ if let Some(why) = &object.obstacle => conflict(why),
-        _ if deletes_claims => conflict(
-            "not changed back, because fewer replicas would delete PVCs; scale it in yourself first",
-        ),
         _ if planned.is_some_and(|it| it.fingerprint != fingerprint(live, it.is_autoscaled)) => {
             conflict(CHANGED_AGAIN)
         }
@@ -230,6 +231,10 @@ pub fn target(rules: &Rules, key: &ObjectKey, object: &Existing<'_>) -> Value {
     }
 
     let mut target = with_routine_fields(wanted, live, object.is_autoscaled);
+    // A recreated load balancer has got another port, which cannot be changed.
+    if key.is("", "Service") && [wanted, live].iter().all(|it| it["spec"][HEALTH_PORT].is_i64()) {
+        copy_field(live, &mut target, &["spec", HEALTH_PORT]);
+    }
     if object.planned.is_none() && !is_named {
         suspensions(key, live).iter().for_each(|field| copy_field(live, &mut target, field));
     }

@@ -57,12 +57,13 @@ fn a_password_follows_its_disk_and_an_issued_token_stays() {
 
 #[test]
 fn a_recreated_service_is_overwritten_and_keeps_its_address() {
-    let service = |address, port| {
-        object("Service", json!({"spec": {"clusterIP": address, "ports": [{"port": port}]}}))
+    let service = |address: u16, port| {
+        let spec = json!({"clusterIP": format!("10.0.0.{address}"), "healthCheckNodePort": 30_000 + address, "ports": [{"port": port}]});
+        object("Service", json!({"spec": spec}))
     };
-    let original = service("10.0.0.1", 80);
-    let handmade = service("10.0.0.2", 81);
-    let redeployed = service("10.0.0.2", 80);
+    let original = service(1, 80);
+    let handmade = service(2, 81);
+    let redeployed = service(2, 80);
     let named = Existing { is_named: true, ..Existing::new(&original, &handmade, None) };
     let rules = Rules { differing: Differing::OverwriteNamed, ..Rules::default() };
 
@@ -88,5 +89,26 @@ fn only_the_bad_value_or_a_deletion_is_a_remainder() {
     ] {
         let object = Existing { written: Some(&written), ..Existing::new(&good, &live, None) };
         assert_eq!(actions(&object), expected, "{live}");
+    }
+}
+
+#[test]
+fn a_controller_may_renew_a_secret_but_not_bring_back_the_password_of_another_disk() {
+    let secret = |value| {
+        let metadata = json!({"ownerReferences": [{"controller": true}]});
+        object("Secret", json!({"metadata": metadata, "data": {"key": value}}))
+    };
+    let original = secret("b2xk");
+    let written = reverted(&original, &secret("bmV3"));
+
+    for (value, disk, expected) in [
+        ("bmV3", Disk::HasReturned, "RRRRR"),
+        ("bmV3", Disk::Unaffected, "-R---"),
+        ("dGhpcmQ=", Disk::HasReturned, "-R---"),
+    ] {
+        let live = secret(value);
+        let object =
+            Existing { written: Some(&written), disk, ..Existing::new(&original, &live, None) };
+        assert_eq!(actions(&object), expected, "{value}");
     }
 }

@@ -17,13 +17,15 @@ use self::tally::Tally;
 use super::job::{SitePhase, failure};
 use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
+use super::site::policies::State;
 use super::source::selection::SourceError;
 use super::source::{self, Facts};
 use super::timeline;
+use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::{Result, write_status};
 use crate::kinds::{
     ConditionStatus, ConditionType, Conditions, DryRunReport, ObjectOutcome, Reason, ReportType,
-    Restore, RestoreFailure, RestoreStatus, UndoSource,
+    Restore, RestoreFailure, RestoreStatus, UndoSource, names,
 };
 use crate::restore::action::rules::{Differing, Sites};
 use crate::restore::new_claim;
@@ -43,10 +45,21 @@ pub async fn reconcile(mut context: RestoreContext, facts: Facts) -> Result<Acti
     let mut tally = Tally::new(context.is_partial());
     let is_fleet = context.rules.sites == Sites::Lost && restore.spec.report.is_none();
     tally.groups = (!context.rules.has_backup() || is_fleet).then(Groups::default);
+    let unreadable =
+        if is_fleet { context.read_policies().await.unwrap_or_default() } else { vec![] };
     let (mut failures, mut notices) = match &restore.spec.source.recycle_bin {
         Some(source) if source.is_listing() => list_entries(&context, source, &mut tally).await,
         _ => (run(&context, &facts, &mut tally).await, source::notices(&facts)),
     };
+
+    for (name, _) in context.policies.lock().await.iter().filter(|(_, it)| it.1 == State::Created) {
+        tally.add(
+            &ObjectKey::new(names::GROUP, "DeletionPolicy", None, name),
+            ObjectOutcome::Create,
+            "",
+        );
+    }
+    notices.extend([unreadable, context.policy_notices().await].concat());
 
     let (now, generation) = (context.cluster.now(), restore.metadata.generation);
     let refused = tally.count(ObjectOutcome::Refuse);

@@ -19,12 +19,14 @@ use crate::restore::action::decide::{decide, is_deleting};
 use crate::restore::action::facts::{Place, Subject};
 use crate::restore::action::rules::Sites;
 use crate::restore::archive::{DesiredObject, Plan};
+use crate::restore::gate::observe::tenant;
 use crate::restore::job::{Job, JobScope};
 use crate::restore::objects::diff::without_rejected_address;
 use crate::restore::objects::owners::resolve_external;
 use crate::restore::objects::volumes::without_data;
 use crate::restore::objects::{ObjectWriter, WriteError, is_default_object};
 use crate::restore::site::actions::Planner;
+use crate::restore::site::added::Reverts;
 use crate::restore::site::app::restrict_to_app;
 use crate::restore::site::attempt::{Created, Interrupted};
 use crate::restore::site::context::RestoreContext;
@@ -34,6 +36,7 @@ use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::redeployed::outdated_history;
 use crate::restore::site::{namespaces, replacements, results, verify, volumes};
 use crate::restore::verdict::{self, verdict};
+use crate::restore::volume::dead_disks::Probe;
 use crate::restore::volume::decide::predict;
 use crate::restore::volume::facts::Stop;
 
@@ -115,6 +118,10 @@ pub async fn site(
         _ => HashSet::new(),
     };
     let planner = &Planner::new(context, &writer, job, &plan, &seen, &[]);
+    if let Some(live) = live.as_ref().filter(|_| prepared.is_ok() && job.is_site()) {
+        Box::pin(report_verdict(planner, live, tally)).await?;
+    }
+
     let mut preview = Preview {
         planner,
         context,
@@ -244,6 +251,25 @@ pub async fn site(
     }
 }
 
+/// Fails if the gate refuses the Site, and otherwise counts what its tenant would notice.
+async fn report_verdict(
+    planner: &Planner<'_>,
+    site: &Site,
+    tally: &mut Tally,
+) -> Result<(), Interrupted> {
+    let Planner { context, job, .. } = *planner;
+    let mut proposal = planner.propose(&Default::default()).await?.proposal;
+    proposal.dead_disks = planner.dead_disks(Probe::Events).await?;
+    let permit = context.admit(job, site, &proposal).await?;
+
+    let swaps = planner.next_swap().await?.values().any(Result::is_ok);
+    let is_interrupted =
+        permit.interrupts || swaps && tenant(&context.cluster, site, &[]).await?.serves();
+    tally.interrupted_sites += i64::from(is_interrupted);
+    tally.reduced_sites += i64::from(permit.takes_objects);
+    Ok(())
+}
+
 /// Returns how a plan shows an action. The outcomes are a released list.
 fn shown(action: Action, note: &str) -> Verdict {
     match action {
@@ -266,7 +292,7 @@ async fn report_follow_up(
     tally: &mut Tally,
 ) -> Result<(), Interrupted> {
     let Planner { context, job, plan, .. } = *planner;
-    for (key, action) in context.plan_removals(job).await? {
+    for (key, action) in context.plan_removals(job, Reverts::Pending).await? {
         created.removed.extend((action == Action::Remove).then(|| key.clone()));
         match shown(action, "was added, and is saved first") {
             (outcome @ (Skip | Refuse), why) => {
@@ -465,7 +491,12 @@ impl Preview<'_> {
             Err(Stop::Failed(_, why)) => return Ok(Some((Refuse, why))),
             Err(wait) => return Err(wait.into()),
         }
-        Ok(None)
+
+        let report = self
+            .context
+            .disk_report(self.job, &key.claim_name(), live["spec"]["volumeName"].as_str())
+            .await?;
+        Ok(report.map(|why| (Refuse, why)))
     }
 }
 

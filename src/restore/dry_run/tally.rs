@@ -32,6 +32,8 @@ pub struct Tally {
     digest: u64,
     pub backups: Vec<ReportedBackup>,
     pub older_backups: i64,
+    pub interrupted_sites: i64,
+    pub reduced_sites: i64,
     pub volumes: Vec<ClaimResult>,
     /// Only an undo and a restore of the whole store have these.
     pub groups: Option<Groups>,
@@ -153,6 +155,8 @@ impl Tally {
             backups: self.backups,
             older_backups: self.older_backups,
             digest: None,
+            interrupted_sites: self.interrupted_sites,
+            reduced_sites: self.reduced_sites,
         }
     }
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 use kube::ResourceExt;
 use serde_json::Value;
 
-use super::facts::{Effect, Facts, Staged, awaits_fill_in_place, original};
+use super::facts::{Effect, Facts, OTHERS_INFIX, Staged, awaits_fill_in_place, original};
 use super::outcome::{left_alone, notices, outcome};
 use super::plan::{check_site, check_volume, plan};
+use super::proposal::{self, is_untouched};
 use super::replace::{self, Step};
 use super::rivals::{Turn, turn};
 use super::state::decide as state;
@@ -20,18 +21,21 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::OriginalState;
 use crate::cluster::objects::holder::Holder;
+use crate::hold::gate::Action;
 use crate::hold::read::version_of;
-use crate::hold::volumes::hand_back;
-use crate::kinds::Command;
+use crate::hold::volumes::{edit_for, hand_back};
 use crate::kinds::format::{counted, duration, listed};
 use crate::kinds::{
-    ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
+    Command, ConditionStatus, ConditionType, Conditions, Reason, RestoreStatus, RollbackStage,
     RollbackStatus, RollbackVolume, SiteCounts, Time, names,
 };
+use crate::restore::backups;
 use crate::restore::decide::set_final_conditions;
+use crate::restore::gate::decide::Permit;
 use crate::restore::source::selection::SourceError;
 use crate::restore::verdict::{Verdict, verdict};
 use crate::restore::volume::claim::Binding;
+use crate::restore::volume::facts::Stop;
 
 /// A rollback that must end gives up on a write or a finalizer after this time without progress.
 const GIVE_UP_SECONDS: i64 = 60;
@@ -105,7 +109,7 @@ impl Decider<'_> {
     /// Returns why the rollback must not continue in its stage.
     fn stop_cause(&self) -> Option<String> {
         let restore = &self.facts.restore;
-        if restore.spec.cancel || restore.metadata.deletion_timestamp.is_some() {
+        if self.facts.is_cancelled() {
             return Some("the Restore was cancelled or deleted".to_owned());
         }
         if let Some(name) = self.facts.lost_namespaces.first() {
@@ -183,16 +187,19 @@ impl Decider<'_> {
     fn plan(&self) -> Decision {
         let Self { facts, now } = *self;
         let planned = match (self.stop_cause(), &facts.source) {
-            (None, Some(Ok(source))) => plan(facts, source, now).and_then(|(it, refusals)| {
-                Ok((
+            (None, _) if let Some(Stop::Failed(_, why)) = &facts.precautions.pending => {
+                Err(why.clone())
+            }
+            (None, Some(Ok(source))) => plan(facts, source, now).map(|(it, refusals)| {
+                (
                     [
                         source.notices.clone(),
                         notices(facts, &it, refusals),
-                        left_alone(facts, source, &it)?,
+                        left_alone(facts, source, &it),
                     ]
                     .concat(),
                     it,
-                ))
+                )
             }),
             (None, Some(Err(SourceError::Waiting(_, why)))) => {
                 let waiting = self.running(facts.plan().cloned(), Reason::StoreUnavailable, why);
@@ -306,7 +313,7 @@ impl Decider<'_> {
         let site = check_site(facts, &plan.site, &plan.site_id);
         if let Some(why) = self
             .stop_cause()
-            .or(site.clone().err())
+            .or(site.err())
             .or_else(|| self.lost_source(plan))
             .or(self.outdated(plan))
         {
@@ -328,13 +335,35 @@ impl Decider<'_> {
                 ..self.running(Some(plan.clone()), Reason::RollingBack, &why)
             };
         }
+
+        match (proposal::admit(facts, &plan.volumes), &facts.precautions.pending) {
+            (Err(harm), _) => self.refuse(&proposal::refusal(facts, &plan.volumes, &harm)),
+            (_, Some(Stop::Failed(_, why))) => self.refuse(why),
+            (_, Some(Stop::Wait(reason, why))) => self.running(Some(plan.clone()), *reason, why),
+            (Ok(permit), None) => self.begin(plan, &permit),
+        }
+    }
+
+    /// Enters the stage that stops the workloads.
+    fn begin(&self, plan: &RollbackStatus, permit: &Permit) -> Decision {
+        let facts = self.facts;
+        if let Some(claim) =
+            proposal::saves(facts, permit).iter().find(|it| !plan.saved_claims.contains(it))
+        {
+            return self.refuse(&format!(
+                "PVC {claim} is not in the plan, and must be saved first; roll back again"
+            ));
+        }
+
         let may_delete = facts.claims.iter().map(|(claim, live)| Effect::CheckDeletion {
             namespace: split_claim(claim).0.to_owned(),
             claim: version_of(&live["metadata"]),
         });
         // The mark of a restore that has stopped must stay, so that the next one continues it.
-        let mark = site
-            .is_ok_and(|it| !it.annotations().contains_key(names::ANNOTATION_RESTORE))
+        let mark = facts
+            .site
+            .as_ref()
+            .is_some_and(|it| !it.annotations().contains_key(names::ANNOTATION_RESTORE))
             .then_some(Effect::MarkSite);
         let effects = may_delete.chain([Effect::AddFinalizer]).chain(mark).collect();
         let message = match plan.workloads.as_slice() {
@@ -376,7 +405,7 @@ impl Decider<'_> {
         let mut effects = stop::effects(facts, plan, self.now);
         let is_filling = !reverts && plan.volumes.iter().any(awaits_fill_in_place);
         let step = |planned: &RollbackVolume| {
-            if facts.is_in_lost_namespace(&planned.claim) {
+            if facts.is_in_lost_namespace(&planned.claim) || is_untouched(facts, planned) {
                 return Step::Done;
             }
             if is_filling && awaits_fill_in_place(planned) {
@@ -467,6 +496,9 @@ impl Decider<'_> {
     fn start(&self, plan: &RollbackStatus) -> Decision {
         let (facts, holder) = (self.facts, self.facts.holder());
         let stranded = stranded::claims(facts, plan);
+        let untouched = Vec::from_iter(
+            plan.volumes.iter().filter(|it| is_untouched(facts, it)).map(|it| it.claim.clone()),
+        );
         let startable =
             facts.workloads.iter().filter(|it| !stranded.iter().any(|of| it.uses(&of.claim)));
         let workloads = startable.filter_map(|it| {
@@ -484,7 +516,9 @@ impl Decider<'_> {
         let own = &[holder.clone(), Holder::Binding(facts.owner().uid)];
         let bound = || {
             let settled = facts.claims.iter().filter(|(name, _)| {
-                !facts.is_in_lost_namespace(name) && stranded.iter().all(|it| it.claim != **name)
+                !untouched.contains(name)
+                    && !facts.is_in_lost_namespace(name)
+                    && stranded.iter().all(|it| it.claim != **name)
             });
             settled.filter_map(|(_, claim)| Some((claim, facts.volume_of(claim)?)))
         };
@@ -498,7 +532,14 @@ impl Decider<'_> {
         let stop_cause = self.stop_cause().or(self.rival(plan));
         let may_wait = stop_cause.is_none() && stranded.is_empty()
             || self.now.seconds_since(plan.stage_time) < BIND_SECONDS;
-        let edits = workloads.chain(databases).map(|(edit, _)| edit).chain(volumes);
+        let abandoned = untouched.iter().filter_map(|claim| {
+            edit_for(Action::Abandon {
+                volume: facts.volume_of(&facts.claims[claim])?,
+                rollback_uid: &facts.owner().uid,
+            })
+        });
+        let edits =
+            workloads.chain(databases).map(|(edit, _)| edit).chain(volumes).chain(abandoned);
         let mut effects: Vec<Effect> = edits.map(Effect::Edit).collect();
         stop::lift_fences(facts, &mut effects);
         if effects.is_empty() && is_unbound && may_wait {
@@ -537,10 +578,14 @@ impl Decider<'_> {
             );
         }
         if let Some(cause) = &plan.revert_cause {
+            let left =
+                String::from_iter(untouched.iter().map(|it| {
+                    format!(". PVC {it} is still terminating, and its volume is retained")
+                }));
             return self.end(
                 Reason::RollbackReverted,
                 format!(
-                    "the PVCs have their previous volumes, and the workloads were started: {cause}"
+                    "the PVCs have their previous volumes, and the workloads were started: {cause}{left}"
                 ),
             );
         }
@@ -620,6 +665,11 @@ impl Decider<'_> {
                 "; the state in {objects} went back too, and Backup {backup} has its previous version"
             );
         }
+        if let Some(site) = self.facts.site.as_ref().filter(|_| !plan.saved_claims.is_empty()) {
+            let backup = backups::name(site, OTHERS_INFIX, &self.facts.owner().uid);
+            text +=
+                &format!("; Backup {backup} has saved {}", listed(&plan.saved_claims, MAX_NAMED));
+        }
         if !lost.is_empty() {
             text += &format!(
                 "; the previous volume {} was deleted or is no longer retained",
@@ -668,7 +718,9 @@ impl Decider<'_> {
     fn running(&self, mut plan: Option<RollbackStatus>, reason: Reason, message: &str) -> Decision {
         // A mover has its own deadline, so its work counts as progress.
         let is_filling = |it: &Staged| matches!(it, Staged::Waiting(Reason::FillingVolumes, _));
-        if let Some(plan) = plan.as_mut().filter(|_| self.facts.staged.values().any(is_filling))
+        if let Some(plan) = plan
+            .as_mut()
+            .filter(|_| self.facts.staged.values().any(is_filling) || reason == Reason::BackingUp)
             && self.now.seconds_since(plan.stage_time) >= STAGE_TIMEOUT_SECONDS / 10
         {
             plan.stage_time = self.now;

@@ -18,12 +18,16 @@ use crate::hold::gate::VolumeToken;
 use crate::hold::operated::Operated;
 use crate::hold::workload::{Edit, HeldObject};
 use crate::journal::facts::Entries;
-use crate::kinds::RestoreFailure;
-use crate::kinds::{Backup, Reason, RollbackStateObject, RollbackVolume};
-use crate::kinds::{Restore, RollbackStatus, Site};
+use crate::kinds::{
+    Backup, Reason, Restore, RestoreFailure, RollbackStateObject, RollbackStatus, RollbackVolume,
+    Site,
+};
+use crate::restore::gate::facts::{DeadDisk, StuckPod, Tenant};
 use crate::restore::serving::Problem;
 use crate::restore::source::selection::SourceError;
-use crate::restore::volume::{self, claim::Provided};
+use crate::restore::volume;
+use crate::restore::volume::claim::Provided;
+use crate::restore::volume::facts::Stop;
 use crate::snapshots::objects::Owner;
 use crate::store::{CatalogueEntry, Identity};
 
@@ -70,6 +74,20 @@ pub struct Facts {
     pub problems: Vec<Problem>,
     /// The Services that must serve afterwards. Read only while the rollback is preparing.
     pub services: Vec<String>,
+    pub precautions: Precautions,
+}
+
+/// A part of the name of the Backup that saves the other volumes of a workload.
+pub const OTHERS_INFIX: &str = "others";
+
+/// The facts for the gate. Read for planning, and again just before the workloads stop.
+#[derive(Clone, Debug, Default)]
+pub struct Precautions {
+    pub tenant: Tenant,
+    pub stuck_pods: Vec<StuckPod>,
+    pub dead_disks: Vec<DeadDisk>,
+    /// Why the test of the disks or the backup of the other volumes is not done.
+    pub pending: Option<Stop>,
 }
 
 /// What stateful software has recorded about the volumes.
@@ -121,6 +139,10 @@ pub fn original(planned: &RollbackVolume) -> Value {
 }
 
 impl Facts {
+    pub fn is_cancelled(&self) -> bool {
+        self.restore.spec.cancel || self.restore.metadata.deletion_timestamp.is_some()
+    }
+
     pub fn is_fenced(&self, claim: &str) -> bool {
         let (namespace, name) = split_claim(claim);
         let live = self.namespaces.iter().find(|it| it.name_any() == namespace);

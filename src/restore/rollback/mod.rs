@@ -13,7 +13,9 @@ mod facts;
 mod observe;
 mod outcome;
 mod plan;
+mod precautions;
 mod preview;
+mod proposal;
 mod replace;
 mod rivals;
 mod state;
@@ -25,15 +27,15 @@ mod units;
 
 use std::time::Duration;
 
-use kube::Api;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::runtime::reflector::Store;
+use kube::{Api, ResourceExt};
 
 use super::site::context::RestoreContext;
 use super::source;
 use crate::cluster::{Result, set_finalizer, write_status};
-use crate::kinds::Restore;
+use crate::kinds::{Restore, names};
 
 pub use preview::preview;
 
@@ -41,7 +43,7 @@ const ERROR_RETRY: Duration = Duration::from_secs(2);
 
 pub async fn reconcile(
     context: &RestoreContext,
-    source: source::Facts,
+    mut source: source::Facts,
     restores: &Store<DeserializeGuard<Restore>>,
 ) -> Result<Action> {
     let ctx = &context.cluster;
@@ -52,6 +54,15 @@ pub async fn reconcile(
     }
     // Read these first, so that the PVCs show everything that an ended rollback has done.
     let all = restores.state();
+    // The cancellation of an undo or a restore applies to its rollback, unless only the earlier volumes fit the password.
+    let must_finish =
+        source.restore.annotations().contains_key(names::ANNOTATION_PASSWORD_RESTORED);
+    let is_owner = |it: &&Restore| {
+        source.restore.owner_references().iter().any(|of| it.metadata.uid.as_ref() == Some(&of.uid))
+    };
+    source.restore.spec.cancel |=
+        !must_finish && all.iter().flat_map(|it| &it.0).filter(is_owner).any(|it| it.spec.cancel);
+
     let running = all.iter().flat_map(|it| &it.0).filter(|it| rivals::running(it).is_some());
     let rollbacks = running.cloned().collect();
     let facts = observe::observe(context, source, rollbacks).await?;

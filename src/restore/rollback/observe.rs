@@ -116,6 +116,7 @@ pub async fn observe(
         state_backup: None,
         problems: vec![],
         services: vec![],
+        precautions: Default::default(),
     };
     for name in namespaces.iter().filter(|_| started.is_some()) {
         let live = Api::<Namespace>::all(client.clone())
@@ -169,6 +170,7 @@ pub async fn observe(
         facts.history = read_history(context, &facts, source).await;
     }
     facts.obstacles = obstacles(context, &facts).await?;
+    Box::pin(super::precautions::observe(context, &mut facts, &namespaces)).await?;
 
     if let Some(Ok(source)) = &facts.source
         && let Ok((planned, _)) = super::plan::plan(&facts, source, context.cluster.now())
@@ -340,12 +342,11 @@ async fn stage(
             all.insert(planned.claim.clone(), Staged::Waiting(Reason::RollingBack, progress));
         }
     }
-    let is_cancelled =
-        facts.restore.spec.cancel || facts.restore.metadata.deletion_timestamp.is_some();
+
     let mut open: Vec<_> = plan
         .volumes
         .iter()
-        .filter(|it| it.volume.is_none() && !starts_empty(it) && !is_cancelled)
+        .filter(|it| it.volume.is_none() && !starts_empty(it) && !facts.is_cancelled())
         .collect();
     // The later PVCs of a Pod follow the first.
     open.sort_by_key(|it| &it.claim);

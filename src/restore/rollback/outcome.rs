@@ -1,18 +1,19 @@
 //! Describes the PVCs and workloads of a rollback for the verdict, and names the PVCs that it leaves alone. Pure.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
-use super::facts::Facts;
-use super::facts::Source;
+use super::facts::{Facts, Source};
 use super::plan::Refusals;
 use super::units;
 use crate::cluster::objects::disks::data::ClaimData;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
-use crate::kinds::{Command, Reason, RestoreFailure, RollbackStatus};
+use crate::kinds::{Reason, RestoreFailure, RollbackStatus};
 use crate::restore::job::failure;
 use crate::restore::serving::Expected;
-use crate::restore::verdict::{Asked, Claim, Outcome, Verdict, verdict};
+use crate::restore::verdict::{Asked, Claim, Outcome};
 
 const MAX_NOTICES: usize = 50;
 
@@ -30,8 +31,8 @@ pub fn has_data(facts: &Facts, claim: &str, live: &Value) -> bool {
         && facts.site.iter().all(|it| !it.spec.is_scratch(claim) && !it.spec.excludes(claim))
 }
 
-/// Returns the PVCs outside the plan that its workloads use. Those with data are `asked` for this.
-fn others(facts: &Facts, plan: &RollbackStatus, asked: Asked) -> Vec<Claim> {
+/// Returns the PVCs outside the plan that its workloads use.
+fn others(facts: &Facts, plan: &RollbackStatus) -> Vec<Claim> {
     let is_used = |claim| {
         facts.workloads.iter().any(|it| plan.workloads.contains(&it.path()) && it.uses(claim))
             || facts
@@ -42,7 +43,7 @@ fn others(facts: &Facts, plan: &RollbackStatus, asked: Asked) -> Vec<Claim> {
     let all =
         facts.all_claims.iter().filter(|(claim, _)| !is_planned(plan, claim) && is_used(claim));
     all.map(|(claim, live)| {
-        let asked = if has_data(facts, claim, live) { asked } else { Asked::Nothing };
+        let asked = if has_data(facts, claim, live) { Asked::Data } else { Asked::Nothing };
         Claim::of(claim, asked, Some(live), &facts.owner().uid)
     })
     .collect()
@@ -71,7 +72,12 @@ pub fn notices(facts: &Facts, plan: &RollbackStatus, refusals: Refusals) -> Vec<
         );
         failure(&plan.site, None, Reason::Restarted, why)
     });
+    let copied = plan.volumes.iter().filter(|it| it.volume.is_none() && plan.volumes.len() > 1);
+    let apart = BTreeSet::from_iter(
+        copied.filter_map(|it| facts.data.get(&it.claim)?.backup.saved_separately.clone()),
+    );
     refused
+        .chain(apart.into_iter().map(|why| failure(&plan.site, None, Reason::SavedSeparately, why)))
         .chain(rolling)
         .chain(state)
         .chain(advice.map(|why| failure(&plan.site, None, Reason::ReplicasMayDiverge, why)))
@@ -83,13 +89,8 @@ pub fn claim_label(claim: &str) -> Option<String> {
     Some(format!("v1 PersistentVolumeClaim {claim}"))
 }
 
-/// Returns a notice for each PVC of the Site that stays as it is. Fails if the plan could not succeed: a workload would
-/// lose a terminating PVC, or get only some of its volumes without the user having asked for that.
-pub fn left_alone(
-    facts: &Facts,
-    source: &Source,
-    plan: &RollbackStatus,
-) -> Result<Vec<RestoreFailure>, String> {
+/// Returns a notice for each PVC of the Site that stays as it is.
+pub fn left_alone(facts: &Facts, source: &Source, plan: &RollbackStatus) -> Vec<RestoreFailure> {
     let entry = source.entry.as_ref().filter(|_| !names_claims(facts));
     let why = |claim: &String| match entry {
         None => "the rollback does not name it".to_owned(),
@@ -98,48 +99,27 @@ pub fn left_alone(
         }
         Some(entry) => format!("backup {} has no snapshot or copy of it", entry.backup),
     };
-    let claims =
-        others(facts, plan, if names_claims(facts) { Asked::Data } else { Asked::Replacement });
-    if let Verdict::Failed(problems) = verdict(&Outcome { claims, ..Outcome::default() }) {
-        let deleted: Vec<_> =
-            problems.iter().filter(|it| it.reason == Reason::ClaimTerminating).collect();
-        let all = plan.volumes.iter().map(|it| &it.claim).chain(deleted.iter().map(|it| &it.claim));
-        let flags: String = all.clone().map(|it| format!(" --claim {it}")).collect();
-        return Err(match (deleted.first(), &problems[0], entry) {
-            (Some(it), ..) => format!(
-                "{}, and would be gone as soon as its Pods stop; name all of these PVCs:{flags}",
-                it.message
-            ),
-            (None, it, None) => it.message.clone(),
-            (None, it, Some(entry)) => format!(
-                "PVC {} would keep its current data while the other PVCs of its workload go back, because {}. Choose another \
-                 backup with --at. To roll back only the others, run `{}`",
-                it.claim,
-                why(&it.claim),
-                Command::Rollback {
-                    id: &plan.site_id,
-                    at: entry.time,
-                    claims: all.cloned().collect()
-                }
-            ),
-        });
-    }
     let notice = |claim: &String| {
+        let saved = if plan.saved_claims.contains(claim) {
+            ". It is saved first, because an outdated member of its workload can overwrite it"
+        } else {
+            ""
+        };
         let object = claim_label(claim);
         failure(
             &plan.site,
             object,
             Reason::Excluded,
-            format!("keeps its current data, because {}", why(claim)),
+            format!("keeps its current data, because {}{saved}", why(claim)),
         )
     };
-    Ok(facts
+    facts
         .all_claims
         .keys()
         .filter(|claim| !is_planned(plan, claim))
         .take(MAX_NOTICES)
         .map(notice)
-        .collect())
+        .collect()
 }
 
 /// A rollback of all PVCs also answers for the Services that have failed since its backup.
@@ -181,7 +161,7 @@ pub fn outcome(facts: &Facts, plan: &RollbackStatus) -> Outcome {
     };
 
     Outcome {
-        claims: planned.chain(others(facts, plan, Asked::Data)).collect(),
+        claims: planned.chain(others(facts, plan)).collect(),
         not_ready: facts.problems.first().map(ToString::to_string),
         lacks_objects: plan.workloads.iter().filter(is_listed).any(|path| !existing.contains(path)),
         accepts_loss: facts.restore.spec.accept_data_loss,

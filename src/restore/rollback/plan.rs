@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use super::facts::Facts;
-use super::facts::Source;
-use super::units;
+use super::facts::{Facts, Source};
+use super::{proposal, units};
 use crate::cluster::objects::canonical::{canonical_form, field_owners};
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::disks::claim_record::former_claim;
@@ -17,11 +16,9 @@ use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::{RETAIN, can_be_marked};
 use crate::cluster::objects::third_party::rules_of;
 use crate::hold::workload::HeldKind;
-use crate::kinds::Command;
-use crate::kinds::RESTORE_STOPPED;
 use crate::kinds::{
-    DataSource, Restore, RollbackClaim, RollbackStage, RollbackState, RollbackStatus,
-    RollbackVolume, Site, Time, names,
+    Command, DataSource, RESTORE_STOPPED, Restore, RollbackClaim, RollbackStage, RollbackState,
+    RollbackStatus, RollbackVolume, Site, Time, names,
 };
 use crate::restore::archive::storage_classes;
 use crate::restore::volume::decide::predict;
@@ -126,8 +123,7 @@ pub fn plan(
     let mut refusals = facts.obstacles.clone();
     for wanted in &claims {
         let claim = &wanted.claim;
-        let planned = plan_volume(facts, site, source, wanted);
-        match planned.and_then(|volume| check_stoppable(facts, claim).map(|()| volume)) {
+        match plan_volume(facts, site, source, wanted) {
             Ok(volume) => volumes.push(volume),
             Err(why) => _ = refusals.insert(claim.clone(), format!("PVC {claim}: {why}")),
         }
@@ -137,6 +133,19 @@ pub fn plan(
         refusals.extend(unit.primary().err().map(|why| (unit.volumes[0].claim.clone(), why)));
     }
     refuse_related(facts, &mut volumes, &mut refusals);
+    let permit = loop {
+        let harm = match proposal::admit(facts, &volumes) {
+            Ok(permit) => break permit,
+            Err(harm) => harm,
+        };
+        let count = volumes.len();
+        let why = proposal::refusal(facts, &volumes, &harm);
+        refusals.extend(harm.claim().map(|it| (it.claim_name(), why.clone())));
+        refuse_related(facts, &mut volumes, &mut refusals);
+        if volumes.len() == count {
+            return Err(why);
+        }
+    };
     if volumes.is_empty() || !refusals.is_empty() && !facts.is_part_of_undo() {
         let distinct: BTreeSet<String> = refusals.into_values().collect();
         return Err(Vec::from_iter(distinct.into_iter().take(MAX_REFUSALS)).join(". "));
@@ -166,6 +175,8 @@ pub fn plan(
         json!([facts.restore.uid(), site.uid(), location, changes, workloads, primaries])
             .to_string();
     statement.extend(objects.iter().map(|it| it.object.as_str()));
+    let saved_claims = proposal::saves(facts, &permit);
+    statement.extend(saved_claims.clone());
     let planned = RollbackStatus {
         stage: RollbackStage::Planned,
         stage_time: facts.plan().map_or(now, |plan| plan.stage_time),
@@ -177,6 +188,8 @@ pub fn plan(
         volumes,
         workloads: workloads.into_iter().collect(),
         pods,
+        interrupts: permit.interrupts,
+        saved_claims,
         services: vec![],
         stopped: vec![],
         reversed_by: BTreeMap::new(),
@@ -353,33 +366,4 @@ fn pods_of_unknown_operators(facts: &Facts, volumes: &[RollbackVolume]) -> BTree
         *counts.entry(key.to_string()).or_default() += 1;
     }
     counts
-}
-
-/// Returns why one of the Pods of a PVC cannot be stopped.
-fn check_stoppable(facts: &Facts, claim: &str) -> Result<(), String> {
-    let operated = facts.operated_of(claim);
-    let is_operated = |uid: &str| operated.is_some_and(|it| it.owns(uid));
-
-    // No Pod runs on a PVC that does not exist.
-    if !facts.claims.contains_key(claim) {
-        return Ok(());
-    }
-
-    let using = facts.workloads.iter().filter(|it| it.uses(claim) && it.kind != HeldKind::Copy);
-    let using: Vec<_> = using.collect();
-
-    let namespace = split_claim(claim).0;
-    let is_covered = |of: &(String, String)| using.iter().any(|held| held.runs(namespace, of));
-    match facts
-        .users
-        .active(claim)
-        .filter(|it| !is_operated(&it.pod.uid) && it.recreated_by.is_none())
-        .find(|it| it.deleted.is_none() && !it.controller.as_ref().is_some_and(is_covered))
-    {
-        Some(user) => Err(format!(
-            "Pod {} uses it, and runs a task or has no controller that would recreate it; stop it first",
-            user.pod.name
-        )),
-        None => Ok(()),
-    }
 }

@@ -43,6 +43,8 @@ pub async fn preview(context: &RestoreContext, mut rollback: Restore) -> Result<
         let left =
             status.notices.iter().filter(|it| it.reason == Reason::ChangesNotUndone.as_str());
         let state = state.chain(left.map(|it| it.message.clone()));
+        let state =
+            state.chain(plan.saved_claims.iter().map(|it| format!("PVC {it} is saved first")));
         let gets = match &planned.volume {
             Some(volume) => format!("gets its volume {volume} back"),
             None => planned.data.as_ref()?.message.clone(),

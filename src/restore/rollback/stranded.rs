@@ -7,7 +7,8 @@ use crate::kinds::{Command, RestoredVolume, RollbackStatus, RollbackVolume, Volu
 /// Returns the PVCs that a revert has left without their previous volumes. Their workloads must stay stopped.
 pub fn claims(facts: &Facts, plan: &RollbackStatus) -> Vec<RestoredVolume> {
     let stranded = |planned: &RollbackVolume| {
-        let goal = reverted(facts, planned)?;
+        let goal =
+            reverted(facts, planned).filter(|_| !super::proposal::is_untouched(facts, planned))?;
         let is_back = facts
             .claims
             .get(&planned.claim)

@@ -7,17 +7,19 @@ use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::decide::{STAGE_TIMEOUT_SECONDS, decide};
-use super::facts::Source;
-use super::facts::{Effect, Facts, Staged};
+use super::facts::{Effect, Facts, Source, Staged};
 use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::users::{ClaimUser, ClaimUsers};
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::hold_record::apply_patch;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::outline::Outline;
 use crate::hold::fence::Fence;
 use crate::hold::read::{parse_workload, version_of};
 use crate::hold::workload::HeldKind;
 use crate::kinds::{ConditionType, Conditions, DataSource, Restore, RollbackStage, Time};
+use crate::restore::gate::facts::Tenant;
 use crate::restore::serving::Problem;
 use crate::restore::volume::facts as volume;
 use crate::store::fixtures::catalogued;
@@ -172,6 +174,13 @@ impl World {
         facts
     }
 
+    fn tenant(&self) -> Tenant {
+        let claims = self.claims.values().filter_map(|it| Outline::of(&ObjectKey::of(it)?, it));
+        Tenant::of(
+            claims.chain(Outline::of(&"StatefulSet.apps/acme/db".parse().unwrap(), &self.set)),
+        )
+    }
+
     fn facts(&self) -> Facts {
         let site = Identity { name: "acme".into(), uid: "su".into(), id: "s".into() };
         let mut entry = catalogued(site, "b", self.now, "location");
@@ -217,6 +226,7 @@ impl World {
             all_claims: self.claims.clone(),
             workloads: vec![held],
             services: vec![],
+            precautions: super::facts::Precautions { tenant: self.tenant(), ..Default::default() },
             problems: Vec::from_iter((self.is_broken || self.pod.is_none()).then_some(unready)),
             namespaces: vec![serde_json::from_value(self.namespace.clone()).unwrap()],
             state: super::facts::FoundState {

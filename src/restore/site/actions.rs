@@ -7,6 +7,7 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use super::attempt::Seen;
+use super::volumes::claim_key;
 use super::{replacements, swapped};
 use crate::cluster::objects::autoscalers::is_autoscaled;
 use crate::cluster::objects::discovery::Kind;
@@ -16,7 +17,7 @@ use crate::cluster::objects::routine::PULL_SECRET;
 use crate::cluster::{describe, is_conflict};
 use crate::journal::facts::Instance;
 use crate::journal::timeline::event::STAND_IN_SECONDS;
-use crate::kinds::{Reason, Restore, VolumeSource};
+use crate::kinds::{Reason, Restore, RollbackClaim, VolumeSource};
 use crate::restore::action::Action;
 use crate::restore::action::decide::{decide, target};
 use crate::restore::action::facts::{Disk, Existing, Place, Reverted, Subject};
@@ -39,7 +40,7 @@ pub struct Planner<'a> {
     pub plan: &'a Plan,
     pub seen: &'a HashMap<ObjectKey, Seen>,
     /// The rollbacks that have ended.
-    swaps: &'a [Restore],
+    pub swaps: &'a [Restore],
     next_swap: OnceCell<RollbackPreview>,
     workloads: OnceCell<Vec<Workload>>,
 }
@@ -145,13 +146,26 @@ impl<'a> Planner<'a> {
         let Self { context, writer, job, plan, seen, swaps, .. } = *self;
         let preview = || async {
             if job.is_site() && context.rules.has_backup() {
-                return Box::pin(replacements::preview(
-                    writer.provider(),
-                    plan,
-                    swaps,
-                    &mut vec![],
-                ))
-                .await;
+                let mut all =
+                    Box::pin(replacements::preview(writer.provider(), plan, swaps, &mut vec![]))
+                        .await?;
+                // The rollback of a lost Site can be planned only once that exists.
+                let running = all
+                    .iter()
+                    .filter(|(claim, it)| it.is_ok() && plan.is_in_running_part(&claim_key(claim)));
+                let claims = Vec::from_iter(
+                    running.map(|(claim, _)| RollbackClaim { claim: claim.clone(), volume: None }),
+                );
+                if context.is_dry_run && !claims.is_empty() {
+                    let next = context.replacement(job, plan, claims, swaps).await?;
+                    all.extend(
+                        (context.preview_rollback)(context, next)
+                            .await?
+                            .into_iter()
+                            .filter(|it| it.1.is_err()),
+                    );
+                }
+                return Ok(all);
             }
             match context.next_swap(job, plan, seen, swaps.len()).await? {
                 Some(next) => Ok((context.preview_rollback)(context, next).await?),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::attempt::{Created, Interrupted};
 use super::context::RestoreContext;
 use super::overwrite::Saved;
+use super::proposal::{of_removals, require};
 use crate::cluster::ObjectVersion;
 use crate::cluster::client::impersonate::{Deletion, delete_in_site};
 use crate::cluster::objects::breaker::is_frozen;
@@ -14,19 +15,32 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::legal_holds::shows_hold;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::routine::changes::Content;
-use crate::kinds::{Reason, RestoreFailure};
+use crate::kinds::{Reason, RestoreFailure, Site};
 use crate::restore::action::Action;
 use crate::restore::action::decide::{decide, is_deleting};
 use crate::restore::action::facts::Subject;
+use crate::restore::archive::Plan;
+use crate::restore::gate::decide::Permit;
 use crate::restore::job::{Job, failure};
 use crate::restore::removal::{Neighbour, obstacles};
 
 const KINDS_MAX_AGE: Duration = Duration::from_secs(5);
 const CHANGED: &str = "it has changed during the undo";
 
+/// Whether the changed objects have got their versions from before the additions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reverts {
+    Pending,
+    Done,
+}
+
 impl RestoreContext {
     /// Decides from live reads, for an undo and for its dry run.
-    pub async fn plan_removals(&self, job: &Job) -> Result<Vec<(ObjectKey, Action)>, Interrupted> {
+    pub async fn plan_removals(
+        &self,
+        job: &Job,
+        reverts: Reverts,
+    ) -> Result<Vec<(ObjectKey, Action)>, Interrupted> {
         let mut all = vec![];
         for (key, fingerprint) in &job.follow_up.removals {
             let live = self.cluster.read_object(key).await?;
@@ -45,7 +59,14 @@ impl RestoreContext {
             return Ok(all);
         }
 
-        let neighbours = self.neighbours(job, &wanted).await;
+        let mut neighbours = self.neighbours(&wanted).await;
+        for it in neighbours
+            .iter_mut()
+            .flatten()
+            .filter(|it| reverts == Reverts::Pending && job.overwrites.contains_key(&it.key))
+        {
+            it.uses.clear();
+        }
         let staying = match self.ban_on_removals(job).await? {
             Some(ban) => Err(ban),
             None => neighbours.map(|all| obstacles(&wanted, &all)),
@@ -77,7 +98,6 @@ impl RestoreContext {
 
     async fn neighbours(
         &self,
-        job: &Job,
         wanted: &BTreeSet<ObjectKey>,
     ) -> Result<Vec<Neighbour>, (Reason, String)> {
         let unknown = |error: String| {
@@ -94,23 +114,28 @@ impl RestoreContext {
                     .await;
             all.extend(listed.map_err(|it| unknown(it.to_string()))?.into_iter().flatten());
         }
-        // A real undo has reverted these by now, to versions from before the additions.
-        all.iter_mut()
-            .filter(|it| self.is_dry_run && job.overwrites.contains_key(&it.key))
-            .for_each(|it| it.uses.clear());
+
         Ok(all)
     }
 
     pub async fn remove_additions(
         &self,
         job: &Job,
+        site: &Site,
+        plan: &Plan,
         saved: &Saved,
         created: &mut Created,
     ) -> Result<Vec<RestoreFailure>, Interrupted> {
         let mut failures = vec![];
 
+        // The gate has counted on the other writes, and one of them may have failed.
+        let mut actions = self.plan_removals(job, Reverts::Done).await?;
+        let permit = match self.admit(job, site, &of_removals(job, plan, &actions)).await {
+            Err(Interrupted::Failed(refusal)) => return Ok(refusal),
+            verdict => verdict?,
+        };
+
         // A workload goes before what it uses, which stays if that fails.
-        let mut actions = self.plan_removals(job).await?;
         actions.sort_by_key(|(key, _)| key.group.is_empty());
         let mut refused = None;
 
@@ -120,7 +145,7 @@ impl RestoreContext {
                     Some(user) => {
                         Action::Refuse(Reason::Conflict, format!("{user} stays, and may use it"))
                     }
-                    None => self.remove(job, &key, saved).await?,
+                    None => self.remove(&permit, job, &key, saved).await?,
                 };
                 if matches!(action, Action::Refuse(..)) && !key.group.is_empty() {
                     refused = Some(key.clone());
@@ -147,10 +172,12 @@ impl RestoreContext {
 
     async fn remove(
         &self,
+        permit: &Permit,
         job: &Job,
         key: &ObjectKey,
         saved: &Saved,
     ) -> Result<Action, Interrupted> {
+        require(permit, key)?;
         let Some((kind, live)) = self.cluster.read_object(key).await? else {
             return Ok(Action::Nothing);
         };

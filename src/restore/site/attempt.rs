@@ -86,6 +86,9 @@ pub struct AttemptProgress {
     pub index: Option<Arc<Index>>,
     pub stage: Stage,
     pub overwritten: Overwritten,
+    pub has_stored_reversal: bool,
+    /// Whether a Secret now fits only the volumes that a swap brings back.
+    pub has_restored_password: bool,
     pub started: Option<Instant>,
     /// The stage durations, once the site is verified.
     pub durations: Option<Sample>,

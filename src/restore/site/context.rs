@@ -40,6 +40,8 @@ const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub struct RestoreContext {
+    /// Empty unless the source is the whole store.
+    pub policies: super::policies::Policies,
     /// The cluster context, with the client for bulk requests.
     pub cluster: Context,
     pub store: Store,

@@ -13,6 +13,8 @@ use super::namespaces;
 use super::redeployed::outdated_history;
 use super::verify::find_existing;
 use crate::cluster::objects::key::ObjectKey;
+use crate::journal::archives::write_reversal;
+use crate::journal::reversals::Reversal;
 use crate::kinds::format::listed;
 use crate::kinds::{Reason, RestoreFailure, Site};
 use crate::restore::action::rules::{Archive, Differing};
@@ -20,6 +22,7 @@ use crate::restore::archive::Plan;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::site::swap::with_workloads;
+use crate::restore::volume::dead_disks::Probe;
 
 pub struct Creation<'a> {
     pub context: &'a RestoreContext,
@@ -60,11 +63,20 @@ impl Creation<'_> {
         // Passwords and state come first, because a swap starts the workloads that read them.
         let mut seen = find_existing(writer, plan).await?;
         let planner = Planner::new(context, writer, job, plan, &seen, &progress.swaps);
-        let saved = Box::pin(planner.prepare_writes(site, &progress.overwritten)).await?;
-        let mut refusals = Box::pin(planner.overwrite(&saved, &mut progress.overwritten)).await?;
+        let dead = Box::pin(planner.dead_disks(Probe::Mount)).await?;
+        let (permit, saved) =
+            Box::pin(planner.prepare_writes(site, &progress.overwritten, dead)).await?;
+        if !progress.has_stored_reversal {
+            self.store_reversal().await?;
+            progress.has_stored_reversal = true;
+        }
+
+        let mut applied =
+            Box::pin(planner.overwrite(&permit, &saved, &mut progress.overwritten)).await?;
+        progress.has_restored_password |= applied.has_password;
 
         let mut notices = vec![];
-        let held_back = with_workloads(plan, &refusals.claims);
+        let held_back = with_workloads(plan, &applied.claims);
         for claim in held_back.iter().filter(|key| key.is_pvc()) {
             let why = "not restored, because its password or recorded state was not changed back";
             notices.push(plan.notice(claim, Reason::ChangesNotUndone, why.to_owned()));
@@ -72,8 +84,8 @@ impl Creation<'_> {
         held_back.iter().for_each(|key| plan.leave_out(key));
 
         let swapped = match context.rules.archive {
-            Archive::Events => context.swap_claims(job, plan, &seen, &progress.swaps).await?,
-            Archive::Backup => context.replace_claims(job, plan, replaced, &progress.swaps).await?,
+            Archive::Events => context.swap_claims(job, plan, &seen, progress).await?,
+            Archive::Backup => context.replace_claims(job, plan, replaced, progress).await?,
         };
         let outdated = outdated_history(&context.cluster, plan, &seen).await?;
         for key in swapped.left_out.iter().chain(&outdated) {
@@ -97,7 +109,7 @@ impl Creation<'_> {
         if !context.rules.has_backup() && !is_clean {
             // A controller may have been quicker to create a PVC.
             let seen = find_existing(writer, plan).await?;
-            context.swap_claims(job, plan, &seen, &progress.swaps).await?;
+            context.swap_claims(job, plan, &seen, progress).await?;
         }
         let mut created = created?;
 
@@ -105,7 +117,8 @@ impl Creation<'_> {
         if job.overwrites.values().any(|it| !it.needs.is_empty()) {
             let seen = find_existing(writer, plan).await?;
             let planner = Planner::new(context, writer, job, plan, &seen, &progress.swaps);
-            refusals = Box::pin(planner.overwrite(&saved, &mut progress.overwritten)).await?;
+            applied =
+                Box::pin(planner.overwrite(&permit, &saved, &mut progress.overwritten)).await?;
         }
 
         // These may differ from the archive in their routine fields, so the final plan verifies them.
@@ -117,16 +130,16 @@ impl Creation<'_> {
         }
         notices.extend(self.describe_overwrites(plan, &reverted, &created));
 
-        refusals
-            .failures
-            .extend(Box::pin(context.remove_additions(job, &saved, &mut created)).await?);
-        refusals.failures.extend(swapped.failures);
-        context.restart_readers(job, plan, &reverted, &progress.swaps, &mut created).await?;
+        applied.failures.extend(
+            Box::pin(context.remove_additions(job, site, plan, &saved, &mut created)).await?,
+        );
+        applied.failures.extend(swapped.failures);
+        context.restart_readers(job, site, plan, &reverted, &progress.swaps, &mut created).await?;
 
         // The workloads may not start until these are resolved.
         progress.wait_expired |=
-            !refusals.failures.is_empty() || !deleters.is_empty() || job.follow_up.stays_down;
-        created.refused.extend(refusals.failures);
+            !applied.failures.is_empty() || !deleters.is_empty() || job.follow_up.stays_down;
+        created.refused.extend(applied.failures);
         if !outdated.is_empty() {
             let names = listed(&Vec::from_iter(outdated.iter().map(ToString::to_string)), 30);
             let why =
@@ -153,6 +166,22 @@ impl Creation<'_> {
         }
         created.notices.extend(notices.into_iter().chain(swapped.notices));
         Ok(created)
+    }
+
+    async fn store_reversal(&self) -> Result<(), Interrupted> {
+        let Self { context, job, .. } = self;
+        let Some((reversal, keep_seconds)) = &job.follow_up.reversal else { return Ok(()) };
+
+        let reversal = Reversal { restore: context.restore.clone(), ..reversal.clone() };
+        let written = write_reversal(
+            &context.store,
+            &job.site,
+            &reversal,
+            context.cluster.now(),
+            *keep_seconds,
+        )
+        .await;
+        written.map(drop).map_err(|error| Interrupted::waiting(Reason::StoreUnavailable, error))
     }
 
     fn describe_overwrites(

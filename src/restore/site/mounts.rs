@@ -5,12 +5,12 @@ use serde_json::Value;
 
 use super::attempt::{AttemptProgress, Interrupted};
 use super::context::RestoreContext;
-use super::volumes::claim_key;
 use crate::cluster::objects::disks::users::{ClaimUsers, is_mounted};
-use crate::cluster::objects::disks::warnings::lost_disk;
-use crate::kinds::{ClaimResult, ClaimSource, Command, Reason};
+use crate::cluster::objects::disks::warnings::{lost_disk, means_lost};
+use crate::kinds::{ClaimResult, Reason};
 use crate::restore::archive::plan::Plan;
 use crate::restore::job::Job;
+use crate::restore::objects::volumes::wanted;
 
 /// How long a controller may need to create its first Pod.
 const POD_DELAY: std::time::Duration = std::time::Duration::from_secs(10);
@@ -59,54 +59,61 @@ impl RestoreContext {
         Ok(())
     }
 
-    /// Ends the wait if a driver says that a disk does not exist, because its Pods would never start.
-    /// A restore from a backup then begins again, and treats that volume as missing.
+    /// Ends the wait if a driver cannot find a disk. If that proves its loss, a restore from a backup begins
+    /// again, and treats the volume as missing.
     pub async fn check_disks(
         &self,
         job: &Job,
         plan: &Plan,
         progress: &mut AttemptProgress,
     ) -> Result<(), Interrupted> {
-        let mut lost = vec![];
-        for claim in plan.affected_claims().map(|key| key.claim_name()) {
-            let result = self
-                .read_claim(&claim)
+        let mut failures = vec![];
+        let mut is_lost = false;
+        for key in plan.affected_claims() {
+            let claim = key.claim_name();
+            let live = self.read_claim(&claim).await?.unwrap_or_default();
+            let Some(why) =
+                self.disk_report(job, &claim, live["spec"]["volumeName"].as_str()).await?
+            else {
+                continue;
+            };
+
+            is_lost |= self
+                .provider(job)
+                .observe_existing(wanted(plan, key), Some(&live))
                 .await?
-                .and_then(|live| Some(ClaimResult::recorded_on(&live)?.1));
-            let result = result
-                .filter(|it| matches!(it.source, ClaimSource::Volume | ClaimSource::Reattached));
-            if let Some(volume) = result.and_then(|it| it.volume)
-                && let Some(why) = lost_disk(&self.cluster.client, &claim, &volume).await?
-            {
-                lost.push((claim, why));
-            }
+                .loss()
+                .is_some();
+            failures.push(plan.notice(key, Reason::DiskMissing, why));
         }
 
-        let Some((claim, why)) = lost.first() else { return Ok(()) };
-        if self.rules.has_backup() && progress.begin_again() {
-            return Err(Interrupted::waiting(
-                Reason::Progressing,
-                format!("the disk of PVC {claim} is lost: {why}"),
-            ));
+        let Some(first) = failures.first() else { return Ok(()) };
+        if is_lost && progress.begin_again() {
+            return Err(Interrupted::waiting(Reason::Progressing, &first.message));
         }
+        Err(Interrupted::Failed(failures))
+    }
 
-        let entry = self
-            .store
-            .entry_of(&job.backup.location)
-            .await
-            .map_err(|error| Interrupted::unreadable(job, &error))?;
-        let claims = || lost.iter().map(|(claim, _)| claim.clone());
-        let advice = entry.filter(|it| claims().all(|claim| it.has_data_of(&claim))).map(|entry| {
-            let restore = Command::Restore { id: &job.site.id, at: Some(entry.time) };
-            format!(". To use the data of the backup and keep that volume, run `{}` and then `{restore}`", entry.rollback(claims()))
-        });
-        let describe = |(claim, why): &(String, String)| {
-            plan.notice(
-                &claim_key(claim),
-                Reason::DiskMissing,
-                format!("its disk is lost: {why}{}", advice.as_deref().unwrap_or_default()),
-            )
+    /// Quotes a driver that cannot find the disk of a PVC, and names the rollback.
+    pub async fn disk_report(
+        &self,
+        job: &Job,
+        claim: &str,
+        volume: Option<&str>,
+    ) -> Result<Option<String>, Interrupted> {
+        let Some(volume) = volume else { return Ok(None) };
+        let Some(why) = lost_disk(&self.cluster.client, claim, volume).await? else {
+            return Ok(None);
         };
-        Err(Interrupted::Failed(lost.iter().map(describe).collect()))
+
+        let verdict = if means_lost(&why) {
+            "its disk is lost"
+        } else {
+            "it keeps its disk, which may be healthy, but the driver reports"
+        };
+        let rollback = self.provider(job).rollback_for(claim, volume).await;
+        let advice = rollback
+            .map(|it| format!(". To give that disk up for the older data of a backup, run `{it}`"));
+        Ok(Some(format!("{verdict}: {why}{}", advice.unwrap_or_default())))
     }
 }

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use kube::{Api, ResourceExt};
 
 use super::actions::{Planner, Step, refusal};
+use super::proposal::{Proposed, require};
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
@@ -16,6 +17,8 @@ use crate::restore::action::decide::{CHANGED_AGAIN, reverted};
 use crate::restore::action::facts::Disk;
 use crate::restore::action::rules::Differing;
 use crate::restore::backups;
+use crate::restore::gate::decide::Permit;
+use crate::restore::gate::facts::{DeadDisk, Proposal};
 use crate::restore::site::attempt::{Interrupted, Overwritten};
 use crate::restore::site::context::RestoreContext;
 use crate::store::{Expected, Identity, OtherCluster};
@@ -24,10 +27,12 @@ use crate::store::{Expected, Identity, OtherCluster};
 pub type Saved = Result<HashMap<ObjectKey, Content>, (Reason, String)>;
 
 #[derive(Default)]
-pub struct Refusals {
+pub struct Applied {
     pub failures: Vec<RestoreFailure>,
     /// The PVCs that must keep their volumes, because their password or state has not gone back.
     pub claims: Vec<ObjectKey>,
+    /// Whether the password of a returning volume was written.
+    pub has_password: bool,
 }
 
 impl RestoreContext {
@@ -37,30 +42,25 @@ impl RestoreContext {
 }
 
 impl Planner<'_> {
-    /// Tries every overwrite before the first is stored, and waits for the safety backup if one is needed.
+    /// Asks the gate before the first write, and waits for the safety backup if one is needed.
     pub async fn prepare_writes(
         &self,
         site: &Site,
         written: &Overwritten,
-    ) -> Result<Saved, Interrupted> {
-        let Self { context, job, plan, .. } = *self;
-        let mut is_needed = !job.follow_up.removals.is_empty();
+        dead_disks: Vec<DeadDisk>,
+    ) -> Result<(Permit, Saved), Interrupted> {
+        let Self { context, job, .. } = *self;
+        let Proposed { proposal, overwrites, refused } = Box::pin(self.propose(written)).await?;
+        for (key, step) in refused {
+            self.record_refusal(&key, step, &mut Applied::default())?;
+        }
+        let permit = context.admit(job, site, &Proposal { dead_disks, ..proposal }).await?;
 
-        if self.seen.keys().any(|key| self.may_act_on(key)) {
-            let mut reader = context.open(job, plan).await?;
-            while let Some(entry) = reader.next().await? {
-                if self.may_act_on(&entry.key)
-                    && let Some(step) = self.checked_step(&entry, written.get(&entry.key)).await?
-                {
-                    is_needed |= step.action == Action::Overwrite;
-                    self.record_refusal(&entry.key, step, &mut Refusals::default())?;
-                }
-            }
-        }
+        let is_needed = !job.follow_up.removals.is_empty() || !overwrites.is_empty();
         if !is_needed && (self.seen.is_empty() || context.rules.differing == Differing::Keep) {
-            return Ok(Ok(HashMap::new()));
+            return Ok((permit, Ok(HashMap::new())));
         }
-        self.save(site, is_needed).await
+        Ok((permit, self.save(site, is_needed).await?))
     }
 
     async fn save(&self, site: &Site, is_needed: bool) -> Result<Saved, Interrupted> {
@@ -115,13 +115,14 @@ impl Planner<'_> {
     /// Decides again from live reads, and applies each overwrite whose needs exist.
     pub async fn overwrite(
         &self,
+        permit: &Permit,
         saved: &Saved,
         written: &mut Overwritten,
-    ) -> Result<Refusals, Interrupted> {
-        let mut refusals = Refusals::default();
+    ) -> Result<Applied, Interrupted> {
+        let mut applied = Applied::default();
         let saved_content = |key: &ObjectKey| saved.as_ref().ok()?.get(key);
         if !self.seen.keys().any(|key| self.may_act_on(key) || saved_content(key).is_some()) {
-            return Ok(refusals);
+            return Ok(applied);
         }
 
         let mut reader = self.context.open(self.job, self.plan).await?;
@@ -139,15 +140,18 @@ impl Planner<'_> {
                 && before
                     .is_some_and(|it| Content::of(&step.live).differs_from(it, step.is_autoscaled));
             if step.action == Action::Overwrite {
+                require(permit, key)?;
                 step.action = Box::pin(self.write(key, &step, saved)).await?;
             }
             if step.action == Action::Overwrite || was_written {
+                applied.has_password |=
+                    key.is("", "Secret") && matches!(step.disk, Disk::Returns(_));
                 written.entry(key.clone()).or_insert_with(|| reverted(&step.target, &step.live));
                 self.writer.return_fields(step.kind, &entry, &step.live).await?;
             }
-            self.record_refusal(key, step, &mut refusals)?;
+            self.record_refusal(key, step, &mut applied)?;
         }
-        Ok(refusals)
+        Ok(applied)
     }
 
     async fn write(
@@ -196,7 +200,7 @@ impl Planner<'_> {
         &self,
         key: &ObjectKey,
         step: Step<'_>,
-        refusals: &mut Refusals,
+        applied: &mut Applied,
     ) -> Result<(), Interrupted> {
         let Action::Refuse(reason, why) = step.action else { return Ok(()) };
         if self.context.is_settling() && reason == Reason::StillTerminating {
@@ -212,12 +216,12 @@ impl Planner<'_> {
             return Err(Interrupted::Failed(vec![failure]));
         }
 
-        refusals.failures.push(failure);
+        applied.failures.push(failure);
         match step.disk {
             Disk::Returns(claims) if reason != Reason::StillTerminating => {
-                refusals.claims.extend(claims)
+                applied.claims.extend(claims)
             }
-            Disk::Stays(..) => refusals
+            Disk::Stays(..) => applied
                 .claims
                 .extend(self.job.overwrites.get(key).iter().flat_map(|it| it.volumes.clone())),
             _ => {}

@@ -196,6 +196,10 @@ impl RestoreContext {
             }
             if self.marks(job) {
                 namespaces::adopted::check_tenant(self, job, &live).await?;
+                // A cluster that still has the backed-up Site has lost no policy, so a missing one was deleted.
+                if live.metadata.uid.as_ref() != Some(&job.site.uid) {
+                    self.restore_policies_of(&live).await?;
+                }
                 self.record_crossing(job, crossing).await?;
                 self.mark(&live, job, plan.total()).await?;
             }
@@ -214,6 +218,7 @@ impl RestoreContext {
             Interrupted::failed(job, Reason::ArchiveInvalid, why)
         })?;
         namespaces::adopted::check_tenant(self, job, &site).await?;
+        self.restore_policies_of(&site).await?;
         self.record_crossing(job, crossing).await?;
         let kinds = self.kinds().await?;
         let writer = self.writer(job, &kinds, "");

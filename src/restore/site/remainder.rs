@@ -2,14 +2,28 @@
 
 use super::actions::Planner;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::routine::fields::has_value;
 use crate::cluster::objects::transient::is_undoable;
 use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::action::Action;
 use crate::restore::action::decide::CHANGED_AGAIN;
+use crate::restore::job::failure;
 use crate::restore::site::attempt::{Created, Interrupted, Overwritten};
 
 impl Planner<'_> {
     pub async fn remainder(
+        &self,
+        created: &Created,
+        written: &Overwritten,
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let mut failures = self.unfinished(created, written).await?;
+        failures.extend(self.relapses().await?);
+
+        failures.retain(|new| created.refused.iter().all(|known| known.object != new.object));
+        Ok(failures)
+    }
+
+    async fn unfinished(
         &self,
         created: &Created,
         written: &Overwritten,
@@ -50,8 +64,20 @@ impl Planner<'_> {
             };
             failures.push(plan.notice(key, reason, why));
         }
+        Ok(failures)
+    }
 
-        failures.retain(|new| created.refused.iter().all(|known| known.object != new.object));
+    /// Checks the objects that were right when the undo was planned, and are therefore not in its archive.
+    async fn relapses(&self) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let mut failures = vec![];
+        for (key, bad) in &self.job.follow_up.bad_values {
+            let Some((_, live)) = self.context.cluster.read_object(key).await? else { continue };
+            if let Some((path, _)) = bad.iter().find(|(path, it)| has_value(&live, path, *it)) {
+                let why = format!("{CHANGED_AGAIN}. The field is {path}");
+                let object = Some(key.displayed());
+                failures.push(failure(&self.job.name, object, Reason::VerifyFailed, why));
+            }
+        }
         Ok(failures)
     }
 }

@@ -168,7 +168,7 @@ pub async fn prepare(
             }
         };
 
-        // A driver also reports `NotFound` if it does not know the node.
+        // The disk may only be out of reach.
         if let Some(volume) = it.loss.as_ref().and(it.current.as_ref()) {
             provider.keep_disk(volume).await?;
         }

@@ -158,6 +158,12 @@ impl RestoreContext {
         all: Vec<ClaimResult>,
         problems: &[Problem],
     ) -> Result<String, Interrupted> {
+        for it in &all {
+            if let Some(report) = self.disk_report(job, &it.claim, it.volume.as_deref()).await? {
+                return Ok(format!("; PVC {}: {report}", it.claim));
+            }
+        }
+
         let unreadable = |error| Interrupted::unreadable(job, &error);
         let Some(entry) = self.store.entry_of(&job.backup.location).await.map_err(unreadable)?
         else {

@@ -3,15 +3,14 @@
 
 use std::collections::HashMap;
 
-use kube::{Api, ResourceExt};
+use kube::ResourceExt;
 
 use super::attempt::{Interrupted, Seen};
 use super::context::RestoreContext;
-use crate::cluster::create_if_absent;
 use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::listed;
-use crate::kinds::{Backup, ClaimResult, ConditionType, Conditions, Reason, RestoreFailure, names};
+use crate::kinds::{ClaimResult, Reason, RestoreFailure, names};
 use crate::restore::archive::Plan;
 use crate::restore::backups::{self, SAFETY_SECONDS};
 use crate::restore::job::{Job, failure};
@@ -86,42 +85,24 @@ impl RestoreContext {
             .ok_or_else(|| Interrupted::waiting(Reason::Progressing, "the Site was deleted"))?;
         // Several Apps of one Site can be restored at once.
         let id = digest_of(format!("{}/{}", self.uid, job.name).as_bytes());
-        let mut new = backups::new(
+        let new = backups::new(
             &site,
             "volumes",
             &id["sha256:".len()..],
             self.created.plus_seconds(SAFETY_SECONDS),
             true,
         );
-        new.annotations_mut().insert(names::ANNOTATION_SAFETY_OF.to_owned(), claims.join(","));
-        if unsaved.iter().any(|(_, safety, _)| *safety == Safety::Copy) {
-            new.labels_mut().insert(names::LABEL_DATA_ASKED.to_owned(), "true".to_owned());
-        }
-        let (api, name) = (Api::<Backup>::all(self.cluster.client.clone()), new.name_any());
-        create_if_absent(&api, &new).await?;
-        let Some(backup) = api.get_opt(&name).await?.filter(Backup::has_ended) else {
-            return Err(Interrupted::waiting(
-                Reason::BackingUp,
-                format!("waiting for Backup {name} of the newer volumes"),
-            ));
+        let name = new.name_any();
+        let method = if unsaved.iter().any(|it| it.1 == Safety::Copy) {
+            Safety::Copy
+        } else {
+            Safety::Snapshot
         };
-        let status = backup.status.clone().unwrap_or_default();
-        let is_saved = |claim: &String| {
-            status.snapshots.iter().any(|it| it.claim == *claim)
-                || status
-                    .data
-                    .iter()
-                    .flat_map(|data| &data.copies)
-                    .any(|it| it.name == *claim && it.content.is_some())
+        let status = match backups::save_volumes(&self.cluster.client, new, &claims, method).await {
+            Err(Stop::Failed(reason, why)) => return Err(Interrupted::failed(job, reason, why)),
+            saved => saved?.status.unwrap_or_default(),
         };
-        if !backup.is_verified() || !claims.iter().all(is_saved) {
-            let why = format!(
-                "Backup {name} has not saved the volumes that are newer than the backup, so no controller got \
-                 them: {}. Fix that and restore again. If you have saved the data yourself, add --skip-safety-backup",
-                status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message)
-            );
-            return Err(Interrupted::failed(job, Reason::NoSafetyBackup, why));
-        }
+
         // The Backup object may be deleted long before its data.
         let entry = self.store.entry_of(status.location.as_deref().unwrap_or_default()).await;
         let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;

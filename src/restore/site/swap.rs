@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashMap};
 use kube::Api;
 use serde_json::json;
 
-use super::attempt::{Interrupted, Seen};
+use super::attempt::{AttemptProgress, Interrupted, Seen};
 use super::context::RestoreContext;
 use super::replacements;
-use super::swapped::outcome;
+use super::swapped::{outcome, plans};
 use super::volumes::claim_key;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::digest::digest_of;
@@ -16,6 +16,8 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{Reason, Restore, RestoreFailure, RestoreIds, RollbackClaim, names};
 use crate::restore::archive::Plan;
+use crate::restore::archive::plan::is_named;
+use crate::restore::gate::facts::{Consent, Mandate};
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::ObjectWriter;
 use crate::restore::objects::volumes::wanted;
@@ -98,6 +100,7 @@ impl RestoreContext {
             return Ok(None);
         }
         let (provider, mut claims, mut exists) = (self.provider(job), vec![], false);
+        let mut mandate = Mandate { consent: Consent::Named, ..Mandate::default() };
         for key in
             plan.items().map(|(key, _)| key).filter(|key| key.is_pvc()).collect::<BTreeSet<_>>()
         {
@@ -105,24 +108,71 @@ impl RestoreContext {
             let facts = provider.observe_existing(wanted(plan, key), live.as_ref()).await?;
             if needs_rebinding(&facts) {
                 exists |= live.is_some() || has_running_owner(plan, seen, key);
+                let is_replaced = facts.live.iter().any(|it| it.volume_name != facts.wanted.volume);
+                if is_replaced && !is_named(&self.selection.include, key) {
+                    mandate.consent = Consent::None;
+                }
                 claims.push(RollbackClaim { claim: key.claim_name(), volume: facts.wanted.volume });
+            } else if seen.get(key).is_some_and(|it| it.is_ours) {
+                mandate.returning.insert(key.clone());
             }
         }
-        Ok(exists.then(|| self.rollback(job, claims, number)))
+        Ok(exists.then(|| self.rollback(job, claims, mandate, number)))
     }
 
-    fn rollback(&self, job: &Job, mut claims: Vec<RollbackClaim>, number: usize) -> Restore {
+    fn rollback(
+        &self,
+        job: &Job,
+        mut claims: Vec<RollbackClaim>,
+        mut mandate: Mandate,
+        number: usize,
+    ) -> Restore {
+        mandate.returning.extend(claims.iter().skip(MAX_CLAIMS).map(|it| claim_key(&it.claim)));
+        let annotations = json!({ (names::ANNOTATION_CONSENT): json!(mandate).to_string() });
         claims.truncate(MAX_CLAIMS);
         let owner = json!({ "apiVersion": names::API_VERSION, "kind": "Restore", "name": self.restore, "uid": self.uid });
         let rollback = json!({
-            "metadata": { "name": self.rollback_name(job, number), "ownerReferences": [owner] },
+            "metadata": { "name": self.rollback_name(job, number), "ownerReferences": [owner], "annotations": annotations },
             "spec": {
                 "source": { "sites": { "ids": [job.site.id] } },
                 "rollback": { "claims": claims },
                 "acceptDataLoss": self.accept_data_loss,
+                "data": { "skipSafetyBackup": self.options.skips_safety },
             },
         });
         serde_json::from_value(rollback).expect("a valid Restore")
+    }
+
+    /// Returns the rollback that gives these PVCs the data of the job's backup.
+    pub(super) async fn replacement(
+        &self,
+        job: &Job,
+        plan: &Plan,
+        claims: Vec<RollbackClaim>,
+        ended: &[Restore],
+    ) -> Result<Restore, Interrupted> {
+        let entry = self.store.entry_of(&job.backup.location).await;
+        let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;
+        let at_time = entry.map(|it| it.time).or(plan.index.time);
+
+        let all = |holds: &dyn Fn(&ObjectKey) -> bool| {
+            claims.iter().all(|it| holds(&claim_key(&it.claim)))
+        };
+        let consent = if all(&|key| !plan.is_in_running_part(key)) {
+            Consent::Redeployed
+        } else if all(&|key| is_named(&self.selection.include, key)) {
+            Consent::Named
+        } else {
+            Consent::None
+        };
+        let returning =
+            plans(ended).flat_map(|it| &it.volumes).map(|it| claim_key(&it.claim)).collect();
+
+        let mut next = self.rollback(job, claims, Mandate { consent, returning }, ended.len());
+        next.spec.source.sites = Some(RestoreIds { ids: vec![job.site.id.clone()], at_time });
+        next.spec.data = Some(self.data.clone());
+        next.spec.include_purged = self.include_purged;
+        Ok(next)
     }
 
     /// Returns the rollback that gives existing PVCs the data of the job's backup, if any need that.
@@ -139,13 +189,7 @@ impl RestoreContext {
             return Ok(None);
         }
 
-        let entry = self.store.entry_of(&job.backup.location).await;
-        let entry = entry.map_err(|error| Interrupted::unreadable(job, &error))?;
-        let at_time = entry.map(|it| it.time).or(plan.index.time);
-        let mut next = self.rollback(job, claims, number);
-        next.spec.source.sites = Some(RestoreIds { ids: vec![job.site.id.clone()], at_time });
-        next.spec.data = Some(self.data.clone());
-        next.spec.include_purged = self.include_purged;
+        let next = self.replacement(job, plan, claims, ended).await?;
         if plan.redeployed.is_empty() && !plan.is_second_try || number > 0 {
             return Ok(Some(next));
         }
@@ -171,9 +215,9 @@ impl RestoreContext {
         job: &Job,
         plan: &Plan,
         next: Option<Restore>,
-        ended: &[Restore],
+        progress: &AttemptProgress,
     ) -> Result<Swapped, Interrupted> {
-        let swapped = self.run_swap(job, plan, next, ended).await?;
+        let swapped = self.run_swap(job, plan, next, progress).await?;
         if swapped.failures.is_empty() {
             return Ok(swapped);
         }
@@ -187,10 +231,10 @@ impl RestoreContext {
         job: &Job,
         plan: &Plan,
         seen: &HashMap<ObjectKey, Seen>,
-        ended: &[Restore],
+        progress: &AttemptProgress,
     ) -> Result<Swapped, Interrupted> {
-        let next = self.next_swap(job, plan, seen, ended.len()).await?;
-        self.run_swap(job, plan, next, ended).await
+        let next = self.next_swap(job, plan, seen, progress.swaps.len()).await?;
+        self.run_swap(job, plan, next, progress).await
     }
 
     async fn run_swap(
@@ -198,8 +242,9 @@ impl RestoreContext {
         job: &Job,
         plan: &Plan,
         next: Option<Restore>,
-        ended: &[Restore],
+        progress: &AttemptProgress,
     ) -> Result<Swapped, Interrupted> {
+        let ended = &progress.swaps;
         let done = ended.iter().map(outcome).filter(|it| it.0);
         let of_swaps = ended
             .iter()
@@ -208,9 +253,17 @@ impl RestoreContext {
             .flat_map(|it| &it.notices);
         let notices = done
             .map(|(_, message)| failure(&job.name, None, Reason::RolledBack, message))
-            .chain(of_swaps.filter(|it| it.reason == Reason::ChangesNotUndone.as_str()).cloned())
+            .chain(
+                of_swaps
+                    .filter(|it| {
+                        [Reason::ChangesNotUndone, Reason::SavedSeparately]
+                            .iter()
+                            .any(|of| it.reason == of.as_str())
+                    })
+                    .cloned(),
+            )
             .collect();
-        let Some(next) = next else {
+        let Some(mut next) = next else {
             return Ok(Swapped { notices, ..Swapped::default() });
         };
         if let Some(last) = ended.last() {
@@ -242,6 +295,10 @@ impl RestoreContext {
         }
         for it in next.spec.rollback.iter().flat_map(|it| &it.claims) {
             self.attribute(job, &claim_key(&it.claim));
+        }
+        if progress.has_restored_password {
+            let annotations = next.metadata.annotations.get_or_insert_default();
+            annotations.insert(names::ANNOTATION_PASSWORD_RESTORED.to_owned(), "true".to_owned());
         }
         create_if_absent(&Api::all(self.cluster.client.clone()), &next).await?;
         Err(Interrupted::Waiting(Reason::RollingBack, outcome(&next).1))

@@ -38,9 +38,16 @@ impl RestoreContext {
         }
 
         let attempt = Box::pin(self.await_tenant(writer, job, live, plan, progress)).await;
+        // A lost disk lets the restore begin again.
+        if matches!(progress.stage, Stage::Writing) {
+            return attempt;
+        }
+
         let created = progress.stage.created_mut();
         let is_slow = |since: Option<Instant>| since.is_some_and(|it| it.elapsed() > SLOW_START);
-        let has_reverted = !progress.overwritten.is_empty() || !job.follow_up.fields.is_empty();
+        let has_reverted = !progress.overwritten.is_empty()
+            || !job.follow_up.fields.is_empty()
+            || !job.follow_up.bad_values.is_empty();
         let plans_again = match attempt {
             // For a lost Site, a recent read-back is that plan.
             Ok(_) => has_reverted || is_in_service(live) || is_slow(created.read_back_at),
@@ -90,6 +97,11 @@ impl RestoreContext {
                 }
                 result => result?,
             };
+        // A restore does not wait for the workloads that it has left alone.
+        if self.rules.has_backup() && plan.affected_claims().any(|key| plan.is_in_running_part(key))
+        {
+            Box::pin(self.check_disks(job, plan, progress)).await?;
+        }
         Box::pin(self.await_mounts(job, plan, progress)).await?;
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();

@@ -31,7 +31,7 @@ use crate::restore::volume::wording::{other_data, other_data_advice};
 /// The maximum number of missing volumes that a Site lists.
 const MAX_LISTED: usize = 100;
 
-pub(super) fn claim_key(claim: &str) -> ObjectKey {
+pub fn claim_key(claim: &str) -> ObjectKey {
     let (namespace, name) = claim.split_once('/').unwrap_or_default();
     ObjectKey::new("", "PersistentVolumeClaim", Some(namespace), name)
 }

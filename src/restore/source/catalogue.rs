@@ -10,10 +10,11 @@ use kube::{Api, ResourceExt};
 use super::selection::{self, Choice, Chosen, SourceError, id_failure, store_error};
 use super::{complete, fuller};
 use crate::cluster::{Context, describe, lookup};
+use crate::fleet::approved;
 use crate::kinds::{
     DeletionRequest, EntityPhase, PlanEntity, Reason, Restore, RestoreIds, Site, TargetKind, Time,
 };
-use crate::restore::job::{Earlier, Overwrites};
+use crate::restore::job::{Earlier, Overwrites, failure};
 use crate::restore::undo;
 use crate::store::lineage::Lineage;
 use crate::store::{CatalogueEntry, CataloguedApp, Identity, Listing, Restored, Store, StoreError};
@@ -144,12 +145,36 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
         fuller::report_held_backups(store, &mut choice).await.map_err(stopped)?;
         choice
     };
+    if restore.spec.rollback.is_none() {
+        let named = Box::pin(name_lost_requests(ctx, store, &mut choice)).await;
+        named.map_err(|it| SourceError::Waiting(Reason::StoreUnavailable, it.to_string()))?;
+    }
     let kinds = ctx.available_kinds(KINDS_MAX_AGE).await;
     let kinds = kinds.map_err(|e| SourceError::Waiting(Reason::DiscoveryFailed, e.to_string()))?;
     choice.report_missing_kinds(&listing, |version, kind| {
         kinds.find(version, kind).is_some() || kinds.is_stale(version)
     });
     Ok(choice)
+}
+
+/// Names the chosen Sites whose deletion was approved in a cluster that is lost.
+async fn name_lost_requests(
+    ctx: &Context,
+    store: &Store,
+    choice: &mut Choice,
+) -> crate::cluster::Result<()> {
+    let live = approved::list(ctx).await?;
+    let mut lost = approved::Lost::default();
+    lost.refresh(ctx, store, &live).await?;
+
+    let mut notes = lost.notes(&live, ctx.now());
+    notes.retain(|_, (reason, _)| *reason == Reason::ScheduledRequestLost);
+    let notices = choice.chosen.iter().filter_map(|it| {
+        let (reason, why) = notes.remove(&it.site.name)?;
+        Some(failure(&it.site.name, None, reason, why))
+    });
+    choice.notices.splice(..0, notices);
+    Ok(())
 }
 
 /// Removes the backups of ended histories from the IDs that have others, unless the Restore opts in.

@@ -1,4 +1,4 @@
-//! A cluster of ConfigMaps with its journal.
+//! A cluster with its journal.
 
 use std::collections::BTreeMap;
 
@@ -42,19 +42,27 @@ impl Cluster {
         self.objects.get(key).map(data_of)
     }
 
-    /// Creates, changes or deletes an object. Without a writer, the journal misses the event.
     pub fn write(&mut self, key: &ObjectKey, data: Option<Data>, writer: Option<Writer>) {
+        let fields =
+            |data: Data| Value::from_iter(FIELDS.into_iter().zip(data).filter(|(_, it)| *it != 0));
+        self.patch(key, data.map(|it| json!({"data": fields(it)})).as_ref(), writer);
+    }
+
+    /// Creates, changes or deletes an object. Without a writer, the journal misses the event.
+    pub fn patch(&mut self, key: &ObjectKey, data: Option<&Value>, writer: Option<Writer>) {
+        let version = format!("{}/v1", key.group);
         self.revision += 1;
         let now = at(self.second);
         let before = self.objects.remove(key);
-        let mut after = before.clone().unwrap_or_else(|| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {
+        let mut after = before.clone().unwrap_or_else(|| json!({"apiVersion": version.trim_start_matches('/'), "kind": key.kind, "metadata": {
             "name": key.name, "namespace": key.namespace, "uid": self.revision.to_string(), "creationTimestamp": now,
         }}));
         after["metadata"]["resourceVersion"] = self.revision.to_string().into();
 
         let is_own = writer.as_ref().is_some_and(Writer::is_reprieve);
         if let Some(data) = data {
-            after["data"] = FIELDS.into_iter().zip(data).filter(|(_, it)| *it != 0).collect();
+            after.as_object_mut().unwrap().remove("data");
+            json_patch::merge(&mut after, data);
             if is_own {
                 after["metadata"]["managedFields"] = json!([{"manager": "helm"}]);
             }

@@ -4,11 +4,14 @@
 //! - Exit code 0 implies the oracle's state, and "undone" implies an empty plan.
 //! - The order, a repetition and the choice of an ID or a period do not matter.
 //! - Nothing changes outside the undone action.
+//! - No serving Site stops or loses a disk without a refusal (`healthy_fleet.rs`).
 //! - The undo of an undo restores the previous state.
 
 mod cluster;
+mod healthy_fleet;
 mod operator;
 mod oracle;
+mod week;
 mod world;
 
 use fastrand::Rng;

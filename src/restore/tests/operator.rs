@@ -6,8 +6,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Data, SITES, data_of};
+use crate::cluster::objects::autoscalers::Autoscaler;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::changes::{Content, fingerprint};
+use crate::cluster::objects::routine::changes::{Content, fingerprint, with_routine_fields};
 use crate::journal::details::Writer;
 use crate::journal::facts::Origin;
 use crate::journal::reversals::{Reversal, hidden_by};
@@ -26,6 +27,9 @@ use crate::store::Identity;
 pub struct Plan {
     pub writes: BTreeMap<ObjectKey, Option<Data>>,
     pub has_failed: bool,
+    /// The whole objects of those writes, and the PVCs with their earlier volumes.
+    pub objects: BTreeMap<ObjectKey, Option<Value>>,
+    pub built_on: Vec<ObjectKey>,
     pub reversal: Reversal,
 }
 
@@ -97,7 +101,13 @@ impl Cluster {
             hidden: BTreeMap::new(),
             takes_back,
         };
-        let mut plan = Plan { writes: BTreeMap::new(), has_failed: false, reversal };
+        let mut plan = Plan {
+            writes: BTreeMap::new(),
+            has_failed: false,
+            objects: BTreeMap::new(),
+            built_on: vec![],
+            reversal,
+        };
         let hidden = &hidden_by(&self.reversals);
         let start =
             self.reversals.iter().map(|it| it.since).fold(since.plus_seconds(-30), Ord::min);
@@ -105,7 +115,10 @@ impl Cluster {
             let live = self.objects.get(key).map(|it| Live {
                 content: Content::of(it),
                 object: it.clone(),
-                is_autoscaled: false,
+                is_autoscaled: self
+                    .objects
+                    .values()
+                    .any(|scaler| Autoscaler::of(scaler).scales(key, 1)),
             });
             let facts = Facts {
                 events: in_order(
@@ -132,6 +145,8 @@ impl Cluster {
             .or_else(|| changes::decide(facts, Some(&bodies())))
             .unwrap();
         plan.has_failed |= decision.causes.iter().any(|it| it.is_remainder());
+        plan.built_on
+            .extend(decision.causes.iter().filter(|it| it.is_later_work(key)).map(|_| key.clone()));
         plan.reversal.hidden.extend(decision.hidden);
 
         let wanted = match (&decision.wanted, facts.deleted) {
@@ -172,7 +187,13 @@ impl Cluster {
         };
 
         plan.has_failed |= matches!(action, Action::Refuse(..));
-        if matches!(action, Action::Create | Action::Overwrite | Action::Remove) {
+        if matches!(action, Action::Create | Action::Overwrite | Action::Remove) || key.is_pvc() {
+            let whole = |it: &Value| {
+                facts.live.iter().fold(it.clone(), |it, live| {
+                    with_routine_fields(&it, &live.object, live.is_autoscaled)
+                })
+            };
+            plan.objects.insert(key.clone(), wanted.map(whole));
             plan.writes.insert(key.clone(), wanted.map(data_of));
         }
     }

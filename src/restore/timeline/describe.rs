@@ -1,7 +1,7 @@
 //! Turns entries and gaps into the report of a dry run, within a fixed size. Pure.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::cluster::objects::gaps::Gap;
@@ -20,12 +20,23 @@ const MAX_BYTES: usize = 600_000;
 const MAX_SITES: usize = 1000;
 const MAX_NAMES: usize = 10;
 const MAX_GAPS: usize = 50;
+const MAX_REFUSAL_BYTES: usize = 600;
 /// The list of bursts has this many of the newest, and as many of the largest others.
 const MAX_BURSTS: usize = 5;
+
+/// What the gate would say to the undo of a part, by the hash of its first event.
+pub type Refusals = HashMap<u64, Refusal>;
+
+pub enum Refusal {
+    /// It passes without `--remove-added`.
+    OfRemovals,
+    Whole(String),
+}
 
 pub struct Describer<'a> {
     /// By the name of the Site.
     pub states: &'a BTreeMap<String, State>,
+    pub refusals: &'a Refusals,
     /// Whether only some Sites were read, so that a command must name them.
     pub is_partial: bool,
     /// The released list of bursts has no command that deletes anything.
@@ -90,6 +101,18 @@ impl Describer<'_> {
         };
         let named = Vec::from_iter(sites.values().copied().filter(|_| self.is_partial));
 
+        // If it passes in one Site, its plan names the others.
+        let open = entry.parts.iter().filter(|it| undone(it.events.iter()) != Undone::Fully);
+        let refusals: Option<Vec<_>> = open.map(|it| self.refusals.get(&it.first().hash)).collect();
+        let refusals = refusals.unwrap_or_default();
+        let keeps_additions = refusals.iter().any(|it| matches!(it, Refusal::OfRemovals));
+        let refusal = match refusals.first() {
+            Some(Refusal::Whole(why)) if !keeps_additions => {
+                Some(displayed(why, MAX_REFUSAL_BYTES))
+            }
+            _ => None,
+        };
+
         TimelineEntry {
             id: entry.id().to_string(),
             start_time: entry.start(),
@@ -102,7 +125,8 @@ impl Describer<'_> {
             serving_count: count(|it| *it == State::Serving),
             objects: objects(entry),
             undone: undone(entry.events()),
-            command: command(entry, &named, self.offers_removal),
+            command: command(entry, &named, self.offers_removal && !keeps_additions),
+            refusal,
             manager,
             restore,
         }

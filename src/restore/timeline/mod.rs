@@ -2,7 +2,9 @@
 
 pub(super) mod describe;
 mod outages;
+pub(super) mod proposal;
 pub(super) mod read;
+mod refusals;
 
 use kube::ResourceExt;
 
@@ -87,7 +89,12 @@ pub async fn report(
         found.entries.iter().filter(|it| !it.is_routine() && Some(it.end()) >= found.since),
     );
     outages::add_deleted(&mut states, &entries);
-    let down = outages::list(undo.as_ref(), &sites, &states, &entries).await;
+    // The undo itself asks the gate, so the entries are listed even if this fails.
+    let refusals = Box::pin(refusals::find(ctx, &sites, &found.entries)).await;
+    let refusals = &refusals
+        .inspect_err(|error| tracing::warn!(%error, "cannot check the entries of the timeline"))
+        .unwrap_or_default();
+    let down = outages::list(undo.as_ref(), &sites, &states, &entries, refusals).await;
     entries.retain(|it| it.start() <= until && (!source.list_bursts || is_destructive(it)));
 
     let backups = match (&undo, &sites[..]) {
@@ -100,6 +107,7 @@ pub async fn report(
     };
     let describer = Describer {
         states: &states,
+        refusals,
         is_partial: only_outages || source.ids.is_some(),
         offers_removal: !source.list_bursts,
         now: ctx.now(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use kube::ResourceExt;
 
-use super::describe::{command, is_destructive, undone};
+use super::describe::{Refusal, Refusals, command, is_destructive, undone};
 use crate::journal::timeline::entries::Entry;
 use crate::kinds::format::{displayed, site_argument};
 use crate::kinds::{Outage, Site, Timeline, TimelineAction, Undone};
@@ -42,6 +42,7 @@ pub async fn list(
     sites: &[Site],
     states: &BTreeMap<String, State>,
     entries: &[&Entry],
+    refusals: &Refusals,
 ) -> Vec<Outage> {
     let mut open: HashMap<&String, Vec<&Entry>> = HashMap::new();
     for entry in entries.iter().filter(|it| !it.writer().is_reprieve()) {
@@ -58,7 +59,7 @@ pub async fn list(
         };
         let its = open.get(&name).map_or(&[][..], Vec::as_slice);
         let advice = match undo.filter(|_| all.len() < MAX_ADVISED) {
-            Some(undo) => Some(advise(undo, site, its).await),
+            Some(undo) => Some(advise(undo, site, its, refusals).await),
             None => None,
         };
         let last_entry = its.last().map(|it| it.id().to_string());
@@ -72,11 +73,16 @@ pub async fn list(
     all
 }
 
-async fn advise(undo: &Undo<'_>, site: &Site, entries: &[&Entry]) -> String {
+async fn advise(undo: &Undo<'_>, site: &Site, entries: &[&Entry], refusals: &Refusals) -> String {
+    let refusal = |entry: &Entry| {
+        refusals.get(&entry.parts.iter().find(|it| it.site.id == site.spec.id)?.first().hash)
+    };
     let is_cause =
         |it: &Entry| is_destructive(it) && undo.ctx.now().seconds_since(it.end()) <= RECENT_SECONDS;
-    if let Some(last) = entries.last().filter(|it| is_cause(it)) {
-        let command = command(last, &[&site.spec.id], true);
+    if let Some(last) =
+        entries.last().filter(|it| is_cause(it) && !matches!(refusal(it), Some(Refusal::Whole(_))))
+    {
+        let command = command(last, &[&site.spec.id], refusal(last).is_none());
         return format!("If that is the cause, run `{command}`");
     }
     if entries.iter().any(|it| is_cause(it)) {

@@ -15,21 +15,6 @@ mod replayed;
 pub(super) mod request;
 mod routine;
 pub(super) mod site;
-/// Stores the reversals of a Restore that is about to start.
-pub async fn record(
-    ctx: &Context,
-    store: &Store,
-    restore: &str,
-    choice: &Choice,
-) -> Result<(), SourceError> {
-    for SiteReversal { site, keep_seconds, reversal } in &choice.reversals {
-        let reversal = Reversal { restore: restore.to_owned(), ..reversal.clone() };
-        write_reversal(store, site, &reversal, ctx.now(), *keep_seconds)
-            .await
-            .map_err(|it| store_error(&it))?;
-    }
-    Ok(())
-}
 
 #[cfg(test)]
 mod tests;
@@ -125,4 +110,20 @@ pub async fn choose(
         list.push(failure("", None, Reason::NothingToRestore, format!("{what} since {since}")));
     }
     Ok(choice)
+}
+
+/// Stores the reversals for the Sites in which a Restore has nothing to write.
+pub async fn record(
+    ctx: &Context,
+    store: &Store,
+    restore: &str,
+    choice: &Choice,
+) -> Result<(), SourceError> {
+    for SiteReversal { site, keep_seconds, reversal } in &choice.reversals {
+        let reversal = Reversal { restore: restore.to_owned(), ..reversal.clone() };
+        write_reversal(store, site, &reversal, ctx.now(), *keep_seconds)
+            .await
+            .map_err(|it| store_error(&it))?;
+    }
+    Ok(())
 }

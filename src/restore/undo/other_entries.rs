@@ -12,16 +12,21 @@ use super::request::Request;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
-use crate::cluster::objects::uses::used_by;
+use crate::cluster::objects::uses::{required_by, used_by};
 use crate::cluster::{Error, Result};
 use crate::journal::archives::Archives;
 use crate::journal::facts::{Origin, Version};
+use crate::journal::read::{Journal, Query};
 use crate::journal::timeline::event::event_hash;
-use crate::kinds::{EntryId, Reason, RestoreFailure, UndoFlags, undo_command};
+use crate::kinds::{EntryId, Reason, RestoreFailure, Site, UndoFlags, undo_command};
 use crate::restore::archive::derived::owner_of;
 use crate::restore::job::failure;
 use crate::restore::serving::facts::{Pod, Service, Workload};
 use crate::store::Identity;
+
+/// The search for an earlier deletion reads this many of the journal's newest files, up to this age.
+const MAX_FILES: usize = 100;
+const MAX_AGE_SECONDS: i64 = 30 * 86_400;
 
 /// No other object's return ends these states of a container.
 const STUCK: [&str; 3] = ["CreateContainerConfigError", "ImagePullBackOff", "InvalidImageName"];
@@ -29,11 +34,68 @@ const STUCK: [&str; 3] = ["CreateContainerConfigError", "ImagePullBackOff", "Inv
 /// Returns a failure with the complete command. `written` are the objects that the undo restores or reverts.
 pub async fn find(
     undo: &Undo<'_>,
-    site: &Identity,
+    site: &Site,
+    journal: &Journal,
     archives: &Archives,
     events: &[&Version],
     written: &[&Version],
 ) -> Result<Option<RestoreFailure>> {
+    if !undo.source.has_entries() || !undo.include.is_empty() || !undo.exclude.is_empty() {
+        return Ok(None);
+    }
+
+    let earlier = earlier_deletions(undo, site, journal, archives, written).await?;
+    let mut causes = later_events(undo, archives, events, written).await?;
+    causes.extend(&earlier);
+    Ok(describe(undo.source, &Identity::of(site), &causes))
+}
+
+/// Returns the last deletion of each missing object without which a written workload cannot start.
+async fn earlier_deletions(
+    undo: &Undo<'_>,
+    site: &Site,
+    journal: &Journal,
+    archives: &Archives,
+    written: &[&Version],
+) -> Result<Vec<Version>> {
+    let keys = BTreeSet::from_iter(written.iter().map(|it| &it.key));
+    let may_lack = |it: &&&Version| {
+        it.key.group == "apps" && !it.is_controlled && it.uses.iter().any(|key| !keys.contains(key))
+    };
+    let mut required = BTreeSet::new();
+    for version in written.iter().filter(may_lack) {
+        let object = archives.load(undo.store, version).await?;
+        if Workload::of(&object).is_some_and(|it| !it.is_scaled_down) {
+            required.extend(required_by(&object));
+        }
+    }
+
+    let mut missing = BTreeSet::new();
+    for key in required.into_iter().filter(|it| !keys.contains(it)) {
+        missing.extend(undo.ctx.read_object(&key).await?.is_none().then_some(key));
+    }
+    if missing.is_empty() {
+        return Ok(vec![]);
+    }
+
+    let now = undo.ctx.now();
+    let since = Undo::own_since(site, now.plus_seconds(-MAX_AGE_SECONDS));
+    let query = Query { last_files: Some((MAX_FILES, now)), ..Query::deletions(since) };
+    let read = journal.read(&mut Archives::default(), query, |key| missing.contains(key)).await;
+    let mut deletions = read.map_err(|it| Error::other("read the journal", it))?.versions;
+    deletions.sort_by_key(|it| (it.key.clone(), Reverse(it.position())));
+    deletions.dedup_by_key(|it| it.key.clone());
+    deletions.retain(|it| !it.is_controlled && !undo.source.selects(it));
+    Ok(deletions)
+}
+
+/// Returns the later events that have deleted or broken a workload.
+async fn later_events<'a>(
+    undo: &Undo<'_>,
+    archives: &Archives,
+    events: &[&'a Version],
+    written: &[&Version],
+) -> Result<Vec<&'a Version>> {
     let request = undo.source;
     let is_written = |key: &ObjectKey| written.iter().any(|it| it.key == *key);
     let is_other = |it: &&Version| {
@@ -46,12 +108,8 @@ pub async fn find(
                 || is_written(&it.key))
     };
     let mut others = Vec::from_iter(events.iter().copied().filter(is_other));
-    if others.is_empty()
-        || !request.has_entries()
-        || !undo.include.is_empty()
-        || !undo.exclude.is_empty()
-    {
-        return Ok(None);
+    if others.is_empty() {
+        return Ok(others);
     }
     others.retain(|it| {
         !it.is_change()
@@ -105,7 +163,7 @@ pub async fn find(
         };
         causes.extend(is_cause.then_some(event));
     }
-    Ok(describe(request, site, &causes))
+    Ok(causes)
 }
 
 fn is_stuck(pod: &Value) -> bool {

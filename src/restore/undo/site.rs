@@ -185,7 +185,8 @@ impl<'a> SiteUndo<'a> {
             Vec::from_iter(recorded.versions.values().flatten().chain(&self.deletions.versions));
         let missing = Box::pin(other_entries::find(
             undo,
-            &self.identity,
+            &self.site,
+            &self.journal,
             &self.archives,
             &events,
             &selected.restored,
@@ -199,6 +200,9 @@ impl<'a> SiteUndo<'a> {
         let has_work = planned.follow_up.has_writes()
             || selected.restored.iter().any(|it| undo.is_selected(&it.key));
         if has_work {
+            planned.follow_up.reversal =
+                choice.reversals.pop().map(|it| (it.reversal, it.keep_seconds));
+
             let claims = selected.restored.iter().filter(|it| it.key.is_pvc());
             planned.follow_up.claims_deleted =
                 claims.map(|it| it.details.earliest.unwrap_or(it.seen)).min();

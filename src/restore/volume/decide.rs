@@ -64,8 +64,8 @@ pub fn sources(facts: &Facts) -> Vec<Candidate> {
     best
 }
 
-/// Puts a volume that no node can use after the backup's data. Without such data it is still tried,
-/// because an autoscaler may add a node.
+/// Puts a volume that no node of a new cluster can use after the backup's data. In a running cluster, an
+/// autoscaler may have emptied its zone, so only the user gives it up.
 fn within_reach(facts: &Facts, mut it: Candidate) -> Candidate {
     let name = match &it.source {
         Source::Later(name) => name,
@@ -80,9 +80,15 @@ fn within_reach(facts: &Facts, mut it: Candidate) -> Candidate {
         "its volume {name} is kept but not used, because no ready node can reach it; if a node will \
          be added, restore with --from=volume instead"
     );
-    match facts.wanted.may_be_empty && facts.options.accepts_loss {
-        true => it.data = absent(why),
-        false => it.doubt = Some(why),
+    let is_of_this_cluster =
+        it.source != Source::Reattach && facts.wanted.operation == Operation::Restore;
+    if facts.wanted.may_be_empty
+        && facts.options.accepts_loss
+        && !(is_of_this_cluster && facts.backup.has_data())
+    {
+        it.data = absent(why);
+    } else if !is_of_this_cluster {
+        it.doubt = Some(why);
     }
     it
 }

@@ -6,9 +6,10 @@ use crate::cluster::objects::disks::class::Class;
 use crate::cluster::objects::disks::snapshots::SNAPSHOT;
 use crate::cluster::objects::disks::volume::{Volume, policy_before_bin};
 use crate::cluster::objects::disks::volumes::replaced_volumes;
+use crate::cluster::objects::disks::warnings::means_lost;
 use crate::cluster::{Error, describe};
 use crate::data::supply::Supply;
-use crate::kinds::{BackupPurpose, ClaimResult, DataSource, Reason, Time};
+use crate::kinds::{BackupPurpose, ClaimResult, ClaimSource, DataSource, Reason, Time};
 use crate::store::catalogue::sets::Mixed;
 use crate::store::{CatalogueEntry, CataloguedData, CataloguedSnapshot};
 
@@ -77,17 +78,21 @@ impl Facts {
     }
 
     /// Returns why the disk of the existing PVC counts as lost. Its node may only be restarting or
-    /// scaled away, so a disk that is out of reach counts only if the user asks for other data.
+    /// scaled away, so a disk that is out of reach or not found counts only if the user asks for other data.
     pub fn loss(&self) -> Option<String> {
         let live = self.live.as_ref()?;
-        if let Some(why) = &live.disk_error {
+        // In a restore, the accepted loss may be that of another PVC.
+        let gives_up = self.options.accepts_loss && self.wanted.operation == Operation::Rollback
+            || matches!(self.options.from, DataSource::Snapshot | DataSource::Store);
+        // A new cluster has only a record of the disk.
+        let is_recorded = live.restored.iter().any(|it| it.source == ClaimSource::Reattached);
+        if let Some(why) =
+            live.disk_error.as_ref().filter(|it| means_lost(it) || gives_up || is_recorded)
+        {
             return Some(format!("its disk is lost: {why}"));
         }
 
         let name = &live.volume.as_ref()?.name;
-        // In a restore, the accepted loss may be that of another PVC.
-        let gives_up = self.options.accepts_loss && self.wanted.operation == Operation::Rollback
-            || matches!(self.options.from, DataSource::Snapshot | DataSource::Store);
         (gives_up && self.is_unreachable(name))
             .then(|| format!("no ready node can reach its volume {name}"))
     }
@@ -272,7 +277,7 @@ pub struct LiveClaim {
     pub volume: Option<Volume>,
     pub is_deleting: bool,
     pub is_lost: bool,
-    /// The driver's report that the disk does not exist.
+    /// The driver's report that it cannot find the disk.
     pub disk_error: Option<String>,
     /// Whether a restore has created it, and is about to bind its volume.
     pub awaits_binding: bool,

@@ -7,6 +7,7 @@
 mod act;
 pub mod claim;
 mod clear;
+pub(crate) mod dead_disks;
 pub mod decide;
 pub mod facts;
 mod fill;

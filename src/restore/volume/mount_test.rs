@@ -1,4 +1,4 @@
-//! Lets a mover mount a volume that only a backup's record vouches for. Kubernetes binds a PersistentVolume whether or not its
+//! Lets a mover mount a volume before a workload gets it. Kubernetes binds a PersistentVolume whether or not its
 //! disk exists.
 
 use serde_json::Value;
@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::facts::{Facts, Stop};
 use super::provider::Provider;
 use crate::cluster::objects::disks::volume::Volume;
-use crate::cluster::objects::disks::warnings::{means_lost, volume_warnings};
+use crate::cluster::objects::disks::warnings::{says_not_found, volume_warnings};
 use crate::data::report::{Cause, Report};
 use crate::data::{Direction, Progress, Transfer, cleanup, volumes};
 use crate::kinds::{Reason, names};
@@ -91,7 +91,7 @@ impl Provider<'_> {
                     .map(|_| MountTest::Impossible)
             }
             Progress::Running(_) => {
-                warning().await.filter(|it| means_lost(it)).map(MountTest::Failed)
+                warning().await.filter(|it| says_not_found(it)).map(MountTest::Failed)
             }
             Progress::Ended(Report::Failed(it)) if it.cause == Cause::Permanent => {
                 Some(MountTest::Failed(it.message))

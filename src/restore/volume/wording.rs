@@ -224,15 +224,14 @@ pub fn result(facts: &Facts, all: &[Candidate], at: usize, data: Data) -> ClaimR
     let offers_backup =
         is_from_bin && data.is_newer && backup.has_data() && wanted.operation == Operation::Restore;
     let fills_existing = is_stored && (volume.is_some() || facts.cluster.supply == Supply::Spare);
-    let is_unreachable =
-        chosen.doubt.is_some() && volume.as_ref().is_some_and(|it| facts.is_unreachable(it));
+    let is_unreachable = volume.as_ref().is_some_and(|it| facts.is_unreachable(it));
     let remarks = [
         is_unreachable
             .then(|| "no ready node can reach that volume, so its Pods wait for one".to_owned()),
         fills_existing.then(|| {
             "a directory .snapshot that the volume already has is not restored".to_owned()
         }),
-        backup.time.filter(|_| offers_backup).map(|at| {
+        backup.time.filter(|_| offers_backup || is_unreachable && backup.has_data()).map(|at| {
             format!(
                 "for the data of the backup instead, run `{}`",
                 Command::Rollback { id: &facts.site_id, at, claims: backup.set.clone() }

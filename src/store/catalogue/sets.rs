@@ -19,6 +19,14 @@ fn spread(times: impl Iterator<Item = Time> + Clone) -> i64 {
     times.clone().max().zip(times.min()).map_or(0, |(last, first)| last.seconds_since(first))
 }
 
+/// Returns the namespace and the first word of a PVC whose name ends with an ordinal. A catalogue entry has no
+/// workloads, and a primary and its replicas can have one each.
+fn member_prefix(claim: &str) -> Option<(&str, &str)> {
+    let (namespace, name) = split_claim(claim);
+    name.rsplit_once('-')?.1.parse::<u32>().ok()?;
+    Some((namespace, name.split('-').next()?))
+}
+
 impl CatalogueEntry {
     fn sets(&self) -> Option<&Vec<ClaimSet>> {
         self.summary.as_ref()?.sets.as_ref()
@@ -65,9 +73,24 @@ impl CatalogueEntry {
         }
     }
 
-    /// Describes the set of a PVC if it was saved while it was being written.
+    /// Describes a PVC together with those of its Pods and of their fellow members, if they were saved in use.
     pub fn saved_separately(&self, claim: &str) -> Option<String> {
-        let set = Vec::from_iter(self.set_of(claim));
+        let members = self
+            .saved()
+            .filter(|it| member_prefix(it).is_some() && member_prefix(it) == member_prefix(claim));
+        let own = self.set_of(claim);
+        let all: ClaimSet = members.map(str::to_owned).chain(own.clone()).collect();
+
+        let advice = if all == own {
+            ""
+        } else {
+            "; if they are replicas, check that they agree, or rebuild all but the primary"
+        };
+        Some(self.describe_spread(all)? + advice)
+    }
+
+    fn describe_spread(&self, set: ClaimSet) -> Option<String> {
+        let set = Vec::from_iter(set);
         let states = set.iter().filter_map(|it| {
             let snapshot = self.own_snapshot_of(it).map(|it| (it.consistency, it.time));
             snapshot.or(self.copy_of(it).map(|it| (it.consistency, Some(it.time))))
@@ -90,6 +113,6 @@ impl CatalogueEntry {
             .into_iter()
             .flatten()
             .filter_map(|set| set.iter().find(|it| self.has_data_of(it)));
-        members.filter_map(|claim| self.saved_separately(claim)).collect()
+        members.filter_map(|claim| self.describe_spread(self.set_of(claim))).collect()
     }
 }

@@ -142,27 +142,38 @@ impl RestoreRecord {
     }
 }
 
-/// An approved request that waits for its date.
+/// An approved request that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduledRecord {
     format: String,
     pub request: RequestRecord,
-    pub not_before_time: Time,
+    /// Only the format v1 has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_before_time: Option<Time>,
     /// The name of the Site of each target, by the target's ID.
     pub sites: BTreeMap<String, String>,
 }
 
 impl ScheduledRecord {
+    pub fn awaits_date(&self) -> bool {
+        self.not_before_time.is_some() && self.request.state == RequestState::Approved
+    }
+
     pub fn of(request: &DeletionRequest) -> Option<Self> {
-        let status =
-            request.status.as_ref().filter(|it| it.state == Some(RequestState::Approved))?;
+        let status = request.status.as_ref().filter(|it| {
+            matches!(
+                it.state,
+                Some(RequestState::Approved | RequestState::Held | RequestState::Purging)
+            )
+        })?;
+        let version = if request.spec.not_before_time.is_some() { 1 } else { 2 };
         let site = |it: &PlanEntity| {
             (it.id.clone(), it.site.as_ref().map_or(&it.name, |site| &site.name).clone())
         };
         Some(Self {
-            not_before_time: request.spec.not_before_time?,
-            format: "reprieve.dev/scheduled-record/v1".to_owned(),
+            not_before_time: request.spec.not_before_time,
+            format: format!("reprieve.dev/scheduled-record/v{version}"),
             request: RequestRecord::of(request),
             sites: status.plan.as_ref()?.entities.iter().map(site).collect(),
         })
@@ -176,7 +187,7 @@ impl Store {
             .map(drop)
     }
 
-    /// Reads the scheduled requests whose end is not recorded.
+    /// Reads the approved requests whose end is not recorded.
     pub async fn scheduled_records(&self) -> Result<Documents<ScheduledRecord>, StoreError> {
         let mut open = self.document_locations(SCHEDULED).await?;
         if !open.is_empty() {

@@ -21,6 +21,12 @@ pub struct StoredPolicy {
     /// When this spec was first recorded, on the operator's clock.
     pub time: Time,
     pub spec: DeletionPolicySpec,
+    /// The ID of the cluster that has it. Unset by releases up to 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// When that cluster's operator found it deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_time: Option<Time>,
 }
 
 impl StoredPolicy {
@@ -35,11 +41,14 @@ impl StoredPolicy {
 }
 
 impl Store {
-    /// Records a policy unless the stored spec is identical.
+    /// Records a policy unless the stored one is identical.
     pub async fn record_policy(&self, policy: &StoredPolicy) -> Result<(), StoreError> {
         let location = layout::policy(&policy.name, &policy.uid);
         match self.document::<StoredPolicy>(&location).await {
-            Ok(Some(old)) if old.spec == policy.spec => Ok(()),
+            Ok(Some(old)) if old.spec == policy.spec => {
+                let new = StoredPolicy { time: old.time, ..policy.clone() };
+                if new == old { Ok(()) } else { self.overwrite_document(&location, &new).await }
+            }
             Err(error) if error.is_transient() => Err(error),
             // Replace a different, missing or invalid document with the current policy.
             Ok(_) | Err(_) => self.overwrite_document(&location, policy).await,

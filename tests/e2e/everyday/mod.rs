@@ -3,6 +3,7 @@
 
 mod auto_adoption;
 mod cascades;
+mod earlier_decisions;
 mod erasure;
 mod health;
 mod large;

@@ -5,7 +5,7 @@ pub mod class;
 pub mod data;
 pub mod identity;
 pub mod index;
-mod nodes;
+pub mod nodes;
 pub mod sets;
 pub(crate) mod snapshot_lists;
 pub mod snapshots;

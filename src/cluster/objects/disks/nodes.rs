@@ -1,9 +1,10 @@
 //! Finds out whether any ready node can use a volume.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::api::ListParams;
 use kube::core::{Selector, SelectorExt as _};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
@@ -41,6 +42,17 @@ impl ReadyNodes {
             selector.is_none_or(|selector| self.0.iter().any(|node| selector.matches(node)))
         })
     }
+}
+
+/// Returns those of these nodes that exist and are not ready. Kubernetes removes the Pods of a deleted one.
+pub async fn unready_nodes(client: &Client, names: BTreeSet<String>) -> Result<BTreeSet<String>> {
+    let mut unready = BTreeSet::new();
+    for name in names {
+        let only = ListParams::default().fields(&format!("metadata.name={name}"));
+        let found = Api::<Node>::all(client.clone()).list(&only).await.during("list Nodes")?;
+        unready.extend(found.iter().any(|it| attributes(it).is_none()).then_some(name));
+    }
+    Ok(unready)
 }
 
 fn attributes(node: &Node) -> Option<BTreeMap<String, String>> {

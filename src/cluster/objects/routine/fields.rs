@@ -190,6 +190,20 @@ pub fn changed(before: &Value, after: &Value) -> Vec<ChangedField> {
     Write::of_object(&comparable(before), &comparable(after)).fields()
 }
 
+/// Whether the field with this path has the value with this digest.
+pub fn has_value(object: &Value, path: &str, value: u32) -> bool {
+    // A name can have dots, so each one that fits is tried.
+    fn find<'a>(parent: &'a Value, path: &str) -> Field<'a> {
+        parts(Some(parent))?.into_iter().find_map(|(name, inner)| {
+            match path.strip_prefix(name)? {
+                "" => Some(inner),
+                rest => find(inner, rest.strip_prefix('.')?),
+            }
+        })
+    }
+    digest(find(&comparable(object), path)) == value
+}
+
 /// Gives each field that still has its value from `after` the one from `before`. Returns the paths
 /// of the fields that have got a third value since.
 pub fn revert(before: &Value, after: &Value, current: &mut Value) -> Vec<String> {
@@ -236,6 +250,11 @@ mod tests {
                 let source = if later.get(name) == after.get(name) { &before } else { &later };
                 Some((name.to_owned(), *source.get(name)?))
             });
+
+            for field in changed(&object(&before), &object(&after)) {
+                prop_assert!(has_value(&object(&after), &field.path, field.after));
+                prop_assert!(!has_value(&object(&before), &field.path, field.after));
+            }
 
             let mut current = object(&later);
             for _ in 0..2 {

@@ -5,11 +5,13 @@
 mod undone;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::is_program;
+use crate::cluster::objects::outline::Outline;
 use crate::cluster::objects::routine::changes::{MAX_CHANGES, can_overwrite};
 use crate::cluster::objects::routine::fields::ChangedField;
 use crate::cluster::objects::routine::{Lifetime, RENEWAL_SECONDS};
@@ -43,6 +45,9 @@ pub struct Event {
     /// For a deletion and the different object that has taken its name, the hash of the other event. An
     /// addition has it only if it [`replaces`] the deleted object.
     pub counterpart: Option<u64>,
+    /// The object before a change or a deletion that is not undone.
+    pub outline: Option<Arc<Outline>>,
+    pub likeness: Option<u32>,
 }
 
 /// What connects a deletion with other events.
@@ -52,6 +57,8 @@ pub struct Deleted {
     pub created: Option<Time>,
     pub owners: Vec<String>,
     pub managers: Vec<String>,
+    pub binds: Vec<ObjectKey>,
+    pub is_release: bool,
 }
 
 fn action_of(version: &Version) -> Action {
@@ -216,11 +223,20 @@ impl Record<'_> {
     fn event(&self, is_routine: bool) -> Event {
         let version = self.version;
         let is_undone = self.is_undone();
+        // Most events are rollouts, whose outlines would double the memory of a timeline.
+        let is_rollout = version.is_change()
+            && version.details.fields.iter().all(|it| {
+                ["metadata", "spec.template.spec", "spec.template.metadata.annotations"]
+                    .iter()
+                    .any(|path| it.path.starts_with(path))
+            });
         let deleted = || Deleted {
             uid: version.instance.uid.clone(),
             created: version.instance.created,
             owners: version.owners.iter().map(|it| it.uid.clone()).collect(),
             managers: version.managers.clone(),
+            binds: version.binds.clone(),
+            is_release: version.release.is_some(),
         };
         let writer = match &version.details.writer {
             Writer::Unknown if version.is_by_reprieve() => Writer::Reprieve(None),
@@ -237,6 +253,8 @@ impl Record<'_> {
             deleted: (version.origin == Origin::Deletion).then(|| Box::new(deleted())),
             is_controlled: version.is_controlled,
             is_undone,
+            outline: version.outline.clone().filter(|_| !is_undone && !is_rollout),
+            likeness: version.likeness,
             counterpart: self.counterpart().filter(|_| !is_undone).map(event_hash),
             writer,
             is_routine,

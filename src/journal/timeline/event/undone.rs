@@ -34,9 +34,12 @@ impl Record<'_> {
         let is_repaired = later.iter().any(|it| it.origin == Origin::Repair);
         let last = later.last().unwrap_or(&version);
         let exists = last.origin != Origin::Deletion;
+        // An undo stores its reversal first, and its write may then be refused.
+        let has_been_written = later.iter().any(|it| it.is_by_reprieve());
         let is_back = |deleted: &Version, stand_in: &Version| {
             have_one_result(deleted, last)
                 || self.was_reversed(deleted, stand_in)
+                    && has_been_written
                     && !have_one_result(stand_in, last)
                     && !self.has_relapsed()
                 || is_repaired && deleted.details.result.is_none()

@@ -135,7 +135,7 @@ fn of_entry(entry: &TimelineEntry) -> Column {
         is_undone: entry.undone == Undone::Fully,
         is_entry: true,
         title: format!("Entry {}", entry.id),
-        lines: entry.objects.iter().map(wording::objects).collect(),
+        lines: entry.objects.iter().map(wording::objects).chain(wording::refusal(entry)).collect(),
         facts: vec![
             (
                 if entry.replayed { "Within" } else { "Time" },
@@ -145,7 +145,7 @@ fn of_entry(entry: &TimelineEntry) -> Column {
             ("State", wording::state(entry)),
             ("In", wording::sites(&entry.sites, entry.site_count, usize::MAX)),
         ],
-        command: printable(&entry.command),
+        command: if entry.refusal.is_some() { String::new() } else { printable(&entry.command) },
         ..Column::default()
     }
 }

@@ -51,9 +51,9 @@ fn entry(entry: &TimelineEntry, reader: &Reader) -> String {
     );
     text.extend(entry.objects.iter().map(|it| format!("  {}\n", wording::objects(it))));
     text += &format!("  by {}; {}\n", wording::writer(entry), wording::state(entry));
-    text.extend(
-        (entry.undone != Undone::Fully).then(|| format!("  {}\n", printable(&entry.command))),
-    );
+    text.extend((entry.undone != Undone::Fully).then(|| {
+        format!("  {}\n", wording::refusal(entry).unwrap_or_else(|| printable(&entry.command)))
+    }));
     text
 }
 

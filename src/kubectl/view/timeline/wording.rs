@@ -96,3 +96,7 @@ pub fn omitted(timeline: &Timeline) -> Option<String> {
         timeline.omitted, first.start_time
     ))
 }
+
+pub fn refusal(entry: &TimelineEntry) -> Option<String> {
+    entry.refusal.as_ref().map(|why| printable(&format!("Its undo is refused, because {why}.")))
+}

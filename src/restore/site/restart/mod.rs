@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use self::decide::{Reader, can_roll, time_of};
 use super::attempt::{Created, Interrupted};
 use super::context::RestoreContext;
+use super::proposal::require;
 use super::swapped;
 use crate::cluster::client::request;
 use crate::cluster::describe;
@@ -18,11 +19,12 @@ use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::{self, api_kind};
-use crate::kinds::{Reason, Restore, Time};
+use crate::kinds::{Reason, Restore, Site, Time};
 use crate::restore::action::facts::Subject;
 use crate::restore::action::{self, Action};
 use crate::restore::archive::Plan;
 use crate::restore::archive::derived::owner_of;
+use crate::restore::gate::facts::Proposal;
 use crate::restore::job::{Job, failure};
 use crate::restore::objects::outcome::is_transient;
 use crate::restore::serving;
@@ -120,14 +122,19 @@ impl RestoreContext {
     pub async fn restart_readers(
         &self,
         job: &Job,
+        site: &Site,
         plan: &Plan,
         reverted: &[ObjectKey],
         swaps: &[Restore],
         created: &mut Created,
     ) -> Result<(), Interrupted> {
-        for (key, outdated, action) in
-            self.plan_restarts(job, plan, reverted, swaps, created).await?
-        {
+        let actions = self.plan_restarts(job, plan, reverted, swaps, created).await?;
+        // A swap may have failed since the first verdict, and have left its PVC terminating.
+        let restarts =
+            actions.iter().filter(|it| it.2 == Action::Restart).map(|it| it.0.clone()).collect();
+        let permit = self.admit(job, site, &Proposal { restarts, ..Proposal::default() }).await?;
+
+        for (key, outdated, action) in actions {
             let path = format!("{}/{}", key.kind, key.claim_name());
             let report = |reason, what| failure(&plan.name, None, reason, format!("{path} {what}"));
             if let Action::Keep(reason, why) = action {
@@ -135,6 +142,7 @@ impl RestoreContext {
                 continue;
             }
 
+            require(&permit, &key)?;
             match self.roll(&key, &outdated.live).await {
                 Ok(()) => {
                     let why = format!("was restarted, because it held {}", outdated.held());

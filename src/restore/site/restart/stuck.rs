@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::decide::is_superseded;
+use super::decide::{is_superseded, time_of};
 use crate::cluster::ObjectVersion;
 use crate::cluster::client::impersonate::delete_as_site;
 use crate::cluster::objects::hold_record::can_be_marked;
@@ -18,6 +18,9 @@ use crate::restore::serving::facts::Pod;
 use crate::restore::site::attempt::Interrupted;
 use crate::restore::site::context::RestoreContext;
 
+/// A member that becomes unready during the recovery, as in a failover, gets this time to recover.
+const GRACE_SECONDS: i64 = 60;
+
 pub struct Unready {
     pub key: ObjectKey,
     version: ObjectVersion,
@@ -30,8 +33,17 @@ impl RestoreContext {
         let may_have_pods =
             written.iter().filter(|it| it.kind == "StatefulSet" || can_be_marked(&it.group));
         let namespaces = may_have_pods.filter_map(|it| it.namespace.clone()).collect();
+        let settled = self.created.max(self.cluster.now().plus_seconds(-GRACE_SECONDS));
         let unready = |live: Value| {
             let pod = Pod::of(&live).filter(|it| it.waiting_for.is_some() && !it.is_deleting)?;
+            let conditions = live["status"]["conditions"].as_array().into_iter().flatten();
+            let changed =
+                conditions.filter(|it| it["type"] == "Ready").map(|it| &it["lastTransitionTime"]);
+            let since = changed.chain([&live["metadata"]["creationTimestamp"]]).find_map(time_of);
+            if since > Some(settled) {
+                return None;
+            }
+
             let revision = pod.labels.get("controller-revision-hash")?.as_str()?.to_owned();
             let set = owner_of(&pod.key, &live).filter(|it| it.is("apps", "StatefulSet"))?;
             Some((pod.key, version_of(&live["metadata"]), set, revision))

@@ -42,6 +42,7 @@ async fn served(server: &Server) -> (kube::Client, Kinds) {
 
 fn context(client: &kube::Client) -> (RestoreContext, Job) {
     let context = RestoreContext {
+        policies: Default::default(),
         defaults: Default::default(),
         accept_data_loss: false,
         movers: None,

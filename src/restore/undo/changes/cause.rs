@@ -1,5 +1,7 @@
 //! Why an undo of changes leaves an object, or some of its fields. Pure.
 
+use crate::cluster::objects::key::ObjectKey;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
     Kind,
@@ -20,13 +22,17 @@ pub enum Cause {
     Adopted,
     Successor,
     StandIn,
-    ScaleIn,
 }
 
 impl Cause {
     /// Whether the object may still be damaged, which fails the undo.
     pub fn is_remainder(self) -> bool {
         matches!(self, Self::Later | Self::Busy | Self::Unknown | Self::StandIn | Self::Password)
+    }
+
+    /// Whether an added object stays because something builds on it.
+    pub fn is_later_work(self, key: &ObjectKey) -> bool {
+        self == Self::Adopted || self == Self::Irremovable && key.group == "apps"
     }
 
     pub fn outcome(self) -> &'static str {
@@ -68,7 +74,7 @@ impl Cause {
             Self::Successor | Self::StandIn => {
                 "they have replaced deleted objects (to get those back, undo both entries together)"
             }
-            Self::ScaleIn => "fewer replicas would delete PVCs (scale them in yourself)",
+
             Self::Adopted => "they were changed or created again later",
             Self::Newer => "they did not exist at sinceTime (choose a later one)",
             Self::Deleted => {

@@ -5,10 +5,13 @@ use serde_json::Value;
 use super::cause::Cause;
 use super::facts::{Bodies, Facts, Live, is_deletion};
 use super::reverse::reverse;
+use crate::cluster::objects::managers::is_program;
 use crate::cluster::objects::managers::{created_by_us, is_controlled, last_write};
 use crate::cluster::objects::routine::changes::{
     Content, can_overwrite, fingerprint, is_always_routine,
 };
+use crate::cluster::objects::routine::fields::has_value;
+use crate::journal::details::Writer;
 use crate::journal::facts::{Instance, Origin, Version};
 use crate::journal::reversals::Hidden;
 use crate::journal::timeline::event::{event_hash, replaces};
@@ -249,6 +252,23 @@ pub fn overwrite(facts: &Facts<'_>, live: &Live, is_stand_in: bool) -> Overwrite
         is_stand_in,
         ..Overwrite::default()
     }
+}
+
+/// Returns the paths and digests of the undone values that the object has lost since. Software and autoscalers
+/// return to their earlier values all the time, so theirs are left out.
+pub fn former_values(facts: &Facts<'_>) -> Vec<(String, u32)> {
+    let Some(live) = &facts.live else { return vec![] };
+    let is_authored = |it: &&Version| {
+        !it.is_controlled
+            && matches!(&it.details.writer, Writer::Manager(name) if !is_program(name))
+    };
+
+    let written = facts.selected().filter(is_authored).flat_map(|it| &it.details.fields);
+    written
+        .filter(|it| !live.is_autoscaled || it.path != "spec.replicas")
+        .filter(|it| !has_value(&live.object, &it.path, it.after))
+        .map(|it| (it.path.clone(), it.after))
+        .collect()
 }
 
 /// Returns when a Secret or a ConfigMap had a bad value, if it has got the earlier one back.

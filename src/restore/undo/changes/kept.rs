@@ -61,10 +61,8 @@ pub async fn find(
         its.extend(all.iter().filter(|it| it.tie_to(key, &last).is_some()));
     }
     let may_have_state = !its.is_empty() || !declared.is_empty();
-    let scales_in = live.is_some()
-        && !target.claim_templates.is_empty()
-        && target.content.is_some_and(|it| it.replicas < last["spec"]["replicas"].as_i64());
-    if suspended.is_empty() && !may_have_state && !scales_in {
+
+    if suspended.is_empty() && !may_have_state {
         return Ok(Adjustment::default());
     }
 
@@ -72,12 +70,7 @@ pub async fn find(
     let mut object = earlier.clone();
     suspended.iter().for_each(|field| copy_field(&last, &mut object, field));
     let mut cause = (object != *earlier).then_some(Cause::Suspension);
-    if scales_in
-        && earlier["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete"
-    {
-        copy_field(&last, &mut object, &["spec", "replicas"]);
-        cause = Some(Cause::ScaleIn);
-    }
+
     if !may_have_state {
         return Ok(Adjustment {
             kept: cause.map(|cause| Kept { object, cause }),

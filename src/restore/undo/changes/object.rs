@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::cause::Cause;
-use super::decide::{Decision, Wanted, bad_period, decide, overwrite};
+use super::decide::{Decision, Wanted, bad_period, decide, former_values, overwrite};
 use super::facts::{Bodies, Facts, Live, in_order};
 use super::planned::Planned;
 use super::recorded::Recorded;
@@ -78,6 +78,10 @@ impl<'a> Planner<'_, 'a> {
         // A namespace comes back only as a whole.
         if causes.contains(&Cause::Added) && is_in_lost_namespace(undo, self.site, key) {
             return Ok(());
+        }
+        if causes.is_empty() && matches!(wanted, Wanted::Current) {
+            let bad = Some(former_values(&facts)).filter(|it| !it.is_empty());
+            self.planned.follow_up.bad_values.extend(bad.map(|it| (key.clone(), it)));
         }
         for cause in causes {
             match cause {

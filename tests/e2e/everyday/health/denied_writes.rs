@@ -157,6 +157,7 @@ async fn failures_of_the_store_and_of_housekeeping_are_reported() {
     let obstacles =
         ["sites/site-1/bin", "ledger/scheduled"].map(|it| office.sandbox.store_dir().join(it));
     fs::remove_dir_all(&obstacles[0]).expect("remove the recorded creations");
+    fs::remove_dir_all(&obstacles[1]).expect("remove the record of the first request");
     obstacles.iter().for_each(|path| fs::write(path, "").expect("block a directory"));
     office.kubectl("delete secret db -n acme");
     office.run("alice", "request site/acme --reason=x --not-before=90d --name=later --yes", 0, &[]);

@@ -44,6 +44,13 @@ async fn a_handmade_service_is_named_and_overwritten() {
     office.kubectl("expose deployment shop -n acme --port=8080");
     office.run("oncall", "restore site site-1 --object=service/shop --revert", 0, &[]);
     assert_eq!(port(), 80);
+
+    // The API server refuses another selector, so this entry stays open.
+    let deletion = office.entry_for(|| office.kubectl("delete deployment shop -n acme"));
+    office.entry_for(|| office.kubectl("create deployment shop -n acme --image=web:1"));
+    office.entry_for(|| office.kubectl("label deployment shop -n acme made=by-hand"));
+    office.undo(&deletion, 3, &["immutable"]);
+    assert_eq!(office.entry(&deletion)["undone"], "None");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,6 +69,14 @@ async fn a_missing_entry_is_named_in_the_plan() {
 
     assert_eq!(office.admin.get("deployment shop -n acme")["status"]["readyReplicas"], 1);
     assert!(office.has("service shop -n acme"));
+
+    // An undo takes along what was deleted in the 30 seconds before its entry.
+    let settings = office.entry_for(|| office.kubectl("delete configmap shop -n acme"));
+    tokio::time::sleep(std::time::Duration::from_secs(35)).await;
+    let workload = office.entry_for(|| office.kubectl("delete deployment shop -n acme"));
+    let plan = office.run("oncall", &format!("undo {workload} --dry-run"), 3, &[&settings]);
+    office.run("oncall", &advised_undo(&plan), 0, &[]);
+    assert!(office.has("configmap/shop deployment/shop -n acme"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -178,8 +178,15 @@ async fn nothing_is_removed_under_a_hold_in_a_freeze_or_with_its_data() {
     tokio::time::sleep(std::time::Duration::from_secs(5)).await;
     super::routine::scale_out(&super::churn::Tenant(&office, "acme".to_owned()), "second");
     let scaled = office.entries(|it| it["objects"][0]["fields"] == json!(["spec.replicas"]));
-    office.run("oncall", &(undo_all(&scaled) + " --yes"), 0, &["would delete PVCs"]);
+    let undo = undo_all(&scaled) + " --yes";
+    let refusal = office.run("oncall", &undo, 3, &["would delete PVCs"]);
     assert_eq!(office.admin.get("sts db -n acme")["spec"]["replicas"], 2);
+
+    let advice = refusal.split('`').find_map(|it| it.strip_prefix("kubectl ")).expect(&refusal);
+    office.kubectl(&advice.replace('\'', ""));
+    office.run("oncall", &undo, 0, &[]);
+    office.kubectl("wait --for=delete pod/db-1 -n acme");
+    assert!(office.admin.get("pvc data-db-1 -n acme")["metadata"]["deletionTimestamp"].is_null());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,10 +223,11 @@ async fn a_replacement_is_reverted_and_a_repeated_addition_is_removed() {
     office.run("oncall", &(undo_all(&office.entries_of("sync")) + " --remove-added --yes"), 0, &[]);
     assert!(!office.has("configmap extra -n acme"));
 
-    // Without its only workload, the tenant does not serve.
+    // Without its only workload, the tenant would not serve.
     let removal = undo_all(&office.entries_of("helm")) + " --remove-added --yes";
     office.kubectl("label service shop -n acme kept=true");
-    office.run("oncall", &removal, 3, &["has none now"]);
+    office.run("oncall", &removal, 3, &["DeletionRequest"]);
+    assert!(office.has("deployment shop -n acme"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

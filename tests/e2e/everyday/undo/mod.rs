@@ -15,6 +15,7 @@ mod game_day;
 mod incomplete;
 mod journal;
 mod lost_namespace;
+mod members;
 mod no_harm;
 mod passwords;
 mod recreated;
@@ -25,6 +26,7 @@ mod slow_script;
 mod too_many;
 mod versions;
 mod warn_mode;
+mod wrong_id;
 
 use std::time::Duration;
 

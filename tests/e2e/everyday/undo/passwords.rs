@@ -4,6 +4,41 @@ use super::DATABASE;
 use super::entries::undo_all;
 use crate::everyday::Office;
 
+/// Installs the database again, with a new password and an empty disk. Returns the undo of the deletion.
+fn reinstall(office: &Office) -> String {
+    office.entry_for(|| office.kubectl("delete secret/db sts/db pvc/data-db-0 -n acme"));
+    let deletion = undo_all(&office.entries(|it| it["objects"][0]["action"] == "Deleted"));
+
+    let empty = DATABASE
+        .replace("TENANT-disk", "second")
+        .replace("of-TENANT", "new")
+        .replace("Handle: TENANT", "Handle: second");
+    office.entry_for(|| _ = office.admin.apply(&empty.replace("TENANT", "acme")).expect_ok());
+    office.kubectl("rollout status sts/db -n acme");
+    deletion
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_cancellation_does_not_separate_a_password_from_its_disk() {
+    let Some(office) = Office::with_databases(&["acme"]).await else { return };
+    let before = office.database("acme");
+    let deletion = reinstall(&office);
+
+    // The finalizer keeps the swap waiting for the Pod.
+    office.kubectl(r#"patch pod db-0 -n acme -p {"metadata":{"finalizers":["example.com/slow"]}}"#);
+    office.run("oncall", &format!("{deletion} --yes --no-wait --name=regretted"), 0, &[]);
+    office.admin.wait_until("pod db-0 -n acme", "its deletion", |it| {
+        it["metadata"]["deletionTimestamp"].is_string()
+    });
+    office.run("oncall", "cancel restore/regretted", 0, &[]);
+    office.kubectl(r#"patch pod db-0 -n acme -p {"metadata":{"finalizers":null}}"#);
+
+    office.kubectl("wait --for=jsonpath={.status.completionTime} restores --all");
+    office.kubectl("rollout status sts/db -n acme");
+    assert_eq!(office.database("acme"), before);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "cargo test-all operations"]
 async fn a_password_goes_back_exactly_when_its_disk_does() {
@@ -17,14 +52,7 @@ async fn a_password_goes_back_exactly_when_its_disk_does() {
     set_key("b2xk");
     let before = office.database("acme");
 
-    office.entry_for(|| office.kubectl("delete secret/db sts/db pvc/data-db-0 -n acme"));
-    let deletion = undo_all(&office.entries(|it| it["objects"][0]["action"] == "Deleted"));
-    let empty = DATABASE
-        .replace("TENANT-disk", "second")
-        .replace("of-TENANT", "new")
-        .replace("Handle: TENANT", "Handle: second");
-    office.entry_for(|| _ = office.admin.apply(&empty.replace("TENANT", "acme")).expect_ok());
-    office.kubectl("rollout status sts/db -n acme");
+    let deletion = reinstall(&office);
     set_key("bmV3");
 
     office.run("oncall", &format!("{deletion} --yes"), 0, &["kept in second"]);

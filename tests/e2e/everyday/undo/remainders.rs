@@ -10,10 +10,24 @@ use crate::support::user::expect_condition;
 #[ignore = "cargo test-all operations"]
 async fn a_value_that_a_sync_writes_again_fails_the_undo() {
     let Some(office) = Office::with_shops(&["acme"]).await else { return };
+    fight_a_sync(&office, || {}, "argocd-controller");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn a_sync_also_fails_the_undo_that_follows_a_repair_by_hand() {
+    let Some(office) = Office::with_shops(&["acme"]).await else { return };
+    let repair = || office.configure("acme", "kubectl", "DB_HOST", "db.production");
+    fight_a_sync(&office, repair, "ConfigMap/acme/shop");
+}
+
+/// Lets a sync write its bad value again while the undo waits for its restart.
+fn fight_a_sync(office: &Office, before_undo: impl FnOnce(), named: &str) {
     let sync = || office.configure("acme", "argocd-controller", "DB_HOST", "db.staging");
     let id = office.entry_for(sync);
     office.kubectl("delete pods -l app=shop -n acme");
     office.kubectl("rollout status deployment/shop -n acme");
+    office.entry_for(before_undo);
 
     // The quota keeps the undo waiting for its restart.
     office.kubectl("create quota pods -n acme --hard=pods=0");
@@ -28,7 +42,7 @@ async fn a_value_that_a_sync_writes_again_fails_the_undo() {
     expect_condition(
         &ended(&office.admin, "fought"),
         "Succeeded",
-        &["False", "data.DB_HOST", "argocd-controller"],
+        &["False", "data.DB_HOST", named],
     );
     assert_eq!(office.entry(&id)["undone"], "None");
     office.undo(&id, 0, &[]);

@@ -34,10 +34,13 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
     }
     office.run("oncall", "undo", 0, &["may not be over"]);
 
-    let undo = office
-        .breaker_command(&office.entries(|it| it["manager"].is_null() && it["siteCount"] == 3));
+    let entries = office.entries(|it| it["manager"].is_null() && it["siteCount"] == 3);
+    let undo = office.breaker_command(&entries[1..]);
     office.run("auditor", "status", 0, &["3 Sites lost", &undo]);
     eprintln!("{}", office.run("oncall", "undo", 0, &["3 RoleBinding", "1 Site: dune", &undo]));
+
+    // The deleted access is an entry of its own, which on-call adds.
+    let undo = super::entries::undo_all(&entries);
     office.kubectl("create secret generic later -n cork");
     office.kubectl("delete secret later -n cork");
     let parts = [

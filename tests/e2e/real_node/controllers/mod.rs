@@ -1,4 +1,4 @@
-//! Recoveries beside the real CloudNativePG, Patroni, prometheus-operator, Flux and Helm.
+//! Recoveries beside the real CloudNativePG, Patroni, prometheus-operator, Redis, etcd, MariaDB, Flux and Helm.
 
 mod cloudnative_pg;
 mod deleted_cluster;
@@ -6,6 +6,7 @@ mod flux;
 mod helm;
 mod primaries;
 mod pruned;
+mod replicated;
 mod routine;
 mod script;
 mod seeded;

@@ -89,9 +89,18 @@ async fn a_recovery_leaves_a_dead_zone_and_keeps_its_disks() {
         &["nothing was changed"],
     );
     stage.restorer.expect_line(&printed_commands(&advice)[0], 0, &[]);
-    stage.restorer.expect_line("restore site site-restored --dry-run", 0, &["no ready node"]);
-    let report =
-        stage.restorer.expect_line("restore site site-restored --yes", 0, &["no ready node"]);
+
+    step("so does a deleted one, because an autoscaler may add a node");
+    let plan =
+        stage.restorer.expect_line("restore site site-restored --dry-run", 0, &["No ready node"]);
+    stage.restorer.expect_line(
+        "restore site site-restored --object pvc/files --yes",
+        3,
+        &["No ready node"],
+    );
+    assert_eq!(stage.volume_of("restored", "files"), volumes[1]);
+    let report = stage.restorer.expect_line(&printed_commands(&plan)[0], 0, &[]);
+    stage.restorer.expect_line("restore site site-restored --yes", 0, &[]);
     for (site, (name, handle)) in sites.into_iter().zip(&volumes) {
         assert_eq!(in_files(&stage, site, "cat /files/text"), "copied");
         assert_eq!(stage.read(handle, "text").as_deref(), Some("newer\n"));
@@ -162,4 +171,62 @@ async fn the_default_policy_reports_a_volume_that_it_cannot_copy() {
     stage.admin.kubectl("delete volumesnapshotclass --all").expect_ok();
     stage.start_backup("cloud", "no-class");
     expect_condition(&stage.ended_backup("no-class"), "Verified", &["False", "cloud/files"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn no_workload_stops_for_a_dead_disk_and_no_doubt_replaces_a_healthy_one() {
+    let step = steps();
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    stage.create_site("acme", &store_only());
+    create_files(&stage, "acme", "standard", "copied");
+    stage.admin.kubectl("create configmap settings -n acme").expect_ok();
+    stage.back_up("acme", "nightly");
+    stage.wait_for_bin("acme");
+    in_files(&stage, "acme", "echo newer > /files/text");
+    let volume = stage.volume_of("acme", "files");
+    let pod = || stage.admin.get("pods -n acme")["items"][0]["metadata"].take();
+
+    step("a Pod waits, and its event has the answer that EBS gives for a vanished instance");
+    stage.admin.kubectl(r#"patch deployment/files -n acme -p {"spec":{"strategy":{"type":"Recreate","rollingUpdate":null},"template":{"spec":{"nodeSelector":{"back":"yes"}}}}}"#).expect_ok();
+    stage.admin.wait_until("pods -n acme", "a waiting Pod", |it| {
+        it["items"][1].is_null() && it["items"][0]["status"]["phase"] == "Pending"
+    });
+    let waiting = pod();
+    stage.admin.create(&json!({
+    "apiVersion": "v1", "kind": "Event", "type": "Warning", "reason": "FailedAttachVolume",
+    "metadata": {"name": "attach", "namespace": "acme"},
+    "involvedObject": {"kind": "Pod", "namespace": "acme", "name": waiting["name"], "uid": waiting["uid"]},
+    "message": format!("Attach failed for volume {:?}: rpc error: code = NotFound desc = Volume not found", volume.0),
+})).expect_ok();
+    stage.admin.kubectl("delete configmap settings -n acme").expect_ok();
+    for _ in 0..2 {
+        stage.restorer.expect_planned(
+            "restore site site-acme --yes",
+            3,
+            &["Volume not found", "reprieve rollback"],
+        );
+    }
+    stage.admin.kubectl("get configmap settings -n acme").expect_ok();
+    stage.admin.kubectl("label nodes --all back=yes").expect_ok();
+    scale_files(&stage, "acme", true);
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), "newer");
+
+    step("the disk is really lost, and the workload runs on a new one");
+    let undo = format!("undo --since={} --object=pvc --yes", chrono::Utc::now().format("%FT%TZ"));
+    scale_files(&stage, "acme", false);
+    stage.lose_disk("acme");
+    stage.admin.kubectl("delete deployment,pvc files -n acme").expect_ok();
+    create_files(&stage, "acme", "standard", "empty");
+    let running = pod()["uid"].take();
+    stage.restorer.expect_line(
+        "bin restore acme --yes",
+        3,
+        &["does not exist in the storage system"],
+    );
+    let refusal = stage.restorer.expect_line(&undo, 3, &["does not exist in the storage system"]);
+    assert_eq!(pod()["uid"], running);
+
+    stage.restorer.expect_line(&printed_commands(&refusal)[0], 0, &[]);
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), "copied");
 }

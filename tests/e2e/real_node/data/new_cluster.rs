@@ -135,7 +135,7 @@ async fn a_deployed_tenant_gets_its_data_only_with_consent_and_another_tenant_ne
         &["another tenant", "Secret/acme/key", "deployed before"],
     );
     eprintln!("{plan}");
-    assert!(plan.starts_with("Failures:"), "{plan}");
+    assert!(plan.lines().nth(1) == Some("Failures:"), "{plan}");
 
     // The Site `slow` has no node, and keeps the fleet's Restore open.
     new.restorer.expect_line("restore all --name fleet --no-wait", 0, &[]);

@@ -200,7 +200,7 @@ async fn one_command_keeps_the_terminating_pvcs_of_all_replicas() {
         condition(live, "Ready").matches("--claim").count() == 2
     });
     let one = "rollback site-acme --claim acme/data-db-0 --from=volume --yes";
-    restorer.expect_line(one, 3, &["acme/data-db-1 is being deleted"]);
+    restorer.expect_line(one, 3, &["terminating PVC acme/data-db-1"]);
     let advice = condition(&site, "Ready");
     let (_, advice) = advice.split_once("kubectl reprieve ").expect("a command");
     restorer.expect_line(&format!("{advice} --yes"), 0, &["RolledBack"]);

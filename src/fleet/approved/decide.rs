@@ -2,8 +2,12 @@
 
 use std::collections::HashMap;
 
-use crate::kinds::{Reason, RequestState};
+use crate::kinds::format::{listed, site_argument};
+use crate::kinds::{Reason, RequestAction, RequestState, Time};
 use crate::store::history::{RequestRecord, ScheduledRecord};
+
+/// Each App of a Site can have a request.
+const MAX_NAMED: usize = 5;
 
 /// The reason and the message of the condition `DeletionScheduled`, by the name of the Site.
 pub type Notes = HashMap<String, (Reason, String)>;
@@ -14,6 +18,7 @@ pub fn notes(
     live: &[ScheduledRecord],
     missing: &[ScheduledRecord],
     ended: &[RequestRecord],
+    now: Time,
 ) -> Notes {
     let is_replaced = |old: &RequestRecord, id: &str| {
         let ended = ended
@@ -24,7 +29,12 @@ pub fn notes(
     };
     let mut notes = Notes::new();
     for (all, reason) in [(live, Reason::Scheduled), (missing, Reason::ScheduledRequestLost)] {
-        for ScheduledRecord { request, not_before_time, sites, .. } in all {
+        let mut texts: HashMap<&String, Vec<String>> = HashMap::new();
+        for record in all.iter().filter(|it| {
+            it.awaits_date()
+                || reason != Reason::Scheduled && it.request.action != RequestAction::Erase
+        }) {
+            let ScheduledRecord { request, not_before_time, sites, .. } = record;
             for (id, site) in sites
                 .iter()
                 .filter(|(id, _)| reason == Reason::Scheduled || !is_replaced(request, id))
@@ -32,16 +42,33 @@ pub fn notes(
                 let (RequestRecord { name, kind, .. }, action) =
                     (request, format!("{:?}", request.action).to_lowercase());
                 let mut text = format!(
-                    "DeletionRequest {name} was approved to {action} the {kind} with the ID {id}, not before {not_before_time}"
+                    "DeletionRequest {name} was approved to {action} the {kind} with the ID {id}"
                 );
+                text.extend(not_before_time.map(|it| format!(", not before {it}")));
                 if reason != Reason::Scheduled {
                     text += ", but this cluster does not have it; request it again, and cancel that if it is no longer wanted";
+                    text.extend(command(record, id, now).map(|it| format!(": `{it}`")));
                 }
-                notes.insert(site.clone(), (reason, text));
+                texts.entry(site).or_default().push(text);
             }
         }
+        notes.extend(
+            texts.iter().map(|(site, all)| ((*site).clone(), (reason, listed(all, MAX_NAMED)))),
+        );
     }
     notes
+}
+
+/// Returns the command that requests a deletion again. A release may have been of only some namespaces.
+fn command(record: &ScheduledRecord, id: &str, now: Time) -> Option<String> {
+    let RequestRecord { kind, name, action, .. } = &record.request;
+    let kind = kind.to_string().to_lowercase();
+    let mut command =
+        format!("kubectl reprieve request {kind} {} --reason=repeats-{name}", site_argument(id));
+    // A request with a past date is refused.
+    let date = record.not_before_time.filter(|it| *it > now);
+    command.extend(date.map(|it| format!(" --not-before={it}")));
+    (*action == RequestAction::Delete).then_some(command)
 }
 
 #[cfg(test)]
@@ -63,6 +90,25 @@ mod tests {
         serde_json::from_value(record).unwrap()
     }
 
+    fn time(year: u16) -> Time {
+        serde_json::from_value(json!(format!("{year}-06-01T00:00:00Z"))).unwrap()
+    }
+
+    #[test]
+    fn every_lost_request_of_a_site_is_named_with_a_command_that_is_still_valid() {
+        let missing = ["shop", "blog"].map(|id| {
+            let mut app = record(id, 5, "Approved");
+            app.sites.insert(id.to_owned(), "acme".to_owned());
+            app
+        });
+
+        for (year, dates) in [(2026, 2), (2027, 0)] {
+            let (_, text) = &notes(&[], &missing, &[], time(year))["acme"];
+            assert!(text.contains("id/shop") && text.contains("id/blog"), "{text}");
+            assert_eq!(text.matches("--not-before").count(), dates, "{text}");
+        }
+    }
+
     #[test]
     fn a_lost_request_is_reported_until_a_later_one_replaces_it() {
         let lost = Some(Reason::ScheduledRequestLost);
@@ -77,8 +123,8 @@ mod tests {
             let missing = [record("acme", 5, "Approved")];
             let other = record(id, day, state);
             let found = match state {
-                "Approved" => notes(&[other], &missing, &[]),
-                _ => notes(&[], &missing, &[other.request]),
+                "Approved" => notes(&[other], &missing, &[], time(2026)),
+                _ => notes(&[], &missing, &[other.request], time(2026)),
             };
             assert_eq!(found.get("acme").map(|it| it.0), expected, "{id} {day} {state}");
         }

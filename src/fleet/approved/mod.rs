@@ -1,0 +1,81 @@
+//! Compares the approved DeletionRequests of the cluster with those in the backup store.
+
+mod decide;
+
+use kube::api::ListParams;
+use kube::core::DeserializeGuard;
+use kube::{Api, ResourceExt};
+
+use self::decide::Notes;
+use crate::cluster::{Context, During, Error, Result};
+use crate::kinds::{DeletionRequest, Reason, Time};
+use crate::store::Store;
+use crate::store::history::{RequestRecord, ScheduledRecord};
+
+/// Selects the requests that are approved and have not ended.
+pub const SELECTOR: &str = "status.state!=,status.state!=Planning,status.state!=AwaitingApproval,status.state!=Completed,status.state!=Refused,status.state!=Expired,status.state!=Cancelled";
+
+pub async fn list(ctx: &Context) -> Result<Vec<ScheduledRecord>> {
+    let api = Api::<DeserializeGuard<DeletionRequest>>::all(ctx.client.clone());
+    let live = api
+        .list(&ListParams::default().fields(SELECTOR))
+        .await
+        .during("list approved DeletionRequests")?;
+    Ok(live.iter().filter_map(|it| ScheduledRecord::of(it.0.as_ref().ok()?)).collect())
+}
+
+/// The last answer of the store, which applies while it is unavailable.
+#[derive(Default)]
+pub struct Lost {
+    missing: Vec<ScheduledRecord>,
+    ended: Vec<RequestRecord>,
+}
+
+impl Lost {
+    pub fn notes(&self, live: &[ScheduledRecord], now: Time) -> Notes {
+        decide::notes(live, &self.missing, &self.ended, now)
+    }
+
+    /// Finds the stored requests that the cluster lacks. Returns the live ones that the store lacks.
+    pub async fn refresh(
+        &mut self,
+        ctx: &Context,
+        store: &Store,
+        live: &[ScheduledRecord],
+    ) -> Result<Vec<ScheduledRecord>> {
+        let failed =
+            |error| Error::other("compare the approved requests with the backup store", error);
+        let is_in = |all: &[ScheduledRecord], one: &ScheduledRecord| {
+            all.iter().any(|it| it.request.uid == one.request.uid)
+        };
+
+        let stored = store.scheduled_records().await.map_err(failed)?.good;
+        let mut missing = vec![];
+        for record in stored.iter().filter(|it| !is_in(live, it)) {
+            let found = Api::<DeletionRequest>::all(ctx.client.clone())
+                .get_metadata_opt(&record.request.name)
+                .await;
+            if found.during("read a DeletionRequest")?.and_then(|it| it.uid()).as_ref()
+                != Some(&record.request.uid)
+            {
+                missing.push(record.clone());
+            }
+        }
+
+        // Nothing ends a lost request in the store, so the history is read only while one is still reported.
+        if !decide::notes(live, &missing, &self.ended, ctx.now())
+            .values()
+            .all(|it| it.0 == Reason::Scheduled)
+        {
+            self.ended = store.request_records().await.map_err(failed)?.good;
+            self.ended.retain(|it| {
+                it.targets
+                    .iter()
+                    .any(|target| missing.iter().any(|it| it.sites.contains_key(&target.id)))
+            });
+        }
+        missing.retain(|record| self.ended.iter().all(|it| it.uid != record.request.uid));
+        self.missing = missing;
+        Ok(live.iter().filter(|it| !is_in(&stored, it)).cloned().collect())
+    }
+}

@@ -1,0 +1,162 @@
+//! The rules that keep a tenant's PVCs, and the data of a workload from one time. Pure.
+
+use super::Outlook;
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::outline::{Outline, Role};
+use crate::restore::gate::facts::{Consent, Stuck, Swap, Tenant};
+use crate::restore::gate::harm::Harm;
+
+/// A new member that has run this long beside an old one may have copied its data.
+const REBUILD_SECONDS: i64 = 60;
+const RELEASE_LABEL: &str = "app.kubernetes.io/instance";
+
+/// Returns whether Kubernetes may delete a PVC of this StatefulSet, and whether it must.
+fn fate(tenant: &Tenant, key: &ObjectKey, claim: &ObjectKey) -> [bool; 2] {
+    let Some(set) = tenant.0.get(key).filter(|it| it.set.iter().any(|set| set.deletes_claims))
+    else {
+        return [false; 2];
+    };
+    let scalers = || {
+        tenant
+            .all(Role::Autoscaler)
+            .filter(|it| it.scales(key) || set.owner.iter().any(|owner| it.scales(owner)))
+    };
+
+    let fewest = scalers().map(|it| it.replicas).fold(set.replicas, i64::min);
+    let most = scalers().map(|it| it.max_replicas).fold(set.replicas, i64::min);
+    [fewest, most].map(|replicas| !Outline { replicas, ..set.clone() }.runs_on(claim))
+}
+
+/// Whether two workloads are members of one system. Charts give a primary and its replicas one governing
+/// Service, or else the same image within one release.
+fn are_members(one: &Outline, other: &Outline) -> bool {
+    let [own_release, other_release] = [one, other].map(|it| it.labels.get(RELEASE_LABEL));
+    let is_one_program =
+        own_release.is_some() && own_release == other_release && one.image == other.image;
+    let sets = one.set.as_ref().zip(other.set.as_ref());
+    let is_one_system = sets
+        .is_some_and(|(a, b)| is_one_program || !a.service.is_empty() && a.service == b.service);
+
+    one.key == other.key
+        || one.owner.is_some() && one.owner == other.owner
+        || one.key.namespace == other.key.namespace && is_one_system
+}
+
+impl Outlook<'_> {
+    pub(super) fn scaled_in_claim(&self) -> Option<Harm> {
+        let Self { before, after, proposal } = self;
+        let cause_for = |claim: &Outline| {
+            let set = before
+                .all(Role::Workload)
+                .find(|it| it.ordinal_of(&claim.key).is_some() && it.runs_on(&claim.key));
+            let Some(set) = set else {
+                // An operator without a StatefulSet deletes the PVCs of its former members itself.
+                let owner = claim.owner.as_ref()?;
+                let count = after.0.get(owner)?.replicas;
+                let owned = before.all(Role::Claim).filter(|it| it.owner == claim.owner).count();
+                return (count < before.0.get(owner)?.replicas && count < owned as i64)
+                    .then(|| (owner.clone(), None));
+            };
+
+            let scaler = proposal.writes.values().flatten().find(|it| it.scales(&set.key));
+            let cause = scaler.map(|it| &it.key).or(set.owner.as_ref()).unwrap_or(&set.key);
+            let editable = set.set.as_ref().filter(|it| it.deletes_claims && set.owner.is_none());
+            (fate(after, &set.key, &claim.key) > fate(before, &set.key, &claim.key))
+                .then(|| (cause.clone(), editable.map(|_| set.key.clone())))
+        };
+        before.all(Role::Claim).find_map(|it| {
+            let (cause, set) = cause_for(it)?;
+            Some(Harm::DeletesClaim { claim: it.key.clone(), cause, set })
+        })
+    }
+
+    /// Only its Pod keeps a terminating PVC.
+    pub(super) fn terminating_claim(&self) -> Option<Harm> {
+        let swaps = &self.proposal.swaps;
+        let doomed = self.before.all(Role::Claim).filter(|it| {
+            it.is_deleting
+                && !swaps.contains_key(&it.key)
+                && !self.proposal.returning.contains(&it.key)
+        });
+        let doomed = doomed.filter(|claim| {
+            self.interrupted()
+                .any(|it| it.runs_on(&claim.key) && self.after.0.contains_key(&it.key))
+        });
+
+        let claims = Vec::from_iter(doomed.map(|it| it.key.clone()));
+        (!claims.is_empty())
+            .then(|| Harm::DropsTerminating { claims, swapped: swaps.keys().cloned().collect() })
+    }
+
+    /// Returns the other PVCs of the workloads that use one, and of their fellow members.
+    fn peers(&self, claim: &ObjectKey) -> Vec<&Outline> {
+        let workloads = self.before.all(Role::Workload);
+        let own = Vec::from_iter(workloads.clone().filter(|it| it.has_claim(claim)));
+        let members =
+            Vec::from_iter(workloads.filter(|it| own.iter().any(|own| are_members(own, it))));
+
+        // A PVC that a scale-in has left behind is older anyway.
+        let is_used = |key: &ObjectKey| {
+            members.iter().any(|it| it.runs_on(key) || it.replicas == 0 && it.has_claim(key))
+        };
+        self.before.all(Role::Claim).filter(|it| it.key != *claim && is_used(&it.key)).collect()
+    }
+
+    fn replaced(&self) -> impl Iterator<Item = &ObjectKey> {
+        let all =
+            self.proposal.swaps.iter().filter(|_| self.proposal.consent != Consent::Redeployed);
+        all.filter(|(_, it)| matches!(it, Swap::Replace(_))).map(|(claim, _)| claim)
+    }
+
+    /// Returns each replaced PVC with those of its peers that keep their data.
+    pub(super) fn newer_peers(&self) -> impl Iterator<Item = (&ObjectKey, Vec<ObjectKey>)> {
+        let stays = |key: &ObjectKey| {
+            self.proposal
+                .swaps
+                .get(key)
+                .map_or(!self.proposal.returning.contains(key), |it| *it == Swap::Rescue)
+        };
+        self.replaced().map(move |claim| {
+            (claim, self.peers(claim).iter().map(|it| it.key.clone()).filter(stays).collect())
+        })
+    }
+
+    pub(super) fn mixed_volumes(&self) -> Option<Harm> {
+        if self.proposal.consent != Consent::None {
+            return None;
+        }
+        if let Some((claim, newer)) = self.newer_peers().find(|(_, it)| !it.is_empty()) {
+            return Some(Harm::MixesVolumes {
+                claim: claim.clone(),
+                newer,
+                replaced: self.replaced().cloned().collect(),
+            });
+        }
+
+        let has_handed_over = |claim: &&ObjectKey| {
+            let Swap::Replace(Some(released)) = self.proposal.swaps[*claim] else { return false };
+            self.peers(claim)
+                .iter()
+                .filter_map(|it| it.created)
+                .any(|it| released.seconds_since(it) > REBUILD_SECONDS)
+        };
+        let claim = self.replaced().find(has_handed_over)?.clone();
+        Some(Harm::Rebuilt { claim, replaced: self.replaced().cloned().collect() })
+    }
+
+    /// Finds what would keep a stopped workload from starting again.
+    pub(super) fn no_restart(&self) -> Option<Harm> {
+        for claim in self.proposal.swaps.keys() {
+            let peers = self.peers(claim);
+            let stuck = self.proposal.stuck_pods.iter().find(|pod| {
+                pod.claims.contains(claim)
+                    || pod.cause != Stuck::Unmanaged
+                        && peers.iter().any(|it| pod.claims.contains(&it.key))
+            });
+            if let Some(pod) = stuck {
+                return Some(Harm::CannotStop { claim: claim.clone(), pod: pod.clone() });
+            }
+        }
+        self.proposal.dead_disks.first().cloned().map(Harm::CannotStart)
+    }
+}

@@ -1,0 +1,119 @@
+//! The live state of a tenant, and what a recovery proposes to do with it. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::outline::{Outline, Role};
+use crate::kinds::{SiteSpec, Time};
+
+#[derive(Clone, Debug, Default)]
+pub struct Tenant(pub BTreeMap<ObjectKey, Outline>);
+
+impl Tenant {
+    pub fn of(objects: impl IntoIterator<Item = Outline>) -> Self {
+        Self(objects.into_iter().map(|it| (it.key.clone(), it)).collect())
+    }
+
+    /// Leaves out the PVCs whose data the Site does not want saved.
+    pub fn without_scratch(mut self, site: &SiteSpec) -> Self {
+        self.0.retain(|key, it| {
+            !key.is_pvc()
+                || it.is_deleting
+                || !site.is_scratch(&key.claim_name()) && !site.excludes(&key.claim_name())
+        });
+        self
+    }
+
+    pub fn all(&self, role: Role) -> impl Iterator<Item = &Outline> + Clone {
+        self.0
+            .values()
+            .filter(move |it| it.role == role && (!it.is_deleting || role == Role::Claim))
+    }
+
+    pub fn serves(&self) -> bool {
+        self.all(Role::Workload).any(|it| it.has_ready_pod)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Proposal {
+    /// The objects that are created or overwritten, as they will be.
+    pub writes: BTreeMap<ObjectKey, Option<Outline>>,
+    /// The objects that are known to have existed before the undone events.
+    pub earlier: BTreeSet<ObjectKey>,
+    pub removals: BTreeSet<ObjectKey>,
+    /// The objects that were added together with those, and stay because of later work.
+    pub built_on: Vec<ObjectKey>,
+    pub restarts: BTreeSet<ObjectKey>,
+    /// The PVCs whose workloads stop.
+    pub swaps: BTreeMap<ObjectKey, Swap>,
+    /// The PVCs that another step of the same recovery takes back.
+    pub returning: BTreeSet<ObjectKey>,
+    pub consent: Consent,
+    pub stuck_pods: Vec<StuckPod>,
+    pub dead_disks: Vec<DeadDisk>,
+}
+
+impl Proposal {
+    /// Whether the verdict can depend on the tenant. Most restores only create objects, and need not read it.
+    pub fn needs_tenant(&self) -> bool {
+        !self.removals.is_empty()
+            || !self.restarts.is_empty()
+            || self.writes.values().any(Option::is_some)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Swap {
+    /// A missing PVC gets a volume.
+    Return,
+    /// A terminating PVC keeps the volume that it has.
+    Rescue,
+    /// A PVC gives its volume up. If it gets an earlier one, this is when that was last used.
+    Replace(Option<Time>),
+}
+
+/// What the user has said about the volumes that stay beside a replaced one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Consent {
+    #[default]
+    None,
+    /// The user has named each replaced PVC.
+    Named,
+    /// The namespace was lost, so no other volume has data that is newer than its loss.
+    Redeployed,
+}
+
+/// A Pod that would not stop, or would not come back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StuckPod {
+    pub name: String,
+    pub claims: Vec<ObjectKey>,
+    pub cause: Stuck,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stuck {
+    OnNode(String),
+    Overdue,
+    Unmanaged,
+}
+
+/// A volume on which a workload could not start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadDisk {
+    pub claim: ObjectKey,
+    pub volume: String,
+    pub why: String,
+    /// The command that uses a backup of that volume instead.
+    pub rollback: Option<String>,
+}
+
+/// What a Restore or the plugin tells a rollback for which it has chosen the PVCs.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct Mandate {
+    pub consent: Consent,
+    /// See [`Proposal::returning`].
+    pub returning: BTreeSet<ObjectKey>,
+}
