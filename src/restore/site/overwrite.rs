@@ -132,7 +132,12 @@ impl Planner<'_> {
             if !self.may_act_on(key) && before.is_none() {
                 continue;
             }
-            let Some(mut step) = self.step(&entry, written.get(key)).await? else { continue };
+            // The permit lacks an overwrite that the API server has refused in a dry run, so that is tried again.
+            let step = match permit.covers(key) {
+                true => self.step(&entry, written.get(key)).await?,
+                false => Box::pin(self.checked_step(&entry, written.get(key))).await?,
+            };
+            let Some(mut step) = step else { continue };
 
             // An earlier attempt has overwritten it, and may have stopped right after that.
             let was_written = step.action == Action::Nothing
