@@ -7,7 +7,7 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::third_party::rules_of;
 use crate::hold::workload::HeldKind;
-use crate::kinds::{Command, RollbackVolume, names};
+use crate::kinds::{ClaimSource, Command, RollbackVolume, names};
 use crate::restore::gate::decide::{Permit, judge};
 use crate::restore::gate::facts::{Consent, Mandate, Proposal, Stuck, StuckPod, Swap};
 use crate::restore::gate::harm::{Harm, Naming};
@@ -36,10 +36,13 @@ fn mandate(facts: &Facts, volumes: &[RollbackVolume]) -> Mandate {
 
 fn swap_of(facts: &Facts, planned: &RollbackVolume) -> Swap {
     let volume = planned.volume.as_ref().and_then(|name| facts.volumes.get(name)).map(Volume::of);
+    // A mover has only just released the volume that it has filled.
+    let is_filled = planned.data.iter().any(|it| it.source == ClaimSource::Store);
+
     match volume {
         _ if planned.missing => Swap::Return,
         Some(own) if own.is_bound && planned.kept_volume.is_none() => Swap::Rescue,
-        _ => Swap::Replace(volume.and_then(|it| it.released)),
+        _ => Swap::Replace(volume.and_then(|it| it.released).filter(|_| !is_filled)),
     }
 }
 

@@ -105,8 +105,12 @@ async fn overwritten_objects_come_back_and_the_undo_can_be_reversed() {
     assert_eq!(labelled.expect_ok(), "");
     office.wait_for_breaker("Tripped", "False");
 
-    office.run("oncall", &format!("{} --yes", last_command(&result)), 0, &[]);
-    assert_eq!(["acme", "bolt"].map(|site| office.password(site)), ["hunter2", "hunter3"]);
+    // The whole reversal would scale the only workload of a serving tenant to zero again.
+    let reversal = format!("{} --yes", last_command(&result));
+    office.run("oncall", &reversal, 3, &["bolt would be left without"]);
+    assert_eq!(["acme", "bolt"].map(|site| office.password(site)), ["hunter2", "of-bolt"]);
+    office.run("oncall", &format!("{reversal} --exclude=statefulset/bolt/db"), 0, &[]);
+    assert_eq!(office.password("bolt"), "hunter3");
     assert_eq!(image(), "web:2");
     office.sync_web("3");
 }
