@@ -25,7 +25,6 @@ mod new_claim;
 mod objects;
 mod observe;
 mod orphans;
-
 mod registry;
 mod removal;
 mod rollback;

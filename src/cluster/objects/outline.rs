@@ -179,7 +179,7 @@ impl Outline {
     }
 
     /// Gives a field, which the journal names by this path, the value that it had in `earlier`.
-    pub fn revert(&mut self, path: &str, earlier: &Self) {
+    pub fn take_field(&mut self, path: &str, earlier: &Self) {
         let Some(path) = path.strip_prefix("spec.") else { return };
         let sets = self.set.as_mut().zip(earlier.set.as_ref());
         match path {

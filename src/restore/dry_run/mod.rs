@@ -17,7 +17,7 @@ use self::tally::Tally;
 use super::job::{SitePhase, failure};
 use super::site::attempt::Interrupted;
 use super::site::context::RestoreContext;
-use super::site::policies::State;
+use super::site::policies::stored::State;
 use super::source::selection::SourceError;
 use super::source::{self, Facts};
 use super::timeline;

@@ -4,10 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::attempt::{Created, Interrupted};
+use super::attempt::{Created, Interrupted, Saved};
 use super::context::RestoreContext;
-use super::overwrite::Saved;
-use super::proposal::{of_removals, require};
+use super::permit::require;
 use crate::cluster::ObjectVersion;
 use crate::cluster::client::impersonate::{Deletion, delete_in_site};
 use crate::cluster::objects::breaker::is_frozen;
@@ -21,6 +20,7 @@ use crate::restore::action::decide::{decide, is_deleting};
 use crate::restore::action::facts::Subject;
 use crate::restore::archive::Plan;
 use crate::restore::gate::decide::Permit;
+use crate::restore::gate::facts::Proposal;
 use crate::restore::job::{Job, failure};
 use crate::restore::removal::{Neighbour, obstacles};
 
@@ -32,6 +32,21 @@ const CHANGED: &str = "it has changed during the undo";
 pub enum Reverts {
     Pending,
     Done,
+}
+
+/// Returns the part of a proposal that removes objects.
+pub fn of_removals(job: &Job, plan: &Plan, actions: &[(ObjectKey, Action)]) -> Proposal {
+    let keys = || plan.items().map(|(key, _)| key.clone());
+    Proposal {
+        removals: actions
+            .iter()
+            .filter(|it| it.1 == Action::Remove)
+            .map(|it| it.0.clone())
+            .collect(),
+        built_on: job.follow_up.built_on.clone(),
+        earlier: keys().filter(|it| it.group == "apps").collect(),
+        ..Proposal::default()
+    }
 }
 
 impl RestoreContext {

@@ -1,11 +1,12 @@
 //! Defines the outcome of an attempt at one site, and the state that it passes to the next attempt.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::pages::CollectError;
+use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::{Error, describe};
 use crate::kinds::{ClaimResult, Reason, RestoreFailure, Time, VerifiedSite};
 use crate::restore::action::facts::Reverted;
@@ -108,6 +109,9 @@ pub struct AttemptProgress {
 
 /// The objects that this Restore has overwritten.
 pub type Overwritten = BTreeMap<ObjectKey, Reverted>;
+
+/// The contents in the safety backup, or why there is none.
+pub type Saved = Result<HashMap<ObjectKey, Content>, (Reason, String)>;
 
 #[derive(Clone, Debug, Default)]
 pub enum Stage {

@@ -14,6 +14,7 @@ use tokio::sync::OnceCell;
 use super::attempt::Interrupted;
 use super::crd_defaults::CrdDefaults;
 use super::namespaces::{self, NamespaceStates};
+use super::policies::stored::Policies;
 use super::reader::{self, JobReader};
 use super::stage::Stages;
 use crate::cluster::objects::discovery::Kinds;
@@ -41,7 +42,7 @@ const KINDS_MAX_AGE: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct RestoreContext {
     /// Empty unless the source is the whole store.
-    pub policies: super::policies::Policies,
+    pub policies: Policies,
     /// The cluster context, with the client for bulk requests.
     pub cluster: Context,
     pub store: Store,

@@ -20,6 +20,7 @@ pub mod namespaces;
 pub mod newer_apps;
 pub mod operators;
 pub mod overwrite;
+mod permit;
 pub mod policies;
 pub mod prepare;
 pub mod primaries;

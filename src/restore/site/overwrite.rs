@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use kube::{Api, ResourceExt};
 
 use super::actions::{Planner, Step, refusal};
-use super::proposal::{Proposed, require};
+use super::permit::require;
+use super::proposal::Proposed;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
@@ -19,12 +20,9 @@ use crate::restore::action::rules::Differing;
 use crate::restore::backups;
 use crate::restore::gate::decide::Permit;
 use crate::restore::gate::facts::{DeadDisk, Proposal};
-use crate::restore::site::attempt::{Interrupted, Overwritten};
+use crate::restore::site::attempt::{Interrupted, Overwritten, Saved};
 use crate::restore::site::context::RestoreContext;
 use crate::store::{Expected, Identity, OtherCluster};
-
-/// The contents in the safety backup, or why there is none.
-pub type Saved = Result<HashMap<ObjectKey, Content>, (Reason, String)>;
 
 #[derive(Default)]
 pub struct Applied {

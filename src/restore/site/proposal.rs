@@ -1,40 +1,18 @@
-//! Puts the actions for one Site before the gate, for a run and for its dry run.
+//! Collects the actions of one Site for the gate, for a run and for its dry run.
 
 use super::actions::{Planner, Step};
-use super::added::Reverts;
+use super::added::{Reverts, of_removals};
 use super::attempt::{Created, Interrupted, Overwritten};
-use super::context::RestoreContext;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::outline::{Outline, Role};
-use crate::kinds::{Reason, Site};
 use crate::restore::action::Action;
-use crate::restore::archive::Plan;
-use crate::restore::gate::decide::{Permit, judge};
-use crate::restore::gate::facts::{DeadDisk, Proposal, Tenant};
-use crate::restore::gate::harm::Naming;
-use crate::restore::gate::observe;
-use crate::restore::job::Job;
+use crate::restore::gate::facts::{DeadDisk, Proposal};
 use crate::restore::volume::dead_disks::Probe;
 
 pub struct Proposed<'a> {
     pub proposal: Proposal,
     pub overwrites: Vec<ObjectKey>,
     pub refused: Vec<(ObjectKey, Step<'a>)>,
-}
-
-/// Returns the part of a proposal that removes objects.
-pub fn of_removals(job: &Job, plan: &Plan, actions: &[(ObjectKey, Action)]) -> Proposal {
-    let keys = || plan.items().map(|(key, _)| key.clone());
-    Proposal {
-        removals: actions
-            .iter()
-            .filter(|it| it.1 == Action::Remove)
-            .map(|it| it.0.clone())
-            .collect(),
-        built_on: job.follow_up.built_on.clone(),
-        earlier: keys().filter(|it| it.group == "apps").collect(),
-        ..Proposal::default()
-    }
 }
 
 impl<'a> Planner<'a> {
@@ -114,43 +92,5 @@ impl<'a> Planner<'a> {
         let planned = self.next_swap().await?;
         let accepted = named.into_iter().filter(|it| !matches!(planned.get(&it.0), Some(Err(_))));
         Ok(writer.provider().dead_disks(&Vec::from_iter(accepted), probe).await?)
-    }
-}
-
-impl RestoreContext {
-    /// Fails the Site if the gate refuses.
-    pub async fn admit(
-        &self,
-        job: &Job,
-        site: &Site,
-        proposal: &Proposal,
-    ) -> Result<Permit, Interrupted> {
-        let touched = Vec::from_iter(
-            proposal.writes.values().flatten().map(|it| &it.key).chain(&proposal.removals),
-        );
-        let tenant = match proposal.needs_tenant() {
-            true => observe::tenant(&self.cluster, site, &touched).await?,
-            false => Tenant::default(),
-        };
-
-        judge(&tenant, proposal).map_err(|harm| {
-            let mut why = harm.refusal(&job.site.name, &job.site.id, Naming::Object, None);
-            let rest = Proposal { removals: Default::default(), ..proposal.clone() };
-            if !rest.writes.is_empty() && judge(&tenant, &rest).is_ok() {
-                why += ". To undo only the rest, leave out source.recycleBin.removeAdded";
-            }
-            Interrupted::failed(job, Reason::WouldHarmTenant, why)
-        })
-    }
-}
-
-/// The state can change between the verdict and a write. The next attempt asks the gate again.
-pub fn require(permit: &Permit, key: &ObjectKey) -> Result<(), Interrupted> {
-    match permit.covers(key) {
-        true => Ok(()),
-        false => Err(Interrupted::waiting(
-            Reason::Progressing,
-            format!("{key} has changed since the plan"),
-        )),
     }
 }

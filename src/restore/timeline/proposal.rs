@@ -115,7 +115,7 @@ impl<'a> History<'a> {
                 Some((it.position, it.fields.iter().find(|other| other.path == field.path)?.after))
             });
             if writes.max().is_none_or(|(_, value)| value == field.after) {
-                target.revert(&field.path, earlier);
+                target.take_field(&field.path, earlier);
             }
         }
         Some(target)

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use self::decide::{Reader, can_roll, time_of};
 use super::attempt::{Created, Interrupted};
 use super::context::RestoreContext;
-use super::proposal::require;
+use super::permit::require;
 use super::swapped;
 use crate::cluster::client::request;
 use crate::cluster::describe;

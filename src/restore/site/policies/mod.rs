@@ -1,32 +1,21 @@
 //! Recreates the missing DeletionPolicies of the Sites that a restore of the whole store brings back. It changes
 //! no existing policy, and creates none that was deleted.
 
+pub mod stored;
+
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use kube::ResourceExt;
 use kube::api::{Api, PostParams};
 use serde_json::json;
-use tokio::sync::Mutex;
 
+use self::stored::State;
 use super::context::RestoreContext;
 use crate::cluster::{During, Error, EventRecord, Result, is_conflict};
 use crate::kinds::{DeletionPolicy, Reason, RestoreFailure, Site, names};
 use crate::restore::job::failure;
 use crate::restore::source::selection;
 use crate::store::StoredPolicy;
-
-/// The stored policies by name, as one reconcile has found them.
-pub type Policies = Arc<Mutex<BTreeMap<String, (StoredPolicy, State)>>>;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum State {
-    Missing,
-    /// The API server does not let the operator create it.
-    Refused(String),
-    Created,
-    Differs,
-}
 
 impl RestoreContext {
     /// Compares the stored policies with the live ones. Returns notices for the unreadable ones.
