@@ -43,6 +43,9 @@ struct Args {
     /// Objects per Site, in addition to those that Kubernetes creates.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(4..=20))]
     objects: u8,
+    /// Stop after measuring `kubectl reprieve status`.
+    #[arg(long)]
+    status_only: bool,
     /// Stop after measuring the backups.
     #[arg(long)]
     backups_only: bool,
@@ -144,6 +147,10 @@ impl Bench {
         let mut operator = sandbox.start_operator(&LEASE).await?;
         until_ready(&client, sites).await?;
         self.record(meter.stop("ready", sites, &operator)?)?;
+        self.status(&sandbox, &operator, sites).await?;
+        if self.args.status_only {
+            return Ok(());
+        }
 
         let meter = Meter::start(&sandbox, Some(&operator))?;
         back_up(&client, sites).await?;
@@ -185,6 +192,19 @@ impl Bench {
         let meter = Meter::start(&empty, Some(&operator))?;
         restore_all(&empty.admin(), sites - DELETED).await?;
         self.record(meter.stop_with_latency(unrelated, "restore", sites, &operator).await?)
+    }
+
+    /// Measures the live check of every tenant.
+    async fn status(&mut self, sandbox: &Sandbox, operator: &Operator, sites: usize) -> Result<()> {
+        let plugin = env!("CARGO_BIN_EXE_kubectl-reprieve");
+        let mut command = sandbox.command(plugin, &sandbox.admin_kubeconfig());
+        command.arg("status");
+
+        let meter = Meter::start(sandbox, Some(operator))?;
+        let output = tokio::task::spawn_blocking(move || command.output()).await??;
+        let shown = String::from_utf8_lossy(&output.stdout);
+        ensure!(shown.contains(&format!("{sites} tenants: ")), "status has no verdicts: {shown}");
+        self.record(meter.stop("status", sites, operator)?)
     }
 
     /// Measures scheduled backups of all Sites, group by group, after 1% of them changed. Making a

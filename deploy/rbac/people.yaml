@@ -19,6 +19,14 @@ rules:
   - list
   - watch
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -107,6 +115,14 @@ rules:
   - update
   - delete
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -192,6 +208,14 @@ rules:
   verbs:
   - approve
   - patch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -306,6 +330,14 @@ rules:
   - update
   - delete
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -394,6 +426,14 @@ rules:
   - create
   - patch
   - update
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -511,6 +551,14 @@ rules:
   - patch
   - lift-hold
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -626,6 +674,14 @@ rules:
   verbs:
   - delete
   - delete-tombstone
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:

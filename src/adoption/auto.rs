@@ -172,7 +172,7 @@ impl Adopter {
         if was_used || !self.fleet.rows().holders(id).is_empty() {
             let why = format!(
                 "another Site or App has or had the ID {id}; adopt the namespace with a new ID \
-                 (--id-from), or restore that Site"
+                 (--id-from), or restore that Site. If that tenant was purged, remove it from Git and delete the namespace"
             );
             return Err(Error::other(OPERATION, why));
         }

@@ -15,7 +15,7 @@ use crate::store::{CataloguedApp, CataloguedKind, CataloguedReference, Contents}
 
 /// The maximum number of named objects, and of bindings, in one entry.
 const MAX_REFERENCES: usize = 200;
-const BINDING: &str = "ClusterRoleBinding.rbac.authorization.k8s.io/";
+const BINDING: &str = "RoleBinding.rbac.authorization.k8s.io/";
 
 #[derive(Default)]
 pub struct Inventory {
@@ -64,7 +64,7 @@ impl Inventory {
     }
 }
 
-/// Replaces the recorded ClusterRoleBindings. They can change while the site itself is unchanged.
+/// Replaces the recorded bindings outside the site. They can change while the site itself is unchanged.
 pub async fn record_bindings(
     ctx: &Context,
     namespaces: &[String],
@@ -73,13 +73,11 @@ pub async fn record_bindings(
     let all = ctx.bindings.by_namespace(&ctx.client).await?;
     let of_namespace = |namespace: &String| {
         let by = ObjectKey::new("", "Namespace", None, namespace).to_string();
-        let names = all.get(namespace).into_iter().flatten();
-        names.map(move |name| CataloguedReference {
-            object: format!("{BINDING}{name}"),
-            by: by.clone(),
-        })
+        let outside = all.get(namespace).into_iter().flatten();
+        let outside = outside.filter(|key| key.namespace.iter().all(|it| !namespaces.contains(it)));
+        outside.map(move |key| CataloguedReference { object: key.to_string(), by: by.clone() })
     };
-    contents.references.retain(|reference| !reference.object.starts_with(BINDING));
+    contents.references.retain(|it| !it.object.trim_start_matches("Cluster").starts_with(BINDING));
     contents.references.extend(namespaces.iter().flat_map(of_namespace).take(MAX_REFERENCES));
     Ok(())
 }

@@ -21,6 +21,7 @@ pub struct Stop {
     pub cause: String,
     /// If unset, the advice of the current step applies.
     pub fix: Option<&'static str>,
+    pub is_unfinished: bool,
 }
 
 impl Stop {
@@ -29,7 +30,7 @@ impl Stop {
     }
 
     pub fn because(cause: impl Into<String>) -> Self {
-        Self { outcome: Outcome::Failed, cause: cause.into(), fix: None }
+        Self { outcome: Outcome::Failed, cause: cause.into(), fix: None, is_unfinished: false }
     }
 }
 
@@ -106,20 +107,25 @@ impl<'a> Run<'a> {
             tokio::time::sleep(POLL * 2).await;
             let live = api.get_metadata(&self.name).await;
             if live.is_ok_and(|it| it.annotations().contains_key(check::DONE)) {
-                return Stop::failed("the check was stopped", "Run it again");
+                return Stop {
+                    is_unfinished: true,
+                    ..Stop::failed("the check was stopped", "Run it again")
+                };
             }
         }
 
         let obstacle = self.step.lock().obstacle.take().map(|why| format!(": {why}"));
         let obstacle = obstacle.unwrap_or_default();
-        Stop::because(format!("no result within the {seconds} s of --timeout{obstacle}"))
+        let cause = format!("no result within the {seconds} s of --timeout{obstacle}");
+        Stop { is_unfinished: true, ..Stop::because(cause) }
     }
 
     pub async fn finish(&self, result: Result<String, Stop>) -> Result<()> {
         let step = std::mem::take(&mut *self.step.lock());
         let report = match result {
             Ok(message) => Report { result: Some(Outcome::Passed), message, ..Report::default() },
-            Err(Stop { outcome, cause, fix }) => Report {
+            Err(Stop { outcome, cause, fix, is_unfinished }) => Report {
+                unfinished: is_unfinished,
                 result: Some(outcome),
                 message: if step.name.is_empty() {
                     cause

@@ -56,6 +56,9 @@ pub struct Report {
     pub fix: Option<String>,
     pub seconds: u64,
     pub completion_time: Option<Time>,
+    /// True if it has failed only for lack of time, which says nothing about the protection.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -75,7 +75,7 @@ pub use notifier::{
 pub use reason::Reason;
 pub use references::{NamespaceRef, ObjectRef, PlanBackup};
 pub use restore::claims::{ClaimResult, ClaimSource, VolumeRestore};
-pub(crate) use restore::command::Command;
+pub(crate) use restore::command::{Command, UndoFlags};
 pub use restore::data::{
     DataSource, RestoreData, Rollback, RollbackClaim, RollbackPrimary, RollbackStage,
     RollbackState, RollbackStateObject, RollbackStatus, RollbackVolume,
@@ -85,10 +85,13 @@ pub use restore::drill::{
     RestoreDrill, RestoreDrillSpec, RestoreDrillStatus,
 };
 pub use restore::dry_run::{
-    DryRunReport, ObjectOutcome, OutcomeCount, ReportOptions, ReportType, ReportedBackup,
-    ReportedObject,
+    DryRunReport, ObjectOutcome, OutcomeCount, PlannedObjects, PlannedSites, ReportOptions,
+    ReportType, ReportedBackup, ReportedObject,
 };
 pub(crate) use restore::entry_id::EntryId;
+pub use restore::health::{
+    Accident, FleetHealth, HealthCount, HealthState, NextStep, TenantHealth,
+};
 pub use restore::report::{
     EstimateBasis, NotProved, ObjectCounts, RestoreFailure, SiteCounts, SiteDrill, StageEstimate,
     VerifiedSite,
@@ -97,7 +100,6 @@ pub use restore::timeline::{
     Outage, Timeline, TimelineAction, TimelineBackup, TimelineEntry, TimelineGap, TimelineObjects,
     TimelineScope, Undone,
 };
-pub(crate) use restore::timeline::{UndoFlags, undo_command};
 pub use restore::undo::{Burst, ObjectGroup, UndoReport, UndoSource};
 pub use restore::{
     DrillSource, DrilledArchive, ObjectSelector, OnConflict, Restore, RestoreIds, RestoreSource,

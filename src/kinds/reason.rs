@@ -114,8 +114,8 @@ reasons! {
     ),
     /// A user released a held backup, so it expires normally.
     BackupReleased: None,
-    /// An older backup of the Site contains more than the backup that the Restore used.
-    FullerBackup: Some("To restore from the older backup, run the command in the message."),
+    /// An older backup of the Site has objects or files that the backup of the Restore lacks.
+    FullerBackup: Some("If they were lost by accident, run the command in the message. The older backup lacks all later work."),
     /// The object is missing from the newest backup and was restored from an earlier one.
     FromEarlierBackup: Some("Delete the object if it was removed on purpose."),
     /// The restored object manages data outside the cluster, which no backup contains.
@@ -936,7 +936,7 @@ reasons! {
     /// An undo has saved and deleted an object that the undone events had added.
     Removed: None,
     /// Helm or a GitOps tool manages objects whose changes an undo reverses.
-    MayBeAppliedAgain: Some("Fix the chart or the commit, and suspend the sync until then."),
+    MayBeAppliedAgain: Some("Run the `helm rollback` in the message, or fix the chart or the commit and suspend the sync until then."),
     /// A restored or reverted object grants access again.
     AccessGranted: Some("Check the subjects, and remove those whose access was revoked on purpose."),
     /// An undo has skipped deletions that belong to ordinary work, such as those of hooks or a scale-in.
@@ -994,4 +994,8 @@ reasons! {
     BackupPassedOver: Some("If the store is a replica that is still catching up, roll back to the newer backup later."),
     /// An object that grants access was deleted or changed after the backup, and is restored as it was.
     RevokedAccessRestored: Some("Revoke the access again."),
+    /// An undo takes a workload off a volume that it has written to since the accident.
+    DataLeftBehind: Some("Copy what you need from the PVC or the volume in the message. See docs/undo.md."),
+    /// A workload or PVC was added after the Site's last backup, and was lost with the cluster.
+    AddedAfterBackup: Some("Deploy the tenant again. Then release its held backup."),
 }

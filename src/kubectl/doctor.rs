@@ -13,10 +13,15 @@ use super::view::finding::{Finding, Health};
 use super::view::health::{Facts, Operator, findings};
 use crate::cluster::objects::activity::retiring;
 use crate::kinds::check::is_scratch;
-use crate::kinds::{Site, names};
+use crate::kinds::{FleetHealth, Site, names};
 
 pub async fn doctor(session: &Session) -> Result<Exit> {
     let facts = observe(session).await?;
+    let checked = match facts.sites.is_empty() {
+        true => Ok(FleetHealth::default()),
+        false => super::health::check(session, None).await?.map(|it| it.health),
+    };
+
     let mut findings = findings(&facts, &session.reader);
     findings.extend(super::view::protections::findings(&facts, session.reader.now));
     findings.extend(super::view::breaker::findings(&facts.policies));
@@ -26,6 +31,7 @@ pub async fn doctor(session: &Session) -> Result<Exit> {
     findings.extend(super::view::store_owner::trial(lease.as_ref()));
     findings.extend(super::view::store_owner::conditions(lease.as_ref()));
     findings.extend(operator_failures(session).await);
+    findings.push(super::view::tenants::finding(checked.as_ref()));
     let mark = |health: &Health| match health {
         Health::Good => "ok ",
         Health::Bad => "BAD",

@@ -8,11 +8,11 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
-use super::output::{is_for_programs, print_value, say, show};
+use super::output::{is_for_programs, is_wide, print_value, say, show};
 use super::restore_object::{create, selectors};
 use super::session::Session;
 use super::view::advice::with_flags;
-use super::view::{fleet_plan, report, undo};
+use super::view::{fleet_plan, recovery, report, undo};
 use super::{Exit, Interrupted, kinds};
 use crate::cli::terminal::{Interrupt, confirm};
 use crate::cli::times;
@@ -126,6 +126,11 @@ fn show_plan(session: &Session, status: &RestoreStatus, is_fleet: bool) {
     let report = status.report.clone().unwrap_or_default();
     show!("{}", report::impact(report.interrupted_sites, report.reduced_sites));
 
+    // An earlier operator does not sum up its plan.
+    if let Some(sites) = report.sites.as_ref().filter(|_| !is_wide()) {
+        show!("{}", recovery::plan(status, sites, reader));
+        return;
+    }
     if let Some(plan) = &status.undo {
         let render = if is_fleet { fleet_plan::render } else { undo::plan };
         show!("{}", render(plan, status, reader));
@@ -149,11 +154,15 @@ pub async fn report(session: &Session, spec: Value) -> Result<DryRunReport> {
 
 /// Runs a Restore with this spec as a dry run, and returns its status.
 pub async fn run(session: &Session, spec: Value) -> Result<RestoreStatus> {
-    run_within(session, spec, MAX_CHECKS).await
+    run_within(session, spec, None).await
 }
 
-/// Gives up after this number of [`CHECK_INTERVAL`]s.
-pub async fn run_within(session: &Session, mut spec: Value, checks: u32) -> Result<RestoreStatus> {
+/// With a number of [`CHECK_INTERVAL`]s, it waits only that long, and silently.
+pub async fn run_within(
+    session: &Session,
+    mut spec: Value,
+    checks: Option<u32>,
+) -> Result<RestoreStatus> {
     // An operator that predates dry runs would restore for real. It obeys `cancel`, which a dry run ignores.
     (spec["dryRun"], spec["cancel"]) = (json!(true), json!(true));
     let interrupt = Interrupt::catch();
@@ -174,8 +183,8 @@ pub async fn run_within(session: &Session, mut spec: Value, checks: u32) -> Resu
     status
 }
 
-async fn wait(session: &Session, name: &str, checks: u32) -> Result<RestoreStatus> {
-    for check in 0..checks {
+async fn wait(session: &Session, name: &str, checks: Option<u32>) -> Result<RestoreStatus> {
+    for check in 0..checks.unwrap_or(MAX_CHECKS) {
         let live = session.wait_until(name, CHECK_INTERVAL, Restore::has_ended).await?;
         if live.has_ended() {
             return match live.status.filter(|status| status.report.is_some()) {
@@ -186,7 +195,7 @@ async fn wait(session: &Session, name: &str, checks: u32) -> Result<RestoreStatu
         if let Some(down) = session.operator_down().await {
             bail!("{down}");
         }
-        if check == 0 && !is_for_programs() {
+        if check == 0 && checks.is_none() && !is_for_programs() {
             eprintln!("Waiting for the operator to read the backup store and the cluster.");
         }
     }

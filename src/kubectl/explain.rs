@@ -7,9 +7,9 @@ use super::output::{print_value, say, show};
 use super::session::{Session, with_advice, with_operation};
 use super::view::plan::plan;
 use super::view::reasons::reasons;
+use super::view::tenants;
 use super::view::terms::terms;
-use super::view::timeline::text::checked_outages;
-use super::{Exit, history, kinds, timeline};
+use super::{Exit, health, history, kinds};
 use crate::cli::history::rows::Row;
 use crate::cli::history::table;
 use crate::cli::text::printable;
@@ -93,13 +93,18 @@ async fn print_object(session: &Session, resource: &ApiResource, name: &str) -> 
     if print_value(&object)? {
         return Ok(());
     }
-    let outages = match resource.kind.as_str() {
-        "Site" => timeline::outages(session, object.data["spec"]["id"].as_str()).await?,
-        _ => Ok(Default::default()),
+    let site = object.clone().try_parse::<Site>().ok().filter(|_| resource.kind == "Site");
+    let checked = match &site {
+        Some(site) => Some(health::check(session, Some(site)).await?.map(|it| it.of(name))),
+        None => None,
     };
-    let is_down = outages.as_ref().is_ok_and(|it| it.down_count > 0);
-    show!("{}", reasons(&resource.kind, name, &object.data, is_down, &session.reader));
-    show!("{}", checked_outages(&outages, &session.reader));
+    let verdict = checked.clone().and_then(Result::ok).flatten();
+    let is_hurt = verdict.as_ref().is_some_and(|it| it.state.is_trouble());
+    show!("{}", reasons(&resource.kind, name, &object.data, is_hurt, &session.reader));
+    show!("{}", verdict.as_ref().map(tenants::of_site).unwrap_or_default());
+    if let Some(Err(why)) = &checked {
+        show!("{}", tenants::of_fleet(Err(why), &session.reader));
+    }
     if let Some(reason) = object.data["spec"]["legalHold"]["reason"].as_str() {
         say!("Under a legal hold: {}", quoted(reason, 8192));
     }

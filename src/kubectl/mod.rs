@@ -17,6 +17,7 @@ mod drill;
 mod dry_run;
 mod explain;
 mod fleet;
+mod health;
 mod help;
 mod history;
 mod ids;
@@ -24,6 +25,7 @@ mod init;
 mod inspect;
 mod kinds;
 mod legal_hold;
+mod outcome;
 mod output;
 mod request;
 mod restore;
@@ -96,7 +98,7 @@ enum Command {
     Reject(approve::RejectArgs),
     /// Cancel a DeletionRequest and release what it holds, or stop a Restore.
     Cancel(approve::CancelArgs),
-    /// Show Site health and the deletions, restores and drills in progress.
+    /// Show which tenants are hurt, and the operations in progress.
     Status,
     /// Show the status and update it continuously.
     Watch(status::WatchArgs),
@@ -115,12 +117,12 @@ enum Command {
     ///
     /// Names the fields that differ, and never prints their values.
     Diff(dry_run::DiffArgs),
-    /// Start here: list who deleted, changed or added what, and which tenants are down.
+    /// Start here: show what has happened, which tenants are hurt and what to run.
     ///
-    /// Each entry has the command that undoes it. No value of an object is printed. With `-o html`, the
+    /// With `-o wide`, each entry has its objects, its fields and the command that undoes it. No value of an object is printed. With `-o html`, the
     /// output is one page that you can share.
     Timeline(timeline::Args),
-    /// An entry of the timeline, or a period: restore, revert and restart what it has damaged.
+    /// Reverse entries of the timeline, or the deletions of a period.
     ///
     /// Without an ID or --since, lists the deletions and changes of the last day, and writes nothing.
     Undo(undo::Args),
@@ -194,7 +196,7 @@ enum Exit {
 struct Interrupted;
 
 fn command() -> clap::Command {
-    help::grouped(Cli::command()).mut_subcommands(output::with_flag)
+    help::short(Cli::command()).mut_subcommands(output::with_flag)
 }
 
 /// Parses the arguments. Where a command expects a kind, `site/acme` stands for `site site/acme`.
@@ -214,6 +216,11 @@ fn parse(mut args: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
 
 /// Runs the plugin.
 pub fn main() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|it| it == help::ALL) {
+        // A pager may close the pipe early.
+        _ = write!(std::io::stdout(), "{}", help::full(Cli::command()));
+        return ExitCode::SUCCESS;
+    }
     let matches = parse(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     output::select(&matches);
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -354,16 +361,24 @@ mod tests {
 
 #[cfg(test)]
 mod help_tests {
+    use super::*;
+
     #[test]
-    fn every_command_is_in_one_group() {
-        let help = super::command().render_help().to_string();
-        for command in super::command().get_subcommands().filter(|it| !it.is_hide_set()) {
-            assert_eq!(
-                help.matches(&format!("\n  {} ", command.get_name())).count(),
-                1,
-                "{}",
-                command.get_name()
-            );
+    fn the_help_fits_a_screen_and_the_full_one_has_everything_once() {
+        let short = command().render_long_help().to_string();
+        assert!(short.lines().count() <= 24 && short.lines().all(|it| it.len() <= 100), "{short}");
+
+        let full = help::full(Cli::command());
+        assert_eq!(full.matches("--kubeconfig").count(), 1, "{full}");
+        let mut all = command();
+        all.build();
+        for one in
+            all.get_subcommands_mut().filter(|it| !it.is_hide_set() && it.get_name() != "help")
+        {
+            let name = one.get_name().to_owned();
+            assert_eq!(full.matches(&format!("\n  {name} ")).count(), 1, "{name}");
+            assert!(!one.render_long_help().to_string().contains("--as-group"), "{name}");
         }
+        parse(["plugin", "undo", "--context=a"].map(Into::into).into()).unwrap();
     }
 }

@@ -17,7 +17,7 @@ static FORMAT: OnceLock<Format> = OnceLock::new();
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// A table with additional columns.
+    /// Every detail, or a table with additional columns.
     Wide,
     Json,
     Yaml,
@@ -50,9 +50,9 @@ pub fn with_flag(command: clap::Command) -> clap::Command {
         clap::Arg::new(FLAG).short('o').long("output").value_name("FORMAT").help("Output format");
     if command.get_name() == "timeline" {
         let format = |name: String| clap::ValueEnum::from_str(&name, false).unwrap_or(Format::Html);
-        return command.arg(
-            flag.value_parser(PossibleValuesParser::new(["json", "yaml", "html"]).map(format)),
-        );
+        return command.arg(flag.value_parser(
+            PossibleValuesParser::new(["wide", "json", "yaml", "html"]).map(format),
+        ));
     }
     command.arg(flag.value_parser(clap::value_parser!(Format))).mut_subcommands(with_flag)
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Result, bail};
 use kube::ResourceExt as _;
@@ -10,21 +9,14 @@ use serde_json::json;
 
 use super::dry_run::Consent;
 use super::ids::{Selection, Table};
-use super::output::{is_for_programs, print, say, show};
+use super::outcome::follow;
+use super::output::{is_for_programs, print, say};
 use super::restore_object::{create, selectors};
 use super::session::Session;
-use super::view::advice::with_flags;
-use super::view::overview::progress;
-use super::view::reader::Reader;
-use super::view::report;
-use super::view::undo::reversal;
 use super::{Exit, dry_run, kinds};
 use crate::cli::terminal::is_interactive;
 use crate::cli::times;
-use crate::kinds::{
-    Backup, ConditionType, Conditions as _, DeletionRequest, Restore, RestoreStatus, Site,
-    SiteState, TargetKind, Time, names,
-};
+use crate::kinds::{Backup, DeletionRequest, OnConflict, Site, SiteState, TargetKind, Time, names};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Source {
@@ -68,6 +60,12 @@ pub struct Args {
     /// KIND/NAME, such as secret/payment, KIND/NAMESPACE/NAME or KIND. Can be repeated.
     #[arg(long, value_name = "OBJECT")]
     object: Vec<String>,
+    /// Leave this object out. Can be repeated.
+    #[arg(long, value_name = "OBJECT")]
+    exclude: Vec<String>,
+    /// With `skip`, an existing object that differs from the backup is only reported.
+    #[arg(long, value_name = "ACTION", value_parser = ["fail", "skip"], default_value = "fail")]
+    on_conflict: String,
     /// Overwrite the objects that --object names with their versions in the backup. The Site is backed up
     /// first.
     #[arg(long, requires = "object")]
@@ -109,7 +107,7 @@ pub struct Args {
     /// Name of the Restore. Default: a generated name that starts with `restore-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Do not wait for the restore to finish. With -o, the command never waits.
+    /// Do not wait for the restore to finish. With -o json, yaml or name, the command never waits.
     #[arg(long)]
     no_wait: bool,
 }
@@ -196,6 +194,12 @@ pub async fn restore(session: &Session, args: &Args) -> Result<Exit> {
         restore["spec"]["include"] = json!(selectors(&args.object)?);
         restore["spec"]["revert"] = json!(args.revert);
     }
+    if !args.exclude.is_empty() {
+        restore["spec"]["exclude"] = json!(selectors(&args.exclude)?);
+    }
+    if args.on_conflict == "skip" {
+        restore["spec"]["onConflict"] = json!(OnConflict::Skip);
+    }
     if args.restart {
         restore["spec"]["restart"] = json!(true);
     }
@@ -269,86 +273,4 @@ async fn is_in_service(session: &Session, source: Source, names: &[String]) -> R
             && (names.contains(&site.spec.id) || of_backups.contains(&site.name_any()))
     };
     Ok(!session.list(is_target).await?.is_empty())
-}
-
-/// Prints the progress whenever it changes, until the Restore ends. An interrupt does not stop the
-/// Restore.
-pub async fn follow(session: &Session, name: &str) -> Result<Exit> {
-    let mut printed = String::new();
-    let mut was_down = false;
-    loop {
-        let update = session.wait_until(name, Duration::from_secs(5), |live: &Restore| {
-            live.has_ended() || progress(live, &session.reader) != printed
-        });
-        let live = update.await?;
-        let reader = session.reader.refreshed();
-        if progress(&live, &reader) != printed {
-            printed = progress(&live, &reader);
-            say!("{}  {printed}", reader.clock());
-        } else if !live.has_ended() {
-            let down = session.operator_down().await;
-            if let Some(down) = down.as_ref().filter(|_| !was_down) {
-                say!("{}  waiting for the operator. {down}", reader.clock());
-            }
-            was_down = down.is_some();
-        }
-        if live.has_ended() {
-            return Ok(report_result(&live, &reader));
-        }
-    }
-}
-
-pub fn report_result(restore: &Restore, reader: &Reader) -> Exit {
-    let status = restore.status.clone().unwrap_or_default();
-    show!("{}{}", report::volumes(&status.volumes, reader), describe_result(&status));
-    show!("{}", reversal(restore).unwrap_or_default());
-    if status.conditions.is_true(ConditionType::Succeeded) {
-        Exit::Success
-    } else {
-        Exit::Unsuccessful
-    }
-}
-
-/// Lists the failures and notices, followed by the summary.
-pub fn describe_result(status: &RestoreStatus) -> String {
-    let summary = status.conditions.get(ConditionType::Succeeded);
-    let mut text = String::new();
-    for entry in status.failures.iter().chain(&status.notices) {
-        let subject = [Some(&entry.site), entry.object.as_ref()].into_iter().flatten();
-        let subject: Vec<&str> = subject.map(String::as_str).filter(|s| !s.is_empty()).collect();
-        // The summary quotes the first failure, so a single failure would be printed twice.
-        let is_in_summary = summary.is_some_and(|summary| {
-            summary.message.contains(&entry.message)
-                && subject.iter().all(|part| summary.message.contains(part))
-        });
-        if !(is_in_summary && status.failures.len() == 1) {
-            text += format!("{}: {}\n", subject.join(" "), with_flags(&entry.message))
-                .trim_start_matches(": ");
-        }
-    }
-    if let Some(summary) = summary {
-        text += &format!("{}: {}\n", summary.reason, with_flags(&summary.message));
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn prints_a_single_failure_once_and_with_flags() {
-        let cause = "purged; set includePurged: true";
-        let status = serde_json::from_value(json!({
-            "failures": [{"site": "acme", "reason": "PurgedOnPurpose", "message": cause}],
-            "notices": [{"site": "globex", "reason": "Reassigned", "message": "10.0.0.7"}],
-            "conditions": [{
-                "type": "Succeeded", "status": "False", "reason": "PartiallyFailed",
-                "message": format!("acme: {cause}"), "lastTransitionTime": "2026-12-21T09:00:00Z",
-            }],
-        }));
-        let text = describe_result(&status.unwrap());
-        assert_eq!(text.matches("--include-purged").count(), 1, "{text}");
-        assert!(text.contains("globex: 10.0.0.7") && !text.contains("includePurged"), "{text}");
-    }
 }

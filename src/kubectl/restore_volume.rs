@@ -4,8 +4,9 @@ use anyhow::{Result, bail};
 use kube::ResourceExt as _;
 use serde_json::json;
 
+use super::outcome::follow;
 use super::output::{print, say};
-use super::restore::{DataArgs, follow};
+use super::restore::DataArgs;
 use super::restore_object::create;
 use super::rollback::{claim, source};
 use super::session::Session;

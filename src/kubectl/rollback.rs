@@ -7,8 +7,9 @@ use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
 use serde_json::{Value, json};
 
+use super::outcome::{describe_result, follow, report_result};
 use super::output::{print, say, show};
-use super::restore::{DataArgs, describe_result, follow, report_result};
+use super::restore::DataArgs;
 use super::restore_object::create;
 use super::session::{Session, with_operation};
 use super::view::reader::Reader;
@@ -201,7 +202,7 @@ async fn review(session: &Session, name: &str, args: &Review) -> Result<Option<E
         })
         .await?;
     if live.has_ended() {
-        return Ok(Some(report_result(&live, &session.reader)));
+        return Ok(Some(report_result(session, &live).await?));
     }
     let Some(plan) = plan_of(&live) else {
         bail!("timed out waiting for the plan. Check `kubectl reprieve doctor`");

@@ -16,18 +16,19 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::Exit;
+use super::health::Verdicts;
 use super::output::{is_for_programs, print, print_value, say, show};
 use super::session::{Session, with_advice, with_operation};
 use super::view::advice::with_flags;
 use super::view::bin::Kept;
 use super::view::overview::{Facts, overview};
-use super::view::timeline::text::checked_outages;
+use super::view::tenants;
+use super::{Exit, health};
 use crate::cluster::{chain, events, list_where};
 use crate::kinds::format::duration;
 use crate::kinds::{
-    App, Backup, DeletionPolicy, DeletionRequest, Notifier, RequestState, Restore, RestoreDrill,
-    Site,
+    App, Backup, DeletionPolicy, DeletionRequest, FleetHealth, Notifier, RequestState, Restore,
+    RestoreDrill, Site,
 };
 
 #[derive(Debug, clap::Args)]
@@ -44,27 +45,26 @@ fn interval(text: &str) -> Result<i64> {
 }
 
 pub async fn status(session: &Session) -> Result<Exit> {
-    let (facts, down) = (observe(session).await?, session.operator_down().await);
+    let (mut facts, down) = (observe(session).await?, session.operator_down().await);
     if let Some(down) = &down {
         say!("! {down}. The status below is stale, and no request proceeds or is cancelled.");
     }
-    let (mut value, trip) =
-        (as_value(&facts, down.is_some()), super::unfreeze::trip(session).await);
-    value["breaker"] = json!(trip);
-    let outages = match facts.sites.is_empty() {
-        true => Ok(Default::default()),
-        false => super::timeline::outages(session, None).await?,
+    let checked = match facts.sites.is_empty() {
+        true => Ok(Verdicts { health: FleetHealth::default(), down: vec![] }),
+        false => health::check(session, None).await?,
     };
-    value["down"] = json!(outages.as_ref().ok().map(|it| &it.down));
+    facts.health = checked.as_ref().ok().map(|it| it.health.clone());
+
+    let trip = super::unfreeze::trip(session).await;
+    let mut value = as_value(&facts, down.is_some());
+    value["breaker"] = json!(trip);
+    value["down"] = json!(checked.as_ref().ok().map(|it| &it.down));
     if !print_value(&value)? {
         if let Some(trip) = trip {
             say!("! {trip}");
         }
-        show!(
-            "{}{}",
-            checked_outages(&outages, &session.reader),
-            overview(&facts, &session.reader)
-        );
+        let tenants = tenants::of_fleet(checked.as_ref().map(|it| &it.health), &session.reader);
+        show!("{tenants}{}", overview(&facts, &session.reader));
     }
     Ok(Exit::Success)
 }
@@ -75,7 +75,7 @@ fn as_value(facts: &Facts, is_down: bool) -> Value {
         "operatorDown": is_down, "sites": facts.sites.iter().map(site).collect::<Vec<_>>(),
         "deletionRequests": facts.requests, "restores": facts.restores, "restoreDrills": facts.drills,
         "recycleBin": facts.bin, "attention": facts.attention(), "failures": facts.failures,
-        "guardMode": facts.guard_mode,
+        "guardMode": facts.guard_mode, "health": facts.health,
     })
 }
 
@@ -96,7 +96,9 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
     let in_place = std::io::stdout().is_terminal();
     let mut last = String::new();
     loop {
+        let checked = health::published(session).await.map(|it| it.health);
         let facts = Facts {
+            health: checked.clone().ok(),
             requests: requests.filter(|request| !request.has_ended()),
             restores: restores.filter(|restore| !restore.has_ended()),
             drills: drills.filter(|_| true),
@@ -116,7 +118,8 @@ pub async fn watch(session: &Session, args: &WatchArgs) -> Result<Exit> {
                 .filter_map(|it| Kept::of(&json!(it)))
                 .collect(),
         };
-        let mut text = overview(&facts, &session.reader.refreshed());
+        let reader = session.reader.refreshed();
+        let mut text = tenants::of_fleet(checked.as_ref(), &reader) + &overview(&facts, &reader);
         // Keep running during an API server outage, because the user may be waiting for it to end.
         if let Some(error) = sites.last_error() {
             text += &format!("\n! This status may be stale: {error}\n");
@@ -205,6 +208,7 @@ async fn observe(session: &Session) -> Result<Facts> {
         backups: session.list(|it: &Backup| !it.is_verified()).await.unwrap_or_default(),
         guard_mode: session.guard_mode().await,
         failures: super::doctor::operator_failures(session).await,
+        health: None,
         requests,
         restores,
         drills,

@@ -1,18 +1,15 @@
-//! The `timeline` command, and the outages that `status` and `explain` take from it.
+//! The `timeline` command.
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
 
-use super::output::{is_html, print_value, show};
+use super::output::{is_html, is_wide, print_value, show};
 use super::session::Session;
 use super::view::advice::with_flags;
 use super::view::timeline::{page, text};
-use super::{Exit, Interrupted, dry_run, kinds};
+use super::{Exit, dry_run, kinds};
 use crate::cli::times;
 use crate::kinds::{RestoreStatus, Time, Timeline, TimelineScope, UndoSource};
-
-/// `status` must answer even if the operator hangs.
-const OUTAGE_CHECKS: u32 = 6;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -46,7 +43,7 @@ pub async fn timeline(session: &Session, args: &Args) -> Result<Exit> {
     if is_html() {
         print!("{}", page::render(timeline, &status, session.reader.now));
     } else if !print_value(&value)? {
-        show!("{}", text::render(timeline, &status, &session.reader));
+        show!("{}", render(session, timeline, &status));
     }
     Ok(if status.failures.is_empty() { Exit::Success } else { Exit::Unsuccessful })
 }
@@ -60,27 +57,7 @@ pub fn timeline_in(status: &RestoreStatus) -> Result<&Timeline> {
     status.undo.as_ref().and_then(|it| it.timeline.as_ref()).with_context(cause)
 }
 
-/// Asks the operator, because no role of Reprieve may read the tenants' workloads. The inner error
-/// says why there is no answer.
-pub async fn outages(session: &Session, id: Option<&str>) -> Result<Result<Timeline, String>> {
-    if !session.may_create("restores").await {
-        return Ok(Err("that needs the role reprieve-restorer".to_owned()));
-    }
-    if session.operator_down().await.is_some() {
-        return Ok(Err("no operator is running".to_owned()));
-    }
-
-    let source = UndoSource {
-        ids: id.map(|it| vec![it.to_owned()]),
-        timeline: Some(TimelineScope::Outages),
-        ..UndoSource::default()
-    };
-    match dry_run::run_within(session, json!({ "source": { "recycleBin": source } }), OUTAGE_CHECKS)
-        .await
-    {
-        Err(error) if error.is::<Interrupted>() => Err(error),
-        status => Ok(status
-            .and_then(|it| timeline_in(&it).cloned())
-            .map_err(|error| format!("{error:#}"))),
-    }
+pub fn render(session: &Session, timeline: &Timeline, status: &RestoreStatus) -> String {
+    let render = if is_wide() { text::render_wide } else { text::render };
+    render(timeline, status, &session.reader.refreshed())
 }

@@ -6,8 +6,7 @@ use serde_json::json;
 use super::output::{is_for_programs, print_value, say, show};
 use super::restore_object::selectors;
 use super::session::Session;
-use super::timeline::timeline_in;
-use super::view::timeline::text;
+use super::timeline::{render, timeline_in};
 use super::view::undo as view;
 use super::{Exit, dry_run, kinds, restore};
 use crate::cli::terminal::is_interactive;
@@ -89,7 +88,7 @@ pub struct Args {
     /// Name of the Restore. Default: a generated name that starts with `undo-`.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Do not wait for the undo to finish. With -o, the command never waits.
+    /// Do not wait for the undo to finish. With -o json, yaml or name, the command never waits.
     #[arg(long)]
     no_wait: bool,
 }
@@ -158,7 +157,7 @@ async fn list(session: &Session, source: &UndoSource) -> Result<Exit> {
             Err(_) if !status.failures.is_empty() => &Default::default(),
             found => found?,
         };
-        show!("{}\nNothing was changed.\n", text::render(timeline, &status, &session.reader));
+        show!("{}\nNothing was changed.\n", render(session, timeline, &status));
     }
     Ok(if status.failures.is_empty() { Exit::Success } else { Exit::Unsuccessful })
 }

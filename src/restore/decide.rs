@@ -221,6 +221,9 @@ pub fn report(
         }
     }
     if !ended {
+        // A Site counts its objects again after each wait.
+        objects.done =
+            objects.done.max(old.objects.as_ref().map_or(0, |it| it.done)).min(objects.total);
         set_estimate(&mut status, &old, estimate, now);
     }
     status.sites = Some(counts);
@@ -314,7 +317,7 @@ fn set_estimate(
 
 /// In a new cluster every PVC has a notice, and those must not hide these.
 fn is_surprising(notice: &RestoreFailure) -> bool {
-    [Reason::BackupPassedOver, Reason::RevokedAccessRestored]
+    [Reason::BackupPassedOver, Reason::RevokedAccessRestored, Reason::ScheduledRequestLost]
         .map(Reason::as_str)
         .contains(&notice.reason.as_str())
 }
@@ -339,7 +342,7 @@ fn truncate_entries(all: &mut Vec<RestoreFailure>) {
     }
     let is_urgent = |it: &RestoreFailure| {
         it.site.is_empty()
-            || [Reason::ChangesNotUndone, Reason::AccessGranted]
+            || [Reason::ChangesNotUndone, Reason::AccessGranted, Reason::DataLeftBehind]
                 .iter()
                 .any(|of| it.reason == of.as_str())
     };

@@ -17,6 +17,7 @@ mod estimate;
 #[cfg(test)]
 mod fixtures;
 mod gate;
+pub mod health;
 mod history;
 mod job;
 mod memory_budget;
@@ -219,6 +220,7 @@ impl Reconciler {
             uid: uid.to_owned(),
             created: created.unwrap_or_else(|| self.ctx.now()),
             rules: action::rules::Rules::of(&restore.spec),
+            spec: Arc::new(RestoreSpec { source: Default::default(), ..restore.spec.clone() }),
             stages: Stages::default(),
             contents: Contents::default(),
             began: restore.status.as_ref().and_then(|status| status.start_time),

@@ -32,10 +32,34 @@ impl PluginUser {
         text
     }
 
+    /// A recovery and the timeline get `-o wide`, because most tests check their details. See [`Self::screen`].
     pub fn output(&self, args: &[&str]) -> std::process::Output {
+        let has_details = matches!(
+            args,
+            ["undo" | "restore" | "restore-volume" | "rollback" | "timeline", ..]
+                | ["bin", "restore", ..]
+        );
+        let has_format = args.iter().any(|it| it.starts_with("-o") || it.starts_with("--output"));
+        self.plain_output(
+            &[args, (has_details && !has_format).then_some("-owide").as_slice()].concat(),
+        )
+    }
+
+    fn plain_output(&self, args: &[&str]) -> std::process::Output {
         let mut command = Command::new(PLUGIN);
         let output = command.args(args).env("KUBECONFIG", &self.0).stdin(Stdio::null()).output();
         output.expect("the plugin runs")
+    }
+
+    /// Returns the standard output as a user sees it by default.
+    #[track_caller]
+    pub fn screen(&self, line: &str, code: i32) -> String {
+        let output = self.plain_output(&Vec::from_iter(line.split(' ')));
+        let [screen, errors] =
+            [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+        assert_eq!(output.status.code(), Some(code), "{line}: {screen}{errors}");
+        crate::support::checks::after_command(&self.0);
+        screen.into_owned()
     }
 
     /// Like [`Self::expect_run`], for arguments that are separated by spaces.
@@ -57,10 +81,10 @@ pub fn printed_commands(message: &str) -> Vec<String> {
 }
 
 /// A running `watch` command and the file that receives its output.
-struct Watch(Child, PathBuf);
+pub struct Watch(Child, PathBuf);
 
 impl PluginUser {
-    fn start_watch(&self, file: &Path) -> Watch {
+    pub fn start_watch(&self, file: &Path) -> Watch {
         let mut command = Command::new(PLUGIN);
         command.args(["watch", "--interval=1"]).env("KUBECONFIG", &self.0).stdin(Stdio::null());
         let shown = fs::File::create(file).expect("a file");
@@ -75,7 +99,7 @@ impl PluginUser {
 }
 
 impl Watch {
-    fn output(&self) -> String {
+    pub fn output(&self) -> String {
         fs::read_to_string(&self.1).expect("the output file")
     }
 }

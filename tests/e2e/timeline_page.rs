@@ -1,4 +1,4 @@
-//! Opens the page of `timeline -o html` in Chromium, with 400 Sites and hostile names.
+//! Opens the page of `timeline -o html` in Chromium, with 50 Sites and 140 entries, and with 400 Sites and hostile names.
 //! `CHROMIUM` names another browser, and `REPRIEVE_TEST_SCREENSHOT` a file for a picture.
 
 use std::process::Command;
@@ -12,13 +12,14 @@ use crate::tools::prerequisites;
 const HOSTILE: &str =
     r#"</style></li>"'><img src=x onerror=alert(1)><script>alert(1)</script>&amp;{{ 7 * 7 }}"#;
 
-/// Clicks the last mark of the first row, and reports what a reader sees then.
+/// Clicks the suspected mark of the first row, and reports what a reader sees then.
 const DRIVER: &str = r#"<body style="margin:0"><iframe src="page.html" style="border:0;width:100vw;height:100vh" onload="
   const page = this.contentDocument, all = (css) => [...page.querySelectorAll(css)];
-  const mark = all('.row')[1].lastElementChild, box = mark.getBoundingClientRect(), before = page.body.innerText;
+  const mark = all('.row')[0].querySelector('.suspected'), box = mark.getBoundingClientRect(), before = page.body.innerText;
   page.elementFromPoint(box.x + 5, box.y + 5).click();
   setTimeout(() => document.title = encodeURIComponent(JSON.stringify({
     before, panel: all('aside')[0].innerText, rows: all('.site').map((it) => it.innerText),
+    suspects: all('.row .suspected').filter((it) => { const at = it.getBoundingClientRect(); return it.contains(page.elementFromPoint(at.x + 5, at.y + 5)); }).length,
     foreign: all('img, script, link, [src], [onerror], a:not([href^=\'#\'])').length,
     overflows: all('html, aside').some((it) => it.scrollWidth > it.clientWidth),
   })), 100);
@@ -37,7 +38,45 @@ fn entry(hour: usize, sites: &[String], action: &str, name: &str) -> Value {
     })
 }
 
-fn page() -> String {
+fn verdict(site: &str, cause: &str, entry: usize) -> Value {
+    json!({"site": site, "state": "Down", "cause": cause, "entries": [format!("{entry:08}")]})
+}
+
+fn render(mut timeline: Value, tenants: &[Value], serving: usize) -> String {
+    let counts =
+        json!([{"state": "Down", "count": tenants.len()}, {"state": "Serving", "count": serving}]);
+    let mut all = json!({
+        "sinceTime": time(0), "omitted": 0, "downCount": tenants.len(), "down": [], "gaps": [], "backups": [],
+        "health": {"counts": counts, "tenants": tenants},
+    });
+    all.as_object_mut().unwrap().append(timeline.as_object_mut().unwrap());
+    reprieve::kubectl::timeline_page(
+        &serde_json::from_value(all).unwrap(),
+        &Default::default(),
+        time(141),
+    )
+}
+
+/// Every tenant deploys by itself, so forty entries follow the accident.
+fn busy_page() -> String {
+    let sites = Vec::from_iter((0..50).map(|it| format!("tenant-{it:02}")));
+    let hurt = &sites[40..46];
+    let entries = (0..140).map(|hour| match hour {
+        100 => entry(hour, hurt, "Deleted", "shop"),
+        _ => entry(
+            hour,
+            &sites[hour * hour % 47..][..1 + hour % 2],
+            ["Changed", "Changed", "Added"][hour % 3],
+            "helm",
+        ),
+    });
+    let accident = json!({"entries": ["00000100"], "siteCount": 6, "sites": hurt, "command": "kubectl reprieve undo 00000100"});
+    let tenants =
+        Vec::from_iter(hurt.iter().map(|it| verdict(it, "Service shop was deleted", 100)));
+    render(json!({"entries": Vec::from_iter(entries), "accidents": [accident]}), &tenants, 44)
+}
+
+fn hostile_page() -> String {
     let sites = Vec::from_iter((0..400).map(|it| format!("tenant-{it:03}")));
     let mut entries =
         Vec::from_iter((0..70).map(|hour| entry(hour, &sites[hour % 3 * 20..], "Changed", "helm")));
@@ -48,28 +87,20 @@ fn page() -> String {
         &format!("{HOSTILE}\u{202e}{}", "x".repeat(300)),
     ));
     let timeline = json!({
-        "sinceTime": time(0), "entries": entries, "omitted": 0, "downCount": 1,
-        "down": [{"site": sites[333], "message": HOSTILE, "advice": HOSTILE}],
+        "entries": entries,
+        "accidents": [{"entries": ["00000071"], "siteCount": 1, "sites": [HOSTILE], "command": HOSTILE}],
         "gaps": [{"startTime": time(68), "endTime": time(69), "cause": HOSTILE, "siteCount": 1, "sites": [HOSTILE]}],
         "backups": [{"name": HOSTILE, "time": time(70), "hasFiles": true}],
     });
-    reprieve::kubectl::timeline_page(
-        &serde_json::from_value(timeline).unwrap(),
-        &Default::default(),
-        time(72),
-    )
+    render(timeline, &[verdict(&sites[333], HOSTILE, 71)], 399)
 }
 
-#[test]
-#[ignore = "cargo test-all tools"]
-fn a_click_shows_the_command_and_names_stay_text() {
+/// Returns what [`DRIVER`] reports.
+fn open(page: &str) -> Option<Value> {
     let browser = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
-    let Some(_) = prerequisites::command("Chromium", Command::new(&browser).arg("--version"))
-    else {
-        return;
-    };
+    prerequisites::command("Chromium", Command::new(&browser).arg("--version"))?;
     let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join("page.html"), page()).unwrap();
+    std::fs::write(directory.path().join("page.html"), page).unwrap();
     std::fs::write(directory.path().join("driver.html"), DRIVER).unwrap();
 
     let flags = "--headless --disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update \
@@ -91,9 +122,26 @@ fn a_click_shows_the_command_and_names_stay_text() {
         .nth(1)
         .and_then(|it| it.split('<').next())
         .unwrap_or_else(|| panic!("{output:?}"));
-    let seen: Value =
+    Some(
         serde_json::from_str(&percent_encoding::percent_decode_str(title).decode_utf8_lossy())
-            .unwrap();
+            .unwrap(),
+    )
+}
+
+#[test]
+#[ignore = "cargo test-all tools"]
+fn the_first_screen_of_a_busy_fleet_shows_the_accident() {
+    let Some(seen) = open(&busy_page()) else { return };
+    assert_eq!(seen["suspects"], 3, "four of the six victims share a row: {seen}");
+    for fact in ["Service shop was deleted", "kubectl reprieve undo 00000100"] {
+        assert!(text(&seen["before"]).contains(fact), "{seen}");
+    }
+}
+
+#[test]
+#[ignore = "cargo test-all tools"]
+fn a_click_shows_the_command_and_names_stay_text() {
+    let Some(seen) = open(&hostile_page()) else { return };
     let undo = "kubectl reprieve undo 00000071";
     assert!(
         text(&seen["before"]).contains(HOSTILE) && !text(&seen["before"]).contains(undo),
@@ -105,6 +153,6 @@ fn a_click_shows_the_command_and_names_stay_text() {
         "{seen}"
     );
     assert_eq!((&seen["foreign"], &seen["overflows"]), (&json!(0), &json!(false)));
-    assert_eq!(seen["rows"][1], "tenant-333\ndown");
-    assert_eq!(seen["rows"].as_array().unwrap().len(), 6, "{}", seen["rows"]);
+    assert_eq!(seen["rows"][0], "tenant-333\ndown");
+    assert_eq!(seen["rows"].as_array().unwrap().len(), 7, "{}", seen["rows"]);
 }

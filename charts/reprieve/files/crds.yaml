@@ -6390,6 +6390,87 @@ spec:
                     description: The number of serving Sites from which the plan removes objects.
                     format: int64
                     type: integer
+                  sites:
+                    description: >-
+                      The plans of the Sites. Those that are alike share an item, and so do all
+                      beyond the first 50 items.
+                    items:
+                      description: Sites with the same plan.
+                      properties:
+                        dataTime:
+                          description: The time of the oldest copy or snapshot among those.
+                          format: date-time
+                          nullable: true
+                          type: string
+                        objects:
+                          description: What would be written or refused in each.
+                          items:
+                            description: The objects of one kind with one outcome in the plan of a Site.
+                            properties:
+                              count:
+                                description: The number of objects.
+                                format: int64
+                                type: integer
+                              kind:
+                                description: The kind, with its API group.
+                                type: string
+                              name:
+                                description: The name of the only one, if that is the same in all these Sites.
+                                nullable: true
+                                type: string
+                              outcome:
+                                description: >-
+                                  The outcome. An object that is `New` is removed, and one with `Run` is
+                                  restarted.
+                                enum:
+                                - Refuse
+                                - Create
+                                - Revert
+                                - Run
+                                - Skip
+                                - Missing
+                                - Changed
+                                - New
+                                - Unchanged
+                                type: string
+                            required:
+                            - count
+                            - kind
+                            - outcome
+                            type: object
+                          type: array
+                        siteCount:
+                          description: The number of Sites.
+                          format: int64
+                          type: integer
+                        sites:
+                          description: The names of the first 20.
+                          items:
+                            type: string
+                          type: array
+                        sources:
+                          description: Where the data of their PVCs would come from.
+                          items:
+                            description: Where the data of a PVC comes from.
+                            enum:
+                            - Existing
+                            - Volume
+                            - Reattached
+                            - Snapshot
+                            - Store
+                            - Reserved
+                            - UserSnapshot
+                            - Empty
+                            type: string
+                          type: array
+                      required:
+                      - objects
+                      - siteCount
+                      - sites
+                      - sources
+                      type: object
+                    nullable: true
+                    type: array
                 type: object
               rollback:
                 description: The plan and the progress of a rollback.
@@ -6892,6 +6973,35 @@ spec:
                     description: The timeline, if the source asks for one.
                     nullable: true
                     properties:
+                      accidents:
+                        description: The last 50 accidents that have hurt them, newest first.
+                        items:
+                          description: The entries that have hurt some tenants together.
+                          properties:
+                            command:
+                              description: The command that undoes them.
+                              type: string
+                            entries:
+                              description: The IDs of the entries.
+                              items:
+                                type: string
+                              type: array
+                            siteCount:
+                              description: The number of Sites in which the command undoes them.
+                              format: int64
+                              type: integer
+                            sites:
+                              description: The names of the first ten.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - command
+                          - entries
+                          - siteCount
+                          - sites
+                          type: object
+                        type: array
                       backups:
                         description: The last 200 backups of the period, if one Site is selected.
                         items:
@@ -6919,7 +7029,7 @@ spec:
                           description: A Site that is down.
                           properties:
                             advice:
-                              description: The next step. Only the first ten Sites have one.
+                              description: The next step.
                               nullable: true
                               type: string
                             lastEntry:
@@ -6927,7 +7037,7 @@ spec:
                               nullable: true
                               type: string
                             message:
-                              description: The first workload or Service that does not serve.
+                              description: The cause of its verdict.
                               type: string
                             site:
                               description: The name of the Site.
@@ -7020,9 +7130,7 @@ spec:
                               nullable: true
                               type: string
                             servingCount:
-                              description: >-
-                                How many of the Sites serve now. Those that are neither down nor serving have
-                                no running workload.
+                              description: How many of the Sites serve now, without any known damage.
                               format: int64
                               type: integer
                             siteCount:
@@ -7091,6 +7199,82 @@ spec:
                           - startTime
                           type: object
                         type: array
+                      health:
+                        description: The verdicts on the selected Sites.
+                        nullable: true
+                        properties:
+                          counts:
+                            description: The number of tenants in each state that any has.
+                            items:
+                              description: The number of tenants in one state.
+                              properties:
+                                count:
+                                  description: The number of tenants.
+                                  format: int64
+                                  type: integer
+                                state:
+                                  description: The state.
+                                  enum:
+                                  - Down
+                                  - AtRisk
+                                  - Held
+                                  - Unknown
+                                  - Serving
+                                  type: string
+                              required:
+                              - count
+                              - state
+                              type: object
+                            type: array
+                          tenants:
+                            description: The first 500 tenants that are not `Serving`, the most urgent first.
+                            items:
+                              description: The verdict on one tenant.
+                              properties:
+                                cause:
+                                  description: The cause of that state.
+                                  type: string
+                                entries:
+                                  description: The IDs of the entries that are suspected of it.
+                                  items:
+                                    type: string
+                                  type: array
+                                nextStep:
+                                  description: What to do about it.
+                                  nullable: true
+                                  properties:
+                                    command:
+                                      description: The command.
+                                      type: string
+                                    purpose:
+                                      description: "When or why to run it. Example: `to get the files back`."
+                                      type: string
+                                  required:
+                                  - command
+                                  - purpose
+                                  type: object
+                                site:
+                                  description: The name of the Site.
+                                  type: string
+                                state:
+                                  description: Its state.
+                                  enum:
+                                  - Down
+                                  - AtRisk
+                                  - Held
+                                  - Unknown
+                                  - Serving
+                                  type: string
+                              required:
+                              - cause
+                              - site
+                              - state
+                              type: object
+                            type: array
+                        required:
+                        - counts
+                        - tenants
+                        type: object
                       omitted:
                         description: The number of earlier entries that are not listed.
                         format: int64

@@ -166,6 +166,14 @@ rules:
   - list
   - watch
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -254,6 +262,14 @@ rules:
   - update
   - delete
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -339,6 +355,14 @@ rules:
   verbs:
   - approve
   - patch
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -453,6 +477,14 @@ rules:
   - update
   - delete
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -541,6 +573,14 @@ rules:
   - create
   - patch
   - update
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:
@@ -658,6 +698,14 @@ rules:
   - patch
   - lift-hold
 - apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
+- apiGroups:
   - coordination.k8s.io
   resourceNames:
   - reprieve
@@ -773,6 +821,14 @@ rules:
   verbs:
   - delete
   - delete-tombstone
+- apiGroups:
+  - ""
+  resourceNames:
+  - reprieve-health
+  resources:
+  - configmaps
+  verbs:
+  - get
 - apiGroups:
   - coordination.k8s.io
   resourceNames:

@@ -103,18 +103,22 @@ fn damaged_claims(new: New<'_>, fuller: Past<'_>) -> Vec<String> {
 }
 
 /// Names the commands that bring back what the `fuller` backup has. A restore does not change an existing PVC.
-pub fn repair(new: New<'_>, fuller: Past<'_>) -> String {
+/// `undo` is the command for the entries that explain the missing objects.
+pub fn repair(new: New<'_>, fuller: Past<'_>, undo: Option<String>) -> String {
     let restore = Command::Restore { id: &fuller.entry.site.id, at: Some(fuller.entry.time) };
+    let objects = match undo {
+        Some(undo) => format!("The timeline has that deletion. If it was a mistake, run `{undo}`"),
+        None => format!("To restore the missing objects, run `{restore}`"),
+    };
     let claims = damaged_claims(new, fuller);
     if claims.is_empty() {
-        return format!("To restore it, run `{restore}`");
+        return objects;
     }
+
     let rollback = fuller.entry.rollback(claims);
     match fuller.summary.lost_in(new.summary).is_empty() {
         true => format!("To get the files back, run `{rollback}`"),
-        false => format!(
-            "For the missing objects, run `{restore}`. To get the files back, then run `{rollback}`"
-        ),
+        false => format!("{objects}. To get the files back, then run `{rollback}`"),
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod data;
 pub mod decide;
+mod entries;
 pub(crate) mod routine;
 
 use std::collections::{BTreeMap, HashSet};
@@ -125,7 +126,8 @@ pub async fn compare(
     let departed = routine::departed(&before, &summary);
     let mut departures = Departures::default();
     if !departed.is_empty() {
-        let deleted = readable(deleted_claims(ctx, store, job, &last).await)?.unwrap_or_default();
+        let deleted =
+            readable(deleted(ctx, store, job, &last, ObjectKey::is_pvc).await)?.unwrap_or_default();
         departures = Departures::of(&departed, &deleted, &tally.survivors(&before, &summary));
         let described = Box::pin(described(ctx, job, &departed)).await;
         let log = |error: &_| tracing::warn!(%error, "cannot read which PVCs are replicas");
@@ -157,10 +159,14 @@ pub async fn compare(
         // The fuller backup may have expired.
         let fuller =
             readable(store.entry_of(&fuller).await)?.flatten().unwrap_or_else(|| last.clone());
-        let repair = decide::repair(
-            new,
-            Past { entry: &fuller, summary: fuller.summary.as_ref().unwrap_or(&before) },
-        );
+        let past = Past { entry: &fuller, summary: fuller.summary.as_ref().unwrap_or(&before) };
+        let mut undo = None;
+        if reason != Reason::RestoreIncomplete {
+            let since = Box::pin(deleted(ctx, store, job, &fuller, |_| true)).await;
+            undo = readable(since)?
+                .and_then(|it| entries::undo(&fuller.site.id, past.summary, new.summary, &it));
+        }
+        let repair = decide::repair(new, past, undo);
         let doubt =
             departures.gap.iter().filter(|_| reason == Reason::VolumeLost).map(|gap| {
                 format!(". A routine deletion may look like a loss, because {}", gap.cause)
@@ -201,17 +207,18 @@ async fn described(
     list_described(ctx, &entries, &namespaces).await
 }
 
-async fn deleted_claims(
+async fn deleted(
     ctx: &Context,
     store: &Store,
     job: &Job,
     last: &CatalogueEntry,
+    is_wanted: fn(&ObjectKey) -> bool,
 ) -> Result<Entries, StoreError> {
     let policy = policy_of(job);
     let (journal, _) = Journal::open_settled(ctx, store, &last.site, policy).await?.split_by_uid();
 
     let query = Query { last_files: Some((MAX_FILES, ctx.now())), ..Query::deletions(last.time) };
-    journal.read(&mut Archives::default(), query, ObjectKey::is_pvc).await
+    journal.read(&mut Archives::without_bodies(), query, is_wanted).await
 }
 
 /// Whether a backup after a repair must not become the default, because it lacks something that the default has.

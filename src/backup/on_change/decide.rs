@@ -14,6 +14,8 @@ use crate::kinds::{Backup, Site, Time, check, names};
 const MAX_AHEAD_SECONDS: i64 = 60;
 /// A scheduled backup that is this close saves the changes. Both at once would mix their hooks.
 const SLOT_MARGIN_SECONDS: i64 = 120;
+/// The deployment of a new tenant has usually ended after this time.
+const DEPLOYMENT_SECONDS: i64 = 60;
 
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
@@ -25,6 +27,8 @@ pub struct Facts<'a> {
     pub scan: Option<Scan>,
     /// [`Decision::matched`] of the previous decision.
     pub matched: Option<Scan>,
+    /// When the Site last got a workload or a PVC.
+    pub deployed: Option<Time>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +78,14 @@ pub fn decide(facts: Facts<'_>, now: Time) -> Option<Decision> {
     let restored = restored.map(|it| it.verified_time).filter(is_plausible);
     let last_attempt = own().filter_map(|backup| backup.created).max();
     let interval_end = last_attempt.max(restored).unwrap_or(created).plus_seconds(interval_seconds);
+
+    // The first backup of an adopted namespace is often taken before its tenant is deployed.
+    let is_adopted = site.annotations().contains_key(names::ANNOTATION_FIRST_BACKUP);
+    let is_new = is_adopted && own().count() == 1 && restored.is_none();
+    let deployed = facts.deployed.filter(|it| is_new && Some(*it) >= last_attempt);
+    let due = deployed.map(|it| it.plus_seconds(DEPLOYMENT_SECONDS).min(interval_end));
+    let has_changed = has_changed || due.is_some();
+    let interval_end = due.unwrap_or(interval_end);
     let is_due =
         has_changed && interval_end <= now && !facts.has_open_backup && !must_wait(site, now);
 

@@ -40,7 +40,30 @@ fn saved(time: i64, content: i64) -> Ended {
 }
 
 fn facts<'a>(site: &'a Site, backups: &'a [Ended], scan: Option<Scan>) -> Facts<'a> {
-    Facts { site, interval_seconds: 3600, backups, has_open_backup: false, scan, matched: None }
+    Facts {
+        site,
+        interval_seconds: 3600,
+        backups,
+        has_open_backup: false,
+        scan,
+        matched: None,
+        deployed: None,
+    }
+}
+
+#[test]
+fn a_tenant_that_is_deployed_after_its_first_backup_is_saved_soon() {
+    let mut site = site();
+    site.annotations_mut().insert(names::ANNOTATION_FIRST_BACKUP.to_owned(), "u".to_owned());
+    let due = |backups: &[Ended], now| {
+        let facts = Facts { deployed: Some(minute(3)), ..facts(&site, backups, None) };
+        decide(facts, minute(now)).unwrap().due_since
+    };
+
+    assert_eq!(due(&[saved(1, 1)], 3), None);
+    assert_eq!(due(&[saved(1, 1)], 4), Some(minute(4)));
+    assert_eq!(due(&[saved(1, 1), saved(4, 2)], 10), None);
+    assert_eq!(due(&[saved(1, 1), saved(2, 2)], 10), None, "later additions wait for the interval");
 }
 
 #[test]

@@ -56,6 +56,8 @@ struct OnChange {
     fleet: Fleet,
     inventories: Inventories,
     scans: HashMap<String, Scans>,
+    /// When each Site last got a workload or a PVC.
+    deployed: HashMap<String, Time>,
     has_asked_for_scan: bool,
     last_warning: Time,
 }
@@ -73,6 +75,7 @@ pub async fn run(
         fleet,
         inventories,
         scans: HashMap::new(),
+        deployed: HashMap::new(),
         has_asked_for_scan: false,
         last_warning: ctx.now(),
     };
@@ -97,6 +100,9 @@ impl Loop for OnChange {
 
 impl OnChange {
     fn take_scans(&mut self) {
+        self.deployed.extend(self.ctx.journal.take_deployments());
+        self.deployed.retain(|site, _| self.fleet.shared_site(site).is_some());
+
         let new = self.inventories.take_scans();
         if !new.is_empty() {
             self.scans.retain(|site, _| self.fleet.shared_site(site).is_some());
@@ -126,6 +132,7 @@ impl OnChange {
                 has_open_backup: busy.contains(name.as_str()),
                 scan: scans.as_ref().and_then(|it| it.last),
                 matched: scans.as_ref().and_then(|it| it.matched),
+                deployed: self.deployed.get(&name).copied(),
             };
 
             let Some(decision) = decide(facts, now) else { continue };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::untyped;
 use crate::cluster::client::error::Result;
 use crate::kinds::format::{counted, listed};
-use crate::kinds::{Time, Timeline, UndoFlags, names, undo_command};
+use crate::kinds::{Command, Time, Timeline, UndoFlags, names};
 
 const ANNOTATION: &str = "reprieve.dev/breaker";
 /// A longer command would not fit into a chat message.
@@ -67,8 +67,9 @@ impl Trip {
         let (ids, starts): (Vec<_>, Vec<_>) = accident.entries.iter().cloned().unzip();
         self.since = starts.into_iter().fold(self.since, Time::min);
 
-        let command = Some(undo_command(&ids, &[], UndoFlags::default()))
-            .filter(|it| !ids.is_empty() && it.len() <= MAX_COMMAND_BYTES);
+        let undo = Command::UndoEntries { ids, site_ids: &[], flags: UndoFlags::default() };
+        let command = Some(undo.to_string())
+            .filter(|it| !accident.entries.is_empty() && it.len() <= MAX_COMMAND_BYTES);
         self.command = Some(command.unwrap_or_else(|| Timeline::COMMAND.to_owned()));
     }
 

@@ -1,6 +1,6 @@
 //! Remembers when each Service last had a ready endpoint. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
@@ -39,6 +39,8 @@ pub struct EndpointHistory {
     slices: BTreeMap<(u64, u64), LastReady>,
     hasher: RandomState,
     pruned: Option<Time>,
+    /// The namespaces in which a slice has got its first endpoint, or lost its last one.
+    disturbed: HashSet<String>,
 }
 
 impl EndpointHistory {
@@ -47,6 +49,10 @@ impl EndpointHistory {
         self.slices
             .range((hash, 0)..=(hash, u64::MAX))
             .any(|(_, last)| *last >= LastReady::At(since))
+    }
+
+    pub fn take_disturbed(&mut self) -> HashSet<String> {
+        std::mem::take(&mut self.disturbed)
     }
 
     /// A new list follows, which lacks the slices that were deleted in between.
@@ -68,13 +74,18 @@ impl EndpointHistory {
 
     pub fn written(&mut self, slice: &EndpointSlice, now: Time) {
         match self.key_of(slice).filter(|_| ready_endpoints(slice).next().is_some()) {
-            Some(key) => _ = self.slices.insert(key, LastReady::Now),
+            Some(key) => {
+                if self.slices.insert(key, LastReady::Now) != Some(LastReady::Now) {
+                    self.disturbed.extend(slice.namespace());
+                }
+            }
             None => self.lost(slice, now),
         }
     }
 
     pub fn lost(&mut self, slice: &EndpointSlice, now: Time) {
         if let Some(last) = self.key_of(slice).and_then(|key| self.slices.get_mut(&key)) {
+            self.disturbed.extend(slice.namespace().filter(|_| *last == LastReady::Now));
             *last = LastReady::At(now).min(*last);
         }
 

@@ -68,6 +68,13 @@ impl ObjectKey {
         self.group == "rbac.authorization.k8s.io"
     }
 
+    /// Whether it is a built-in workload or a PVC.
+    pub fn runs_or_stores(&self) -> bool {
+        self.is_pvc()
+            || self.group == "apps"
+                && matches!(&*self.kind, "Deployment" | "StatefulSet" | "DaemonSet")
+    }
+
     pub fn is_pvc(&self) -> bool {
         self.is("", "PersistentVolumeClaim")
     }

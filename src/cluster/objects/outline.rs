@@ -11,7 +11,7 @@ use super::key::ObjectKey;
 use super::managers::created_by_us;
 use super::readiness::{is_finished, readiness};
 use super::third_party::Controller;
-use super::uses::used_by;
+use super::uses::{required_by, used_by};
 use crate::kinds::Time;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,8 @@ pub struct Outline {
     /// The labels of a workload's Pods, or the selector of a Service.
     pub labels: BTreeMap<String, String>,
     pub uses: BTreeSet<ObjectKey>,
+    /// Those of them without which its Pods still start.
+    pub optional: BTreeSet<ObjectKey>,
     /// The kind and the name of what an autoscaler scales.
     pub target: [String; 2],
     /// The digest of the spec of a workload's Pods.
@@ -125,6 +127,8 @@ impl Outline {
             deletes_claims: spec["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete",
         });
 
+        let uses = used_by(object);
+
         Some(Self {
             key: key.clone(),
             created: serde_json::from_value(object["metadata"]["creationTimestamp"].clone()).ok(),
@@ -141,7 +145,8 @@ impl Outline {
                 .flatten()
                 .map(|(name, it)| (name.clone(), text(it)))
                 .collect(),
-            uses: used_by(object),
+            optional: uses.difference(&required_by(object)).cloned().collect(),
+            uses,
             target: ["kind", "name"].map(|it| text(&spec["scaleTargetRef"][it])),
             template: spec.get("template").map(|it| object_digest(&it["spec"])).unwrap_or_default(),
             image: repository(&text(&pod["spec"]["containers"][0]["image"])).to_owned(),

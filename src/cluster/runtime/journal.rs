@@ -8,6 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::cluster::objects::gaps::{ChangeCoverage, Coverage, Position};
 use crate::cluster::objects::key::ObjectKey;
+use crate::kinds::Time;
 
 /// A watch that is not connected or has not advanced after this time counts as a gap.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
@@ -32,6 +33,10 @@ pub struct JournalProgress {
     repaired: parking_lot::Mutex<VecDeque<String>>,
     /// By the name of the Site.
     restores: parking_lot::Mutex<HashMap<String, Work>>,
+    /// The Sites whose journal may have an accident, each with the time of its last event.
+    flagged: parking_lot::Mutex<HashMap<String, Instant>>,
+    /// When each Site last got a workload or a PVC.
+    deployed: parking_lot::Mutex<HashMap<String, Time>>,
 }
 
 /// What Restores are doing in one Site.
@@ -55,6 +60,8 @@ pub(crate) struct Attribution<'a>(&'a JournalProgress, &'a str);
 
 impl Drop for Attribution<'_> {
     fn drop(&mut self) {
+        self.0.touch_flag(self.1);
+
         let mut all = self.0.restores.lock();
         all.retain(|_, work| work.is_recent());
         if let Some(work) = all.get_mut(self.1) {
@@ -142,6 +149,42 @@ impl JournalProgress {
 
     pub(crate) fn was_repaired(&self, previous: &Value) -> bool {
         self.repaired.lock().contains(&version_name(previous))
+    }
+
+    /// Returns what the store covered after the last flush.
+    pub(crate) fn stored(&self) -> Option<Coverage> {
+        self.stored.borrow().as_ref().map(|(_, it)| it.clone())
+    }
+
+    /// Says that a Site has lost something, so that its next verdict reads its journal.
+    pub(crate) fn flag(&self, site: &str) {
+        self.flagged.lock().insert(site.to_owned(), Instant::now());
+    }
+
+    /// Like [`Self::flag`], but an existing flag does not become newer.
+    pub(crate) fn keep_flag(&self, site: &str) {
+        self.flagged.lock().entry(site.to_owned()).or_insert_with(Instant::now);
+    }
+
+    /// Asks for a new verdict on a Site that is flagged.
+    pub(crate) fn touch_flag(&self, site: &str) {
+        self.flagged.lock().get_mut(site).into_iter().for_each(|it| *it = Instant::now());
+    }
+
+    pub(crate) fn flagged_sites(&self) -> HashMap<String, Instant> {
+        self.flagged.lock().clone()
+    }
+
+    pub(crate) fn retain_flags(&self, keeps: impl Fn(&String, Instant) -> bool) {
+        self.flagged.lock().retain(|site, time| keeps(site, *time));
+    }
+
+    pub(crate) fn record_deployment(&self, site: &str, time: Time) {
+        self.deployed.lock().insert(site.to_owned(), time);
+    }
+
+    pub(crate) fn take_deployments(&self) -> HashMap<String, Time> {
+        std::mem::take(&mut self.deployed.lock())
     }
 
     pub(crate) fn publish(&self, began: Instant, coverage: Coverage) {

@@ -96,11 +96,11 @@ fn next_for_site(
         return Next::Steps(steps);
     }
     if let [first, more @ ..] = &live.with_finalizers[..] {
-        let more = match more.len() {
+        let count = match more.len() {
             0 => String::new(),
             more => format!("{} have third-party finalizers; ", counted(more + 1, "object")),
         };
-        return Next::Finalizer(format!("{more}{}", first.removal_advice()));
+        return Next::Finalizer(format!("{count}{}", first.removal_advice_with(more)));
     }
     if let Some(namespace) = live.namespaces.first() {
         return Next::Wait(format!(

@@ -67,13 +67,12 @@ impl WithFinalizers {
         }
     }
 
-    /// Describes the blocking finalizers and gives the command that removes them.
-    pub(crate) fn removal_advice(&self) -> String {
+    fn removal_command(&self) -> String {
         let left = if self.built_in.is_empty() { json!(null) } else { json!(self.built_in) };
         let patch = json!({ "metadata": { "finalizers": left } });
         let Self { resource, name, .. } = self;
         let namespace: String = self.namespace.iter().map(|it| format!(" -n {it}")).collect();
-        let command = match self.in_spec {
+        match self.in_spec {
             true => format!(
                 "kubectl get namespace {name} -o json | jq '.spec.finalizers -= {}' | kubectl replace \
                  --raw /api/v1/namespaces/{name}/finalize -f -",
@@ -82,12 +81,36 @@ impl WithFinalizers {
             false => {
                 format!("kubectl patch {resource} {name}{namespace} --type=merge -p '{patch}'")
             }
+        }
+    }
+
+    /// Describes the blocking finalizers and gives the command that removes them.
+    pub(crate) fn removal_advice(&self) -> String {
+        self.removal_advice_with(&[])
+    }
+
+    /// One command also frees the `others` that wait for the same finalizers, as many as fit a message.
+    pub(crate) fn removal_advice_with(&self, others: &[Self]) -> String {
+        const MAX_NAMES_BYTES: usize = 400;
+        let likeness = |it: &Self| {
+            (it.resource.clone(), it.namespace.clone(), it.third_party.clone(), it.built_in.clone())
         };
+        let mut all = self.clone();
+        for other in others
+            .iter()
+            .filter(|it| !self.in_spec && !it.in_spec && likeness(it) == likeness(self))
+        {
+            if all.name.len() + other.name.len() < MAX_NAMES_BYTES {
+                all.name += &format!(" {}", other.name);
+            }
+        }
+
         format!(
             "{} is waiting for the removal of finalizer {}; if the responsible controller is not \
-             running, remove it manually: {command}",
+             running, remove it manually: {}",
             self.object(" "),
             self.third_party.join(", "),
+            all.removal_command(),
         )
     }
 }
@@ -153,6 +176,12 @@ mod tests {
         ] {
             let found = found(finalizers).expect("a third-party finalizer");
             assert_eq!(found.describe(), "KafkaTopic/acme/orders: strimzi.io/topic-operator");
+            let other = WithFinalizers { name: "events".to_owned(), ..found.clone() };
+            let elsewhere = WithFinalizers { namespace: Some("bolt".to_owned()), ..found.clone() };
+            assert!(
+                found.removal_advice_with(&[other, elsewhere]).contains(" orders events -n acme ")
+            );
+
             let advice = found.removal_advice();
             let command = format!(
                 ": kubectl patch kafkatopics.kafka.strimzi.io orders -n acme --type=merge -p '{patch}'"

@@ -41,12 +41,17 @@ pub fn notes(
             {
                 let (RequestRecord { name, kind, .. }, action) =
                     (request, format!("{:?}", request.action).to_lowercase());
-                let mut text = format!(
-                    "DeletionRequest {name} was approved to {action} the {kind} with the ID {id}"
-                );
-                text.extend(not_before_time.map(|it| format!(", not before {it}")));
+                let date =
+                    not_before_time.map(|it| format!(", not before {it}")).unwrap_or_default();
+                let mut text = match reason {
+                    Reason::Scheduled => format!(
+                        "DeletionRequest {name} was approved to {action} the {kind} with the ID {id}{date}"
+                    ),
+                    _ => format!(
+                        "DeletionRequest {name} to {action} the {kind} {id}{date} was lost; request it again"
+                    ),
+                };
                 if reason != Reason::Scheduled {
-                    text += ", but this cluster does not have it; request it again, and cancel that if it is no longer wanted";
                     text.extend(command(record, id, now).map(|it| format!(": `{it}`")));
                 }
                 texts.entry(site).or_default().push(text);

@@ -14,6 +14,7 @@ use crate::breaker::Suspects;
 use crate::cluster::client::depth::is_too_deep;
 use crate::cluster::objects::gaps::{Coverage, Gap};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::routine::Lifetime;
 use crate::cluster::objects::routine::changes::Content;
 use crate::cluster::objects::transient::is_undoable;
 use crate::cluster::{Context, Result};
@@ -62,6 +63,9 @@ impl Recorder {
             self.suspects.add(site, live);
         }
         let Some(record) = self.record_for(site, key, journal::JOURNAL) else { return };
+        if !is_own && (record.key.is_pvc() || Lifetime::of(live) == Lifetime::Lasting) {
+            self.ctx.journal.flag(&record.site.name);
+        }
 
         let mut details =
             Details { earliest: earliest(live, replays_since, record.time), ..Details::default() };

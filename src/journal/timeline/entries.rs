@@ -176,7 +176,7 @@ fn only_name(part: &Part) -> Option<String> {
 }
 
 /// Charts put the tenant's name into those of objects and containers.
-fn without_tenant(text: &str, part: &Part, event: &Event) -> String {
+pub fn without_tenant(text: &str, part: &Part, event: &Event) -> String {
     let words = format!("-{}-", text.replace('.', "-"));
     let tenants = event.key.home().into_iter().chain([&part.site.name]);
     tenants.fold(words, |words, name| words.replace(&format!("-{name}-"), "-*-"))

@@ -13,7 +13,7 @@ use crate::store::Identity;
 /// A longer pause ends the work of one command.
 pub const WRITE_SECONDS: i64 = 3;
 /// `kubectl delete` waits for its objects, so a script's next command comes later.
-const DELETION_SECONDS: i64 = 10;
+pub const DELETION_SECONDS: i64 = 10;
 /// A Restore, the garbage collector and the namespace controller may pause for this long. No rule
 /// looks further back.
 pub const MAX_PAUSE_SECONDS: i64 = 600;

@@ -95,6 +95,13 @@ pub enum ClaimSource {
     Empty,
 }
 
+impl ClaimSource {
+    /// Whether the data is a copy or a snapshot, which lacks what was written later.
+    pub fn is_saved(self) -> bool {
+        matches!(self, Self::Snapshot | Self::Store | Self::UserSnapshot)
+    }
+}
+
 impl ClaimResult {
     /// Returns the value of the annotation `reprieve.dev/restored-from` for the Restore with this UID.
     pub fn annotation(&self, restore_uid: &str) -> String {

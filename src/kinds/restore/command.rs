@@ -1,20 +1,28 @@
-//! The plugin commands that messages advise. A rollback cannot be built without its backup and its PVCs, because the
+//! The commands that messages advise. A rollback cannot be built without its backup and its PVCs, because the
 //! newest backup often has the damage.
 
 use std::fmt;
 
-use crate::kinds::format::site_argument;
+use super::data::DataSource;
+use super::{ObjectSelector, OnConflict, RestoreSpec};
+use crate::kinds::format::{shell_word, site_argument};
 use crate::kinds::time::Time;
 
-/// The start of every command.
+/// The start of every command of the plugin.
 pub(crate) const PLUGIN: &str = "kubectl reprieve";
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Command<'a> {
     /// Restores what is missing, by default from the newest backup.
     Restore {
         id: &'a str,
         at: Option<Time>,
+    },
+    /// Like `Restore`, with the options of an earlier Restore.
+    Retry {
+        id: &'a str,
+        at: Option<Time>,
+        spec: &'a RestoreSpec,
     },
     /// Gives these PVCs the data of the backup with this time.
     Rollback {
@@ -28,36 +36,154 @@ pub(crate) enum Command<'a> {
         at: Option<Time>,
         claims: Vec<String>,
     },
+    /// Reverses a rollback.
     Undo {
         restore: &'a str,
+    },
+    /// Reverses entries of the timeline. `site_ids` is empty for all their Sites.
+    UndoEntries {
+        ids: Vec<String>,
+        site_ids: &'a [&'a str],
+        flags: UndoFlags,
     },
     /// Requests the deletion of a Site.
     Request {
         id: &'a str,
+    },
+    Cancel {
+        request: &'a str,
     },
     /// Gives these retained volumes back to their PVCs.
     FromBin {
         id: &'a str,
         volumes: Vec<String>,
     },
+    Explain {
+        restore: &'a str,
+    },
+    /// Shows the Pods of a namespace with their events.
+    Pods {
+        namespace: &'a str,
+    },
+    HelmRollback {
+        release: &'a str,
+        revision: u64,
+        namespace: &'a str,
+    },
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct UndoFlags {
+    pub remove_added: bool,
+    pub revert: bool,
 }
 
 impl fmt::Display for Command<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (verb, id, at, names, flag) = match self {
-            Self::Restore { id, at } => ("restore site", id, *at, &[][..], ""),
-            Self::Rollback { id, at, claims } => ("rollback", id, Some(*at), &claims[..], ""),
-            Self::Rebind { id, at, claims } => ("rollback", id, *at, &claims[..], " --from=volume"),
-            Self::FromBin { id, volumes } => ("bin restore", id, None, &volumes[..], ""),
-            Self::Request { id } => {
-                return write!(f, "{PLUGIN} request site {} --reason TEXT", site_argument(id));
-            }
-            Self::Undo { restore } => return write!(f, "{PLUGIN} rollback --undo {restore}"),
+        let of_site = |verb: &str, id: &str, at: Option<Time>| {
+            let at = at.map(|it| format!(" --at {it}")).unwrap_or_default();
+            format!("{PLUGIN} {verb} {}{at}", site_argument(id))
         };
-        write!(f, "{PLUGIN} {verb} {}", site_argument(id))?;
-        at.iter().try_for_each(|at| write!(f, " --at {at}"))?;
-        let option = if matches!(self, Self::FromBin { .. }) { "volume" } else { "claim" };
-        names.iter().try_for_each(|name| write!(f, " --{option} {name}"))?;
-        f.write_str(flag)
+        let each = |flag: &str, names: &[String]| {
+            String::from_iter(names.iter().map(|name| format!(" --{flag} {name}")))
+        };
+
+        f.write_str(&match self {
+            Self::Restore { id, at } => of_site("restore site", id, *at),
+            Self::Retry { id, at, spec } => {
+                of_site("restore site", id, *at) + &restore_flags(spec).0
+            }
+            Self::Rollback { id, at, claims } => {
+                of_site("rollback", id, Some(*at)) + &each("claim", claims)
+            }
+            Self::Rebind { id, at, claims } => {
+                of_site("rollback", id, *at) + &each("claim", claims) + " --from=volume"
+            }
+            Self::FromBin { id, volumes } => {
+                of_site("bin restore", id, None) + &each("volume", volumes)
+            }
+            Self::Request { id } => of_site("request site", id, None) + " --reason TEXT",
+            Self::Undo { restore } => format!("{PLUGIN} rollback --undo {restore}"),
+            Self::UndoEntries { ids, site_ids, flags } => {
+                let mut command = format!("{PLUGIN} undo {}", ids.join(" "));
+                command.extend(site_ids.iter().map(|id| format!(" --site={}", site_argument(id))));
+                command.extend(flags.remove_added.then_some(" --remove-added"));
+                command.extend(flags.revert.then_some(" --revert"));
+                command
+            }
+            Self::Cancel { request } => format!("{PLUGIN} cancel {request}"),
+            Self::Explain { restore } => format!("{PLUGIN} explain restore/{restore}"),
+            Self::Pods { namespace } => format!("kubectl describe pods -n {namespace}"),
+            Self::HelmRollback { release, revision, namespace } => {
+                format!("helm rollback {} {revision} -n {namespace}", shell_word(release))
+            }
+        })
+    }
+}
+
+/// Returns the flags of `restore` for the options of a spec, and whether they express all of them.
+pub(crate) fn restore_flags(spec: &RestoreSpec) -> (String, bool) {
+    // A new field does not compile until it is decided here.
+    let RestoreSpec {
+        source: _,
+        parallelism: _,
+        cancel: _,
+        confirm_plan: _,
+        dry_run,
+        report,
+        rollback,
+        volume,
+        on_conflict,
+        include,
+        exclude,
+        revert,
+        restart,
+        replace,
+        include_purged,
+        accept_data_loss,
+        run_hooks,
+        data,
+    } = spec;
+    let data = data.clone().unwrap_or_default();
+    let mut is_whole = report.is_none() && rollback.is_none() && volume.is_none();
+
+    let mut text = String::new();
+    for (flag, selectors) in [("object", include), ("exclude", exclude)] {
+        for argument in selectors.iter().flatten().map(ObjectSelector::as_argument) {
+            is_whole &= argument.is_some();
+            text.extend(argument.map(|it| format!(" --{flag}={it}")));
+        }
+    }
+    if let Some(from) = data.from.filter(|it| *it != DataSource::Best) {
+        text += &format!(" --from={from:?}").to_lowercase();
+    }
+    for (old, new) in &data.storage_classes {
+        text += &format!(" --storage-class={}", shell_word(&format!("{old}={new}")));
+    }
+    text.extend(run_hooks.map(|it| format!(" --run-hooks={it}")));
+
+    let switches = [
+        (" --on-conflict=skip", *on_conflict == OnConflict::Skip),
+        (" --revert", *revert),
+        (" --restart", *restart),
+        (" --replace", *replace),
+        (" --include-purged", *include_purged),
+        (" --load-dumps", data.load_dumps),
+        (" --accept-data-loss", *accept_data_loss),
+        (" --skip-safety-backup", data.skip_safety_backup),
+        (" --dry-run", *dry_run),
+    ];
+    text.extend(switches.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
+    (text, is_whole)
+}
+
+impl ObjectSelector {
+    /// Returns the value of `--object`, quoted for a shell. Only a manifest can express some selectors.
+    pub(crate) fn as_argument(&self) -> Option<String> {
+        let Self { group, kind, namespace, name } = self;
+        let mut text = kind.clone().filter(|_| namespace.is_none() || name.is_some())?;
+        text.extend(group.iter().map(|group| format!(".{group}")));
+        text.extend(namespace.iter().chain(name).map(|part| format!("/{part}")));
+        Some(shell_word(&text))
     }
 }

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::claims::ClaimSource;
 use crate::kinds::time::Time;
 
 /// Selects a report about the backups of one Site.
@@ -62,6 +63,41 @@ pub struct DryRunReport {
     /// Identifies the objects that the plan overwrites, swaps or removes, for `spec.confirmPlan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
+    /// The plans of the Sites. Those that are alike share an item, and so do all beyond the first 50 items.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<Vec<PlannedSites>>,
+}
+
+/// Sites with the same plan.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PlannedSites {
+    /// The number of Sites.
+    pub site_count: i64,
+    /// The names of the first 20.
+    pub sites: Vec<String>,
+    /// What would be written or refused in each.
+    pub objects: Vec<PlannedObjects>,
+    /// Where the data of their PVCs would come from.
+    pub sources: Vec<ClaimSource>,
+    /// The time of the oldest copy or snapshot among those.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_time: Option<Time>,
+}
+
+/// The objects of one kind with one outcome in the plan of a Site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PlannedObjects {
+    /// The outcome. An object that is `New` is removed, and one with `Run` is restarted.
+    pub outcome: ObjectOutcome,
+    /// The kind, with its API group.
+    pub kind: String,
+    /// The number of objects.
+    pub count: i64,
+    /// The name of the only one, if that is the same in all these Sites.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// What a restore would do with an object, or how the object differs from a backup.

@@ -14,7 +14,7 @@ const HASH_BITS: u32 = 25;
 const SLOTS: i64 = 1 << 15;
 const SLOT_SECONDS: i64 = 1024;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct EntryId {
     slot: i64,
     hash: i64,

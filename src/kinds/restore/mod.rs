@@ -6,6 +6,7 @@ pub mod data;
 pub mod drill;
 pub mod dry_run;
 pub(crate) mod entry_id;
+pub mod health;
 pub mod report;
 pub mod timeline;
 pub mod undo;

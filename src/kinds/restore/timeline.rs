@@ -3,8 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::command::PLUGIN;
-use crate::kinds::format::site_argument;
+use super::health::{Accident, FleetHealth, HealthState, NextStep, TenantHealth};
 use crate::kinds::time::Time;
 
 /// The Sites that a timeline covers.
@@ -12,7 +11,7 @@ use crate::kinds::time::Time;
 pub enum TimelineScope {
     /// All selected Sites.
     All,
-    /// The first 100 of them that do not serve.
+    /// The verdicts on all of them, but only the entries of those that may be in trouble.
     Outages,
 }
 
@@ -31,6 +30,12 @@ pub struct Timeline {
     pub down_count: i64,
     /// The first 500 Sites that are down.
     pub down: Vec<Outage>,
+    /// The verdicts on the selected Sites.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<FleetHealth>,
+    /// The last 50 accidents that have hurt them, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accidents: Vec<Accident>,
     /// The last 50 periods that were not recorded or not read.
     pub gaps: Vec<TimelineGap>,
     /// The last 200 backups of the period, if one Site is selected.
@@ -40,6 +45,36 @@ pub struct Timeline {
 impl Timeline {
     /// The command that shows the timeline.
     pub const COMMAND: &str = "kubectl reprieve timeline";
+
+    /// Returns the verdicts. The operator of 0.6.0 reports only the Sites that are down.
+    pub fn verdicts(&self) -> FleetHealth {
+        let verdict = |it: &Outage| TenantHealth {
+            site: it.site.clone(),
+            state: HealthState::Down,
+            cause: it.message.clone(),
+            entries: vec![],
+            next_step: it.advice.as_ref().and_then(|text| {
+                let (purpose, command) = text.strip_suffix('`')?.rsplit_once('`')?;
+                let purpose = purpose.trim_end_matches(", run ").to_owned();
+                Some(NextStep { purpose, command: command.to_owned() })
+            }),
+        };
+        let of_outages = || FleetHealth::of(&Vec::from_iter(self.down.iter().map(verdict)));
+        self.health.clone().unwrap_or_else(of_outages)
+    }
+}
+
+impl FleetHealth {
+    /// Returns the listed tenants that are down, in the form that 0.6.0 has released.
+    pub fn outages(&self, last_entry: impl Fn(&String) -> Option<String>) -> Vec<Outage> {
+        let outage = |it: &TenantHealth| Outage {
+            site: it.site.clone(),
+            message: it.cause.clone(),
+            last_entry: last_entry(&it.site),
+            advice: it.next_step.as_ref().map(|of| format!("{}, run `{}`", of.purpose, of.command)),
+        };
+        self.tenants.iter().filter(|it| it.state == HealthState::Down).map(outage).collect()
+    }
 }
 
 /// What one writer has done at one time to alike objects.
@@ -70,7 +105,7 @@ pub struct TimelineEntry {
     pub sites: Vec<String>,
     /// How many of the Sites are down now.
     pub down_count: i64,
-    /// How many of the Sites serve now. Those that are neither down nor serving have no running workload.
+    /// How many of the Sites serve now, without any known damage.
     pub serving_count: i64,
     /// The objects, by action and kind.
     pub objects: Vec<TimelineObjects>,
@@ -81,21 +116,6 @@ pub struct TimelineEntry {
     /// Why that command would be refused in all its Sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
-}
-
-/// Returns the command that reverses entries. `site_ids` is empty for all their Sites.
-pub(crate) fn undo_command(ids: &[String], site_ids: &[&str], flags: UndoFlags) -> String {
-    let mut command = format!("{PLUGIN} undo {}", ids.join(" "));
-    command.extend(site_ids.iter().map(|id| format!(" --site={}", site_argument(id))));
-    command.extend(flags.remove_added.then_some(" --remove-added"));
-    command.extend(flags.revert.then_some(" --revert"));
-    command
-}
-
-#[derive(Clone, Copy, Default)]
-pub(crate) struct UndoFlags {
-    pub remove_added: bool,
-    pub revert: bool,
 }
 
 /// How much of an entry is reversed.
@@ -148,12 +168,12 @@ pub struct TimelineObjects {
 pub struct Outage {
     /// The name of the Site.
     pub site: String,
-    /// The first workload or Service that does not serve.
+    /// The cause of its verdict.
     pub message: String,
     /// The ID of its last entry that is not undone, apart from Reprieve's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_entry: Option<String>,
-    /// The next step. Only the first ten Sites have one.
+    /// The next step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
 }

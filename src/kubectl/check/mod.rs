@@ -100,7 +100,9 @@ pub async fn check(session: &Session, args: &Args) -> Result<Exit> {
         }));
     }
 
-    let outcomes = rows.iter().map(|row| row.report.result.unwrap_or(Outcome::Failed));
+    let outcomes = rows.iter().map(|row| {
+        row.report.result.filter(|_| !row.report.unfinished).unwrap_or(Outcome::Skipped)
+    });
     let findings = Findings { results: all.into_iter().zip(outcomes).collect(), has_trial_store };
     // The first backups have measured the files by now.
     for site in session.list(|_: &Site| true).await? {

@@ -97,6 +97,7 @@ async fn follow(
         fix: Some("Run `kubectl reprieve doctor`".to_owned()),
         seconds: timeout.as_secs(),
         completion_time: None,
+        unfinished: true,
     })
 }
 

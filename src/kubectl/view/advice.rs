@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 use serde_json::{Value, json};
 
-use crate::kinds::{Command, DeletionRequest, RestoreDrill, RestoreSource};
+use crate::kinds::restore::command::{PLUGIN, restore_flags};
+use crate::kinds::{Command, DeletionRequest, RestoreDrill, RestoreSpec};
 
 /// An object name, or a placeholder such as `<name>`.
 const NAME: &str = r"(?P<name><[[:word:]]+>|[[:word:].-]*[[:word:]])";
@@ -114,24 +115,21 @@ fn expand(found: &Captures<'_>, replacement: &str) -> String {
 
 /// Returns the command that creates a Restore with exactly this spec, if there is one.
 fn restore_command(spec: &Value) -> Option<String> {
-    if spec.as_object()?.keys().any(|field| field != "source" && field != "includePurged") {
-        return None;
-    }
-    let source: RestoreSource = serde_json::from_value(spec["source"].clone()).ok()?;
-    let mut command = match (&source.sites, &source.deletion_request_ref, &source.backup_refs) {
+    let spec: RestoreSpec = serde_json::from_value(spec.clone()).ok()?;
+    let (flags, is_whole) = restore_flags(&spec);
+
+    let source = &spec.source;
+    let command = match (&source.sites, &source.deletion_request_ref, &source.backup_refs) {
         (Some(sites), None, None) if sites.ids.len() == 1 => {
             Command::Restore { id: &sites.ids[0], at: sites.at_time }.to_string()
         }
-        (None, Some(request), None) => format!("kubectl reprieve restore request {}", request.name),
+        (None, Some(request), None) => format!("{PLUGIN} restore request {}", request.name),
         (None, None, Some(backups)) if backups.len() == 1 => {
-            format!("kubectl reprieve restore backup {}", backups[0].name)
+            format!("{PLUGIN} restore backup {}", backups[0].name)
         }
         _ => return None,
     };
-    if spec["includePurged"] == true {
-        command += " --include-purged";
-    }
-    Some(command)
+    is_whole.then_some(command + &flags)
 }
 
 #[cfg(test)]
@@ -177,6 +175,9 @@ mod tests {
             "kubectl annotate dreq one approval.reprieve.dev/$USER=\"sha256:0 $(whoami)\"";
         let by_id = json!({"source": {"sites": {"ids": ["a b"]}}, "includePurged": true});
         let by_backup = json!({"source": {"backupRefs": [{"name": "acme-1"}]}});
+        let partial = json!({
+            "source": {"sites": {"ids": ["a"]}}, "exclude": [{"kind": "Pod", "name": "x"}], "onConflict": "Skip",
+        });
         for (message, expected) in [
             (DeletionRequest::how_to_cancel("one"), "cancel one"),
             (RestoreDrill::how_to_run("<name>"), "drill <name>"),
@@ -184,6 +185,7 @@ mod tests {
             (format!("{approve}  # or: kubectl reprieve approve one"), "approve one"),
             (piped("Restore", by_id), "restore site 'id/a b' --include-purged"),
             (piped("Restore", by_backup), "restore backup acme-1"),
+            (piped("Restore", partial), "restore site id/a --exclude=Pod/x --on-conflict=skip"),
         ] {
             let converted = with_flags(&format!("run: {message}; more"));
             assert_eq!(converted, format!("run: kubectl reprieve {expected}; more"));
@@ -196,7 +198,7 @@ mod tests {
     #[test]
     fn keeps_text_that_has_no_equivalent() {
         let skip = json!({
-            "source": {"sites": {"ids": ["a"]}}, "includePurged": true, "onConflict": "Skip",
+            "source": {"sites": {"ids": ["a"]}}, "exclude": [{"namespace": "acme"}],
         });
         for message in [
             piped("Restore", skip),

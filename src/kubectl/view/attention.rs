@@ -1,6 +1,6 @@
 //! Selects the conditions that ask a person to act, for `status`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kube::{Resource, ResourceExt as _};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use super::advice::with_flags;
 use super::reasons::is_healthy;
 use crate::cli::text::printable;
 use crate::kinds::format::listed;
-use crate::kinds::{Condition, ConditionStatus, Reason};
+use crate::kinds::{Condition, ConditionStatus, FleetHealth, Reason};
 
 const MAX_LISTED: usize = 10;
 
@@ -66,6 +66,20 @@ where
         }
     }
     all
+}
+
+/// Leaves out the conditions whose advice would compete with the command of a verdict.
+pub fn beside(health: Option<&FleetHealth>, mut items: Vec<Item>) -> Vec<Item> {
+    let advised = health.iter().flat_map(|it| it.in_trouble()).filter(|it| it.next_step.is_some());
+    let advised = BTreeSet::from_iter(advised.map(|it| &it.site));
+    let losses =
+        [Reason::ClaimTerminating, Reason::ObjectsLost, Reason::VolumeInBin, Reason::VolumeLost];
+
+    items.retain(|it| {
+        let is_loss = losses.iter().any(|reason| it.condition.reason == reason.as_str());
+        !(it.kind == "Site" && is_loss && advised.contains(&it.name))
+    });
+    items
 }
 
 /// Groups the objects by reason, and shows the message of the first one in each group.

@@ -347,6 +347,10 @@ fn volume_protection(facts: &Facts) -> [Finding; 2] {
     let mut all = vec![];
     for site in &facts.sites {
         let backup = newest.get(&site.name_any()).copied();
+        // A restored Site has backups that this cluster has no object for.
+        if backup.is_none() && site.status.iter().any(|it| it.last_restore.is_some()) {
+            continue;
+        }
         let recorded = backup.iter().flat_map(|it| &it.status).flat_map(|it| &it.volumes);
         let mut claims: BTreeSet<&String> = recorded.map(|it| &it.claim).collect();
         for namespace in site.namespace_names() {

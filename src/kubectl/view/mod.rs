@@ -14,8 +14,14 @@ pub mod plan;
 pub mod protections;
 pub mod reader;
 pub mod reasons;
+pub mod recovery;
 pub mod report;
+pub mod screen;
+#[cfg(test)]
+mod screen_tests;
 pub mod store_owner;
+pub mod tasks;
+pub mod tenants;
 pub mod terms;
 pub mod timeline;
 pub mod undo;

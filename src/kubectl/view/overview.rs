@@ -14,7 +14,7 @@ use crate::guard::Mode;
 use crate::kinds::format::{counted, listed};
 use crate::kinds::{
     App, Backup, Condition, ConditionType, Conditions as _, DeletionPolicy, DeletionRequest,
-    Notifier, RequestState, Restore, RestoreDrill, Site,
+    FleetHealth, Notifier, RequestState, Restore, RestoreDrill, Site,
 };
 
 /// The maximum number of unready Sites to list.
@@ -37,6 +37,7 @@ pub struct Facts {
     /// What the operator reports about itself.
     pub failures: Vec<Finding>,
     pub guard_mode: Option<Mode>,
+    pub health: Option<FleetHealth>,
 }
 
 impl Facts {
@@ -82,7 +83,7 @@ pub fn overview(facts: &Facts, reader: &Reader) -> String {
     for Finding { summary, remedy, .. } in &facts.failures {
         text += &format!("! {summary}\n  {}\n", remedy.as_deref().unwrap_or_default());
     }
-    text += &attention::describe(&facts.attention());
+    text += &attention::describe(&attention::beside(facts.health.as_ref(), facts.attention()));
     if facts.requests.is_empty() {
         text += "No open deletion requests.\n";
     }

@@ -59,6 +59,18 @@ impl Reader {
         format!("{} ({} UTC)", local.format(&format!("{day}{clock}")), time.utc().format(clock))
     }
 
+    /// Formats a time of today as `16:20:07`, and any other as `2 Jan 16:20`, in the zone of [`Self::zone_name`].
+    pub fn short_time(&self, time: Time) -> String {
+        let [local, now] = [time, self.now].map(|it| (self.zone)(it.utc()));
+        let is_today = local.date_naive() == now.date_naive();
+        local.format(if is_today { "%H:%M:%S" } else { "%-d %b %H:%M" }).to_string()
+    }
+
+    pub fn zone_name(&self) -> String {
+        let offset = *(self.zone)(self.now.utc()).offset();
+        if offset.local_minus_utc() == 0 { "UTC".to_owned() } else { offset.to_string() }
+    }
+
     /// Formats the current time as `16:20:07`.
     pub fn clock(&self) -> String {
         (self.zone)(self.now.utc()).format("%H:%M:%S").to_string()

@@ -14,7 +14,7 @@ pub fn is_healthy(condition: &Condition) -> bool {
     (condition.status == ConditionStatus::True) != ABNORMAL.contains(&condition.type_.as_str())
 }
 
-pub fn reasons(kind: &str, name: &str, object: &Value, is_down: bool, reader: &Reader) -> String {
+pub fn reasons(kind: &str, name: &str, object: &Value, is_hurt: bool, reader: &Reader) -> String {
     let status = &object["status"];
     let state = status["state"].as_str().map_or_else(String::new, |state| format!(": {state}"));
     let mut text = format!("{kind} {name}{state}\n");
@@ -47,13 +47,17 @@ pub fn reasons(kind: &str, name: &str, object: &Value, is_down: bool, reader: &R
             text += &format!("What to do: {}\n", with_flags(remedy));
         }
     }
-    let notices: Vec<RestoreFailure> =
-        serde_json::from_value(status["notices"].clone()).unwrap_or_default();
-    for RestoreFailure { site, object, reason, message } in &notices {
-        let subject = object.as_ref().unwrap_or(site);
-        text += &format!("\nNotice for {subject}: {reason}\n{}\n", with_flags(message));
+    let mut has_entries = false;
+    for (title, field) in [("Failure", "failures"), ("Notice", "notices")] {
+        let all: Vec<RestoreFailure> =
+            serde_json::from_value(status[field].clone()).unwrap_or_default();
+        for RestoreFailure { site, object, reason, message } in &all {
+            let subject = object.as_ref().unwrap_or(site);
+            text += &format!("\n{title} for {subject}: {reason}\n{}\n", with_flags(message));
+            has_entries = true;
+        }
     }
-    if shown.is_empty() && notices.is_empty() && !is_down {
+    if shown.is_empty() && !has_entries && !is_hurt {
         text += "No problems found.\n";
     }
     text

@@ -6,10 +6,10 @@ use super::advice::with_flags;
 use super::reader::Reader;
 use super::report;
 use crate::cli::text::printable;
-use crate::kinds::format::{counted, listed, shell_word, site_argument};
+use crate::kinds::format::{counted, listed, site_argument};
 use crate::kinds::{
-    Burst, ObjectGroup, ObjectOutcome, ObjectSelector, Restore, RestoreStatus, Time, Timeline,
-    UndoReport, UndoSource,
+    Burst, ObjectGroup, ObjectOutcome, ObjectSelector, Restore, RestoreStatus, Time, UndoReport,
+    UndoSource,
 };
 
 /// A longer table gets one row for each kind.
@@ -33,15 +33,10 @@ pub fn period(source: &UndoSource, since: Time, reader: &Reader) -> String {
 
 /// Returns the command that reverses an undo of changes, whose writes are in the journal too.
 pub fn reversal(restore: &Restore) -> Option<String> {
+    // The undo of entries is an entry itself.
     let source =
-        restore.spec.source.recycle_bin.as_ref().filter(|it| it.changes || it.entries.is_some())?;
+        restore.spec.source.recycle_bin.as_ref().filter(|it| it.changes && it.entries.is_none())?;
     let status = restore.status.as_ref().filter(|it| it.objects.iter().any(|all| all.total > 0))?;
-    if source.entries.is_some() {
-        return Some(format!(
-            "What this undo has written is an entry of `{}` too.\n",
-            Timeline::COMMAND
-        ));
-    }
     let until = status.completion_time?.plus_seconds(WATCH_DELAY_SECONDS);
     let mut command =
         format!("{} --until {until} --changes --repairs", Burst::open_command(status.start_time?));
@@ -57,22 +52,13 @@ pub fn reversal(restore: &Restore) -> Option<String> {
     }
     for (flag, selectors) in [("object", &restore.spec.include), ("exclude", &restore.spec.exclude)]
     {
-        let objects = selectors.iter().flatten().filter_map(as_argument);
-        command.extend(objects.map(|object| format!(" --{flag}={}", shell_word(&object))));
+        let objects = selectors.iter().flatten().filter_map(ObjectSelector::as_argument);
+        command.extend(objects.map(|object| format!(" --{flag}={object}")));
     }
     if restore.spec.restart {
         command += " --restart";
     }
     Some(format!("To reverse what this undo has overwritten, run:\n  {command}\n"))
-}
-
-/// Returns nothing for a selector that only a manifest can express.
-fn as_argument(selector: &ObjectSelector) -> Option<String> {
-    let ObjectSelector { group, kind, namespace, name } = selector;
-    let mut text = kind.clone().filter(|_| namespace.is_none() || name.is_some())?;
-    text.extend(group.iter().map(|group| format!(".{group}")));
-    text.extend(namespace.iter().chain(name).map(|part| format!("/{part}")));
-    Some(text)
 }
 
 /// The outcomes are a released list, so two of them have a second meaning in a plan.

@@ -4,6 +4,7 @@ mod catalogue;
 mod diff;
 mod groups;
 mod preview;
+mod sites;
 mod tally;
 
 use http::{Method, Request};
@@ -152,6 +153,7 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
             Err((reason, why)) => vec![failure("", Some(key.to_string()), reason, why)],
         };
     }
+    tally.sites = Some(Default::default());
     let scope = match source::scope(facts) {
         Ok(scope) => scope,
         Err(error) => return vec![source_failure("", error)],
@@ -170,7 +172,13 @@ async fn run(context: &RestoreContext, facts: &Facts, tally: &mut Tally) -> Vec<
         Err(error) => return vec![failure("", None, Reason::Progressing, error.to_string())],
     };
     for job in &scope.jobs {
-        match preview::site(context, job, &existing, tally).await {
+        let volumes = tally.volumes.len();
+        let previewed = preview::site(context, job, &existing, tally).await;
+        if let Some(sites) = &mut tally.sites {
+            sites.end_site(&job.name, &tally.volumes[volumes..]);
+        }
+
+        match previewed {
             Ok(()) => {}
             Err(Interrupted::Failed(more)) => failures.extend(more),
             Err(Interrupted::Waiting(reason, why)) => {

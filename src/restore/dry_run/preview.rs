@@ -34,7 +34,7 @@ use crate::restore::site::create::conflicts;
 use crate::restore::site::namespaces::{NamespaceState, NamespaceStates, adopted};
 use crate::restore::site::prepare::ExistingSites;
 use crate::restore::site::redeployed::outdated_history;
-use crate::restore::site::{namespaces, replacements, results, verify, volumes};
+use crate::restore::site::{later_events, namespaces, replacements, results, verify, volumes};
 use crate::restore::verdict::{self, verdict};
 use crate::restore::volume::dead_disks::Probe;
 use crate::restore::volume::decide::predict;
@@ -370,6 +370,14 @@ async fn report_later_events(
             &events.describe(plan, key),
             plan.index.grants.contains_key(key),
         );
+    }
+    for key in &events.added {
+        match key.runs_or_stores() {
+            true => tally.add(key, Refuse, later_events::LOST),
+            false => {
+                tally.mention(key, ObjectOutcome::Missing, "was added after the backup", false)
+            }
+        }
     }
     if let Some(why) = &events.gap {
         tally.mention(&plan.index.site_key, ObjectOutcome::Changed, why, false);

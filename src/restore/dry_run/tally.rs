@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use sha2::{Digest, Sha256};
 
 use super::groups::Groups;
+use super::sites::SitePlans;
 use crate::cluster::objects::key::ObjectKey;
 use crate::kinds::format::{counted, displayed};
 use crate::kinds::{
@@ -37,6 +38,8 @@ pub struct Tally {
     pub volumes: Vec<ClaimResult>,
     /// Only an undo and a restore of the whole store have these.
     pub groups: Option<Groups>,
+    /// Only a plan has these.
+    pub sites: Option<SitePlans>,
 }
 
 impl Tally {
@@ -68,6 +71,8 @@ impl Tally {
         message: &str,
         warning: bool,
     ) {
+        self.sites.iter_mut().for_each(|it| it.add(key, outcome));
+
         let message = displayed(message, job::MAX_MESSAGE_BYTES);
         let object = ReportedObject { object: key.displayed(), outcome, message, warning };
         match &mut self.groups {
@@ -77,6 +82,7 @@ impl Tally {
     }
 
     fn record(&mut self, key: &ObjectKey, outcome: ObjectOutcome, message: &str, warning: bool) {
+        self.sites.iter_mut().for_each(|it| it.add(key, outcome));
         if matches!(outcome, ObjectOutcome::Revert | ObjectOutcome::New) || warning && key.is_pvc()
         {
             let hash = Sha256::digest(format!("{key} {}", outcome == ObjectOutcome::New));
@@ -155,6 +161,7 @@ impl Tally {
             backups: self.backups,
             older_backups: self.older_backups,
             digest: None,
+            sites: self.sites.map(SitePlans::finish),
             interrupted_sites: self.interrupted_sites,
             reduced_sites: self.reduced_sites,
         }

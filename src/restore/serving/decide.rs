@@ -1,6 +1,6 @@
 //! Finds what keeps a tenant from serving. Pure.
 
-use super::facts::{Expected, Facts, Labels, Need, Problem, Service, Workload, path_of};
+use super::facts::{Expected, Facts, Labels, Need, Problem, Service, Survey, Workload, path_of};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
 
@@ -19,6 +19,15 @@ pub fn problems(expected: &Expected, facts: &Facts) -> Vec<Problem> {
         .chain(facts.workloads.iter().filter_map(|it| of_workload(expected, it)))
         .chain(facts.unserved().filter_map(|it| of_service(expected, facts, it)))
         .collect()
+}
+
+pub fn survey_of(expected: &Expected, facts: &Facts) -> Survey {
+    let has_endpoint = !facts.endpoints.is_empty();
+    Survey {
+        problems: problems(expected, facts),
+        has_ready_pod: has_endpoint || facts.workloads.iter().any(|it| it.has_ready_pod),
+        has_endpoint,
+    }
 }
 
 fn outage(key: &ObjectKey, why: String) -> Problem {
@@ -64,7 +73,8 @@ fn of_workload(expected: &Expected, workload: &Workload) -> Option<Problem> {
         .waiting_for
         .as_ref()
         .filter(|_| need.map_or(is_disturbed, |it| *it == Need::Ready))?;
-    let is_outage = !workload.has_ready_pod && !workload.is_scaled_down;
+    let is_starting = expected.starting_since.is_some_and(|since| workload.created > Some(since));
+    let is_outage = !workload.has_ready_pod && !workload.is_scaled_down && !is_starting;
     Some(Problem { is_outage, ..outage(&workload.key, format!("is not ready: {why}")) })
 }
 

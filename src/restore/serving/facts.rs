@@ -1,6 +1,6 @@
 //! What a recovery expects of a tenant, and what the cluster shows. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use serde_json::{Map, Value};
 
@@ -27,6 +27,8 @@ pub struct Expected {
     pub restored_services: BTreeSet<ObjectKey>,
     /// Any other Service needs a ready endpoint if it has had one since this time.
     pub served_since: Option<Time>,
+    /// A workload that was created since this time is still starting.
+    pub starting_since: Option<Time>,
     /// Whether the recovery answers for all that has happened since then. Otherwise, a Service
     /// whose workloads are stopped or gone counts as switched off.
     pub covers_everything: bool,
@@ -89,11 +91,47 @@ pub struct Facts {
 impl Facts {
     /// An endpoint can outlast its Pod, above all if it was restored.
     pub fn unserved(&self) -> impl Iterator<Item = &Service> {
-        let is_alive =
-            |uid: &String| self.pods.iter().any(|pod| pod.uid == *uid && !pod.is_deleting);
-        self.services.iter().filter(move |service| {
-            !self.endpoints.iter().any(|(of, pod)| *of == service.key && pod.iter().all(is_alive))
-        })
+        let alive: HashSet<_> =
+            self.pods.iter().filter(|it| !it.is_deleting).map(|it| &it.uid).collect();
+        let ready =
+            self.endpoints.iter().filter(|(_, pod)| pod.iter().all(|it| alive.contains(it)));
+        let served: HashSet<_> = ready.map(|(service, _)| service).collect();
+        self.services.iter().filter(move |it| !served.contains(&it.key))
+    }
+
+    /// Divides the Services, Pods and workloads of a fleet among its tenants.
+    pub fn split<K: Ord>(self, tenant_of: impl Fn(&ObjectKey) -> Option<K>) -> BTreeMap<K, Self> {
+        fn add<K: Ord, T>(
+            all: &mut BTreeMap<K, Facts>,
+            items: Vec<T>,
+            tenant_of: impl Fn(&T) -> Option<K>,
+            list: impl Fn(&mut Facts) -> &mut Vec<T>,
+        ) {
+            for (tenant, item) in items.into_iter().filter_map(|it| Some((tenant_of(&it)?, it))) {
+                list(all.entry(tenant).or_default()).push(item);
+            }
+        }
+
+        let mut all = BTreeMap::new();
+        add(&mut all, self.services, |it| tenant_of(&it.key), |it| &mut it.services);
+        add(&mut all, self.endpoints, |it| tenant_of(&it.0), |it| &mut it.endpoints);
+        add(&mut all, self.pods, |it| tenant_of(&it.key), |it| &mut it.pods);
+        add(&mut all, self.workloads, |it| tenant_of(&it.key), |it| &mut it.workloads);
+        all
+    }
+}
+
+/// What the workloads and Services of one tenant show.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    pub problems: Vec<Problem>,
+    pub has_ready_pod: bool,
+    pub has_endpoint: bool,
+}
+
+impl Survey {
+    pub fn outages(&self) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(|it| it.is_outage)
     }
 }
 
@@ -156,6 +194,7 @@ pub struct Workload {
     /// The custom resource that controls it.
     pub owner: Option<ObjectKey>,
     pub waiting_for: Option<String>,
+    pub created: Option<Time>,
     pub status_changed: Option<Time>,
     pub has_ready_pod: bool,
     pub is_scaled_down: bool,
@@ -181,6 +220,7 @@ impl Workload {
             labels: labels(&spec["template"]["metadata"]["labels"]),
             owner: Controller::of(live).map(|it| it.key),
             waiting_for: readiness(live).waiting_for().map(str::to_owned).or(shortfall),
+            created: Instance::of(live).created,
             status_changed: status_changed(live),
             has_ready_pod: ready > 0,
             is_scaled_down: spec["replicas"] == 0,

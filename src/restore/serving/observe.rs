@@ -32,8 +32,9 @@ pub async fn observe(ctx: &Context, expected: &Expected) -> Result<Facts> {
         facts.operated = list_operated(ctx, &expected.namespaces).await?;
     }
 
-    let has_unserved = facts.unserved().next().is_some();
-    if has_unserved || !expected.workloads.is_empty() || expected.disturbed_since.is_some() {
+    let unserved: BTreeSet<_> = facts.unserved().map(|it| it.key.namespace.clone()).collect();
+    if !unserved.is_empty() || !expected.workloads.is_empty() || expected.disturbed_since.is_some()
+    {
         let lists = ["Deployment", "StatefulSet", "DaemonSet"]
             .map(|kind| list(ctx, expected, "apps/v1", kind, Workload::of));
         facts.workloads =
@@ -45,7 +46,8 @@ pub async fn observe(ctx: &Context, expected: &Expected) -> Result<Facts> {
             sets.into_iter().filter(|it| expected.workloads.contains_key(&path_of(&it.key))),
         );
     }
-    for workload in facts.workloads.iter_mut().filter(|it| it.is_scaled_down && has_unserved) {
+    let stopped = facts.workloads.iter_mut().filter(|it| it.is_scaled_down);
+    for workload in stopped.filter(|it| unserved.contains(&it.key.namespace)) {
         workload.may_rest |= is_autoscaled(&ctx.client, &workload.key, Some(0)).await?;
     }
 

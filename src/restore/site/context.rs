@@ -51,6 +51,8 @@ pub struct RestoreContext {
     pub uid: String,
     pub created: Time,
     pub rules: Rules,
+    /// The options without the source, for the command that tries a Site again.
+    pub spec: Arc<crate::kinds::RestoreSpec>,
     pub stages: Stages,
     pub contents: Contents,
     /// The start time of the Restore, if it started before this reconcile.

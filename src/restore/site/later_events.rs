@@ -1,28 +1,33 @@
 //! Reads what the journal knows to have happened to a Site's objects after its backup. A restore of
 //! the whole store reverses all of that, including the revocation of access.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::attempt::Interrupted;
 use super::context::RestoreContext;
 use crate::cluster::objects::gaps::Fault;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::objects::routine::{Evidence, classify};
+use crate::cluster::objects::routine::{Evidence, Lifetime, classify};
 use crate::journal::archives::Archives;
-use crate::journal::read::{Journal, Query};
+use crate::journal::details::Writer;
+use crate::journal::facts::{Origin, Version};
+use crate::journal::read::{Events, Journal, Query};
 use crate::kinds::format::listed;
-use crate::kinds::{ObjectOutcome, Reason, RestoreFailure};
+use crate::kinds::{ClaimContent, ObjectOutcome, Reason, RestoreFailure, Time};
 use crate::restore::action::rules::Sites;
-use crate::restore::archive::Plan;
+use crate::restore::archive::{Plan, notice};
 use crate::restore::job::{Job, failure};
 
 const MAX_FILES: usize = 1000;
 const MAX_NAMED: usize = 20;
+pub const LOST: &str = "added after the last backup; deploy it again";
 
 #[derive(Default)]
 pub struct LaterEvents {
     /// Each object is `Missing` or `Changed`.
     pub objects: BTreeMap<ObjectKey, ObjectOutcome>,
+    /// The objects that were added, and that neither the backup nor the cluster has.
+    pub added: BTreeSet<ObjectKey>,
     /// Why some recorded events could not be read.
     pub gap: Option<String>,
 }
@@ -52,8 +57,28 @@ impl LaterEvents {
             );
             failure(&plan.name, None, Reason::ChangedSince, why)
         });
+        // The failure of a lost workload already asks for a new deployment.
+        let added = Vec::from_iter(self.added.iter().map(ObjectKey::displayed));
+        let lacking = (!added.is_empty() && !self.added.iter().any(ObjectKey::runs_or_stores))
+            .then(|| {
+                let why = format!(
+                    "the backup is older than the addition of {}",
+                    listed(&added, MAX_NAMED)
+                );
+                failure(&plan.name, None, Reason::ChangedSince, why)
+            });
         let gap = self.gap.iter().map(|why| failure(&plan.name, None, Reason::JournalGap, why));
-        granted.chain(reversed).chain(gap).collect()
+        granted.chain(reversed).chain(lacking).chain(gap).collect()
+    }
+
+    /// A Site without a workload or a PVC that it had is not verified.
+    pub fn failures(&self, plan: &Plan) -> Vec<RestoreFailure> {
+        let lost = self.added.iter().filter(|it| it.runs_or_stores()).take(MAX_NAMED);
+        let fail = |key: &ObjectKey| {
+            let version = if key.is_pvc() { "v1" } else { "apps/v1" };
+            notice(&plan.name, key, version, Reason::AddedAfterBackup, LOST.to_owned())
+        };
+        lost.map(fail).collect()
     }
 }
 
@@ -95,6 +120,61 @@ impl RestoreContext {
                     Some(format!("more may have changed after the backup, because {}", gap.cause));
             }
         }
+        found.added = Box::pin(self.lost_additions(&journal, plan, since)).await?;
         Ok(found)
+    }
+
+    /// A user who has chosen a time wants no later work.
+    async fn lost_additions(
+        &self,
+        journal: &Journal,
+        plan: &Plan,
+        since: Time,
+    ) -> Result<BTreeSet<ObjectKey>, Interrupted> {
+        let mut last: BTreeMap<ObjectKey, Version> = BTreeMap::new();
+        for query in [Query::creations(since), Query::deletions(since)] {
+            let is_needed = query.events == Events::Creations || !last.is_empty();
+            if !is_needed || !self.options.wants_latest {
+                break;
+            }
+
+            let query = Query {
+                until: Some(self.created),
+                last_files: Some((MAX_FILES, self.created)),
+                ..query
+            };
+            let is_new = |key: &ObjectKey| !plan.index.items.contains_key(key);
+            let read = journal.read(&mut Archives::without_bodies(), query, is_new).await;
+            let read =
+                read.map_err(|error| Interrupted::waiting(Reason::StoreUnavailable, error))?;
+            for version in read.versions {
+                if last
+                    .get(&version.key)
+                    .is_none_or(|it| (it.seen, it.position()) <= (version.seen, version.position()))
+                {
+                    last.insert(version.key.clone(), version);
+                }
+            }
+        }
+
+        let is_work = |it: &Version| {
+            it.origin == Origin::Creation
+                && it.lifetime == Lifetime::Lasting
+                && !it.is_controlled
+                && !it.is_by_reprieve()
+                && it.owners.is_empty()
+                // A StatefulSet creates the PVC of a new replica again.
+                && it.details.writer != Writer::Manager("kube-controller-manager".into())
+                && !(it.key.is_pvc() && plan.claims.content(&it.key.claim_name()) == ClaimContent::Scratch)
+        };
+        let mut added = Vec::from_iter(last.into_values().filter(is_work).map(|it| it.key));
+        added.sort_by_key(|it| !it.runs_or_stores());
+
+        // The tenant may have been deployed again.
+        let mut lost = BTreeSet::new();
+        for key in added.into_iter().take(2 * MAX_NAMED) {
+            lost.extend(self.cluster.read_object(&key).await?.is_none().then_some(key));
+        }
+        Ok(lost)
     }
 }

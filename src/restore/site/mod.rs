@@ -13,7 +13,7 @@ mod deleters;
 pub mod drill;
 mod history;
 pub mod hooks;
-mod later_events;
+pub mod later_events;
 pub mod leftovers;
 pub mod mounts;
 pub mod namespaces;

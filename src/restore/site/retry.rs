@@ -1,8 +1,7 @@
 //! Lets a user try a Site again, from the same backup or from an earlier one.
 
 use super::context::RestoreContext;
-use crate::kinds::format::shell_word;
-use crate::kinds::{Command, DataSource, Reason, RestoreFailure, Site, Time};
+use crate::kinds::{Command, Reason, RestoreFailure, RestoreSpec, Site, Time};
 use crate::restore::job::Job;
 use crate::restore::site::attempt::Interrupted;
 use crate::store::StoreError;
@@ -43,25 +42,11 @@ impl RestoreContext {
         failures: &[RestoreFailure],
     ) -> Result<String, StoreError> {
         let at = self.chosen_time(job).await?;
-        let mut command = Command::Restore { id: &job.site.id, at }.to_string();
-        if self.options.from != DataSource::Best {
-            command += &format!(" --from={:?}", self.options.from).to_lowercase();
-        }
-        for (old, new) in &self.data.storage_classes {
-            command += &format!(" --storage-class={}", shell_word(&format!("{old}={new}")));
-        }
-
         let needs_consent =
             failures.iter().any(|it| it.reason == Reason::AwaitingConfirmation.as_str());
-        let flags = [
-            (" --replace", self.rules.overwrites_newcomers() || needs_consent),
-            (" --load-dumps", self.data.load_dumps),
-            (" --run-hooks=false", !self.run_hooks),
-            (" --accept-data-loss", self.accept_data_loss),
-            (" --skip-safety-backup", self.options.skips_safety),
-        ];
-        command.extend(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
-        Ok(command)
+        let spec =
+            &RestoreSpec { replace: self.spec.replace || needs_consent, ..(*self.spec).clone() };
+        Ok(Command::Retry { id: &job.site.id, at, spec }.to_string())
     }
 
     /// Returns nothing for the latest state, because a time would put a copy before a newer disk.

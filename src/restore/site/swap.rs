@@ -251,8 +251,15 @@ impl RestoreContext {
             .filter(|it| outcome(it).0)
             .flat_map(|it| &it.status)
             .flat_map(|it| &it.notices);
+        let replaced = plans(ended).flat_map(|it| &it.volumes).filter(|_| !self.rules.has_backup());
+        let left_behind = replaced.filter_map(|it| {
+            let kept = it.kept_volume.as_ref().filter(|kept| it.volume.as_ref() != Some(kept))?;
+            let why = format!("what was written to the new disk of PVC {} is only on the volume {kept}; copy what you need", it.claim);
+            Some(failure(&job.name, None, Reason::DataLeftBehind, why))
+        });
         let notices = done
             .map(|(_, message)| failure(&job.name, None, Reason::RolledBack, message))
+            .chain(left_behind)
             .chain(
                 of_swaps
                     .filter(|it| {

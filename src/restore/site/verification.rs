@@ -118,6 +118,7 @@ impl RestoreContext {
         match checked {
             Ok(mut failures) => {
                 failures.extend(Box::pin(self.deleters(plan)).await?);
+                failures.extend(Box::pin(self.later_events(job, plan)).await?.failures(plan));
                 verified.left_out += i64::try_from(failures.len()).unwrap_or(i64::MAX);
                 progress.stage.created_mut().refused.extend(failures);
             }

@@ -115,7 +115,7 @@ async fn held_notice(
     };
 
     let message = format!(
-        "this Restore uses backup {}. The older backup {} is more complete: {}",
+        "this Restore uses backup {}. The older backup {} lacks all later work, and is held because {}",
         chosen.backup.name,
         held.name,
         held.describe(&site.id)
@@ -125,8 +125,8 @@ async fn held_notice(
 
 fn notice(chosen: &Chosen, fuller: &str, time: Time, why: &str) -> RestoreFailure {
     let message = format!(
-        "this Restore uses backup {} with {} objects. The older backup {fuller} is more complete: \
-         {why}. To restore from it, run: {}",
+        "this Restore uses backup {} with {} objects. The older backup {fuller} lacks all later work, but \
+         {why}. If those were lost by accident, run: {}",
         chosen.backup.name,
         chosen.backup.objects,
         Command::Restore { id: &chosen.site.id, at: Some(time) }

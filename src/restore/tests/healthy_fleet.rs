@@ -101,7 +101,7 @@ fn no_command_harms_a_healthy_tenant() {
                     .filter(|it| is_own(it.0))
                     .filter_map(|(key, it)| Outline::of(key, it)),
             );
-            let mut plan = cluster.plan(&request_of(&command(entry, &[], true), &timeline));
+            let mut plan = cluster.plan(&request_of(&command(&[entry], &[], true), &timeline));
             plan.objects.retain(|key, _| is_own(key));
 
             let verdict = judge(

@@ -11,6 +11,7 @@ mod cluster;
 mod healthy_fleet;
 mod operator;
 mod oracle;
+mod verdicts;
 mod week;
 mod world;
 

@@ -10,11 +10,10 @@ use crate::journal::timeline::entries::Entry;
 use crate::journal::timeline::event::Event;
 use crate::kinds::format::{MAX_NAME_BYTES, displayed};
 use crate::kinds::{
-    Burst, Time, TimelineAction as Action, TimelineEntry, TimelineGap, TimelineObjects, UndoFlags,
-    UndoReport, Undone, names, undo_command,
+    Burst, Command, FleetHealth, HealthState, Outage, Time, TimelineAction as Action,
+    TimelineEntry, TimelineGap, TimelineObjects, UndoFlags, UndoReport, Undone, names,
 };
 use crate::restore::removal::is_removable_kind;
-use crate::restore::serving::State;
 
 const MAX_BYTES: usize = 600_000;
 const MAX_SITES: usize = 1000;
@@ -35,7 +34,7 @@ pub enum Refusal {
 
 pub struct Describer<'a> {
     /// By the name of the Site.
-    pub states: &'a BTreeMap<String, State>,
+    pub states: &'a HashMap<&'a String, HealthState>,
     pub refusals: &'a Refusals,
     /// Whether only some Sites were read, so that a command must name them.
     pub is_partial: bool,
@@ -61,17 +60,31 @@ pub fn undone<'a>(events: impl Iterator<Item = &'a Event> + Clone) -> Undone {
     }
 }
 
-/// Returns the command with every ID and flag that the undo of an entry needs.
-pub fn command(entry: &Entry, site_ids: &[&str], offers_removal: bool) -> String {
-    let ids =
-        Vec::from_iter([&entry.id()].into_iter().chain(&entry.needs).map(ToString::to_string));
-    let has_removable =
-        entry.events().any(|it| it.action == Action::Added && is_removable_kind(&it.key));
-    undo_command(
-        &ids,
-        site_ids,
-        UndoFlags { remove_added: offers_removal && has_removable, revert: entry.has_stand_in },
-    )
+/// Returns the command with every ID and flag that the undo of these entries needs.
+pub fn command(entries: &[&Entry], site_ids: &[&str], offers_removal: bool) -> String {
+    let own = Vec::from_iter(entries.iter().map(|it| it.id()));
+    let needed: BTreeSet<_> = entries.iter().flat_map(|it| &it.needs).collect();
+    let ids = own.iter().chain(needed.into_iter().filter(|it| !own.contains(it)));
+
+    let mut events = entries.iter().flat_map(|it| it.events());
+    let has_removable = events.any(|it| it.action == Action::Added && is_removable_kind(&it.key));
+    let flags = UndoFlags {
+        remove_added: offers_removal && has_removable,
+        revert: entries.iter().any(|it| it.has_stand_in),
+    };
+    Command::UndoEntries { ids: ids.map(ToString::to_string).collect(), site_ids, flags }
+        .to_string()
+}
+
+/// Returns the tenants that are down in the fields that 0.6.0 has released.
+pub fn outages(health: &FleetHealth, entries: &[&Entry]) -> Vec<Outage> {
+    let mut last_entries = HashMap::new();
+    for entry in entries.iter().filter(|it| !it.writer().is_reprieve()) {
+        let open = entry.parts.iter().filter(|it| undone(it.events.iter()) != Undone::Fully);
+        last_entries.extend(open.map(|it| (&it.site.name, entry.id())));
+    }
+
+    health.outages(|site| last_entries.get(site).map(ToString::to_string))
 }
 
 impl Describer<'_> {
@@ -91,9 +104,8 @@ impl Describer<'_> {
     fn entry(&self, entry: &Entry) -> TimelineEntry {
         let sites: BTreeMap<_, _> =
             entry.parts.iter().map(|it| (&it.site.name, it.site.id.as_str())).collect();
-        let count = |is_wanted: fn(&State) -> bool| {
-            sites.keys().filter(|it| self.states.get(**it).is_some_and(is_wanted)).count() as i64
-        };
+        let count =
+            |state| sites.keys().filter(|it| self.states.get(**it) == Some(&state)).count() as i64;
         let (manager, restore) = match entry.writer() {
             Writer::Unknown => (None, None),
             Writer::Manager(name) => (Some(displayed(name, MAX_NAME_BYTES)), None),
@@ -121,11 +133,11 @@ impl Describer<'_> {
             ongoing: entry.is_ongoing(self.now),
             site_count: sites.len() as i64,
             sites: sites.keys().take(MAX_SITES).map(|it| (*it).clone()).collect(),
-            down_count: count(|it| matches!(it, State::Down(_))),
-            serving_count: count(|it| *it == State::Serving),
+            down_count: count(HealthState::Down),
+            serving_count: count(HealthState::Serving),
             objects: objects(entry),
             undone: undone(entry.events()),
-            command: command(entry, &named, self.offers_removal && !keeps_additions),
+            command: command(&[entry], &named, self.offers_removal && !keeps_additions),
             refusal,
             manager,
             restore,

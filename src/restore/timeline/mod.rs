@@ -1,10 +1,9 @@
 //! Lists the entries of the journal, together with the state of their Sites.
 
 pub(super) mod describe;
-mod outages;
 pub(super) mod proposal;
 pub(super) mod read;
-mod refusals;
+pub(super) mod refusals;
 
 use kube::ResourceExt;
 
@@ -15,13 +14,17 @@ use super::undo::notices;
 use super::undo::request::Request;
 use crate::cluster::Context;
 use crate::journal::timeline::entries::Entry;
-use crate::kinds::{Site, Time, Timeline, TimelineBackup, TimelineScope, UndoReport, UndoSource};
+use crate::kinds::{
+    FleetHealth, HealthState, Site, Time, Timeline, TimelineBackup, TimelineScope, UndoReport,
+    UndoSource,
+};
+use crate::restore::health::accidents;
+use crate::restore::health::observe::{Judged, judge, suspicious};
 use crate::restore::job::failure;
-use crate::restore::serving::{self, State};
+use crate::restore::serving;
 use crate::restore::source::selection::{Choice, SourceError};
 use crate::store::Store;
 
-const MAX_OUTAGES: usize = 100;
 const MAX_BACKUPS: usize = 200;
 
 /// Returns the entries of all Sites since this time.
@@ -36,7 +39,7 @@ pub async fn entries_since(
     Ok(read(&undo, &sites, Some(since), Purpose::List { until: ctx.now() }).await?.entries)
 }
 
-/// The choice has only failures and notices. The Sites that are down are named even without the store.
+/// The choice has only failures and notices. The Sites get their verdicts even without the store.
 pub async fn report(
     ctx: &Context,
     store: &Store,
@@ -44,38 +47,20 @@ pub async fn report(
 ) -> Result<(UndoReport, Choice), SourceError> {
     let only_outages = source.timeline == Some(TimelineScope::Outages);
     let sites = find_sites(ctx, source.ids.as_deref()).await?;
-    let mut states = serving::survey(ctx, &sites).await.map_err(unavailable)?;
-
-    let mut unserved = vec![];
-    if only_outages {
-        let is_down = |it: &&Site| matches!(states.get(&it.name_any()), Some(State::Down(_)));
-        let is_idle = |it: &&Site| states.get(&it.name_any()) == Some(&State::Idle);
-        unserved.extend(
-            sites
-                .iter()
-                .filter(is_down)
-                .chain(sites.iter().filter(is_idle))
-                .take(MAX_OUTAGES)
-                .cloned(),
-        );
-        if unserved.is_empty() {
-            return Ok((
-                UndoReport { timeline: Some(Timeline::default()), ..UndoReport::default() },
-                Choice::default(),
-            ));
-        }
-    }
-
     let request = Request::for_timeline(source.ids.clone().filter(|_| !only_outages));
     let until = source.until_time.unwrap_or(ctx.now().plus_seconds(86_400));
-    let listed = list(
-        ctx,
-        store,
-        &request,
-        if only_outages { &unserved } else { &sites },
-        (source.since_time, until),
-    )
-    .await;
+    if let Some(since) = source.since_time {
+        super::undo::fleet::check_period(since, Some(until))?;
+    }
+
+    // The journal flags a Site when it sees a deletion, so it must catch up first.
+    let undo = Undo::for_timeline(ctx, store, &request).await;
+    let surveys = serving::survey(ctx, &sites).await.map_err(unavailable)?;
+    let suspects = only_outages.then(|| suspicious(ctx, &sites, &surveys));
+    let listed = match undo {
+        Ok(undo) => list(undo, suspects.as_ref().unwrap_or(&sites), source.since_time, until).await,
+        Err(error) => Err(error),
+    };
     let (undo, found, choice) = match listed {
         Ok((undo, found, choice)) => (Some(undo), found, choice),
         Err(SourceError::Refused(reason, why) | SourceError::Waiting(reason, why)) => (
@@ -85,16 +70,33 @@ pub async fn report(
         ),
     };
 
+    // A period only narrows the list. A verdict needs the whole window.
+    let mut earlier = None;
+    if let Some(undo) = undo.as_ref().filter(|_| source.since_time.is_some()) {
+        let suspects = suspicious(ctx, &sites, &surveys);
+        let whole = read(undo, &suspects, None, Purpose::List { until }).await?.entries;
+        let judged = Box::pin(judge(ctx, Some(undo), (&suspects, &surveys), &whole, false)).await;
+        let verdicts = judged.verdicts.into_values();
+        earlier = Some(Vec::from_iter(verdicts.map(|it| it.health)));
+    }
+    let judged = judge(ctx, undo.as_ref(), (&sites, &surveys), &found.entries, !only_outages);
+    let Judged { mut verdicts, refusals } = Box::pin(judged).await;
+    for health in earlier.into_iter().flatten() {
+        if let Some(it) = verdicts.get_mut(&health.site) {
+            // A tenant with a suspect outside the period keeps its own command.
+            if it.suspects.len() != health.entries.len() {
+                it.suspects.clear();
+            }
+            it.health = health;
+        }
+    }
+    let health = FleetHealth::of(verdicts.values().map(|it| &it.health));
+    let is_partial = only_outages || source.ids.is_some();
+
     let mut entries = Vec::from_iter(
         found.entries.iter().filter(|it| !it.is_routine() && Some(it.end()) >= found.since),
     );
-    outages::add_deleted(&mut states, &entries);
-    // The undo itself asks the gate, so the entries are listed even if this fails.
-    let refusals = Box::pin(refusals::find(ctx, &sites, &found.entries)).await;
-    let refusals = &refusals
-        .inspect_err(|error| tracing::warn!(%error, "cannot check the entries of the timeline"))
-        .unwrap_or_default();
-    let down = outages::list(undo.as_ref(), &sites, &states, &entries, refusals).await;
+    let down = describe::outages(&health, &entries);
     entries.retain(|it| it.start() <= until && (!source.list_bursts || is_destructive(it)));
 
     let backups = match (&undo, &sites[..]) {
@@ -106,9 +108,9 @@ pub async fn report(
         _ => vec![],
     };
     let describer = Describer {
-        states: &states,
-        refusals,
-        is_partial: only_outages || source.ids.is_some(),
+        states: &verdicts.iter().map(|(name, it)| (name, it.health.state)).collect(),
+        refusals: &refusals,
+        is_partial,
         offers_removal: !source.list_bursts,
         now: ctx.now(),
     };
@@ -117,7 +119,9 @@ pub async fn report(
         since_time: found.since,
         omitted: (entries.len() - newest.len()) as i64,
         entries: newest,
-        down_count: states.values().filter(|it| matches!(it, State::Down(_))).count() as i64,
+        down_count: health.count(|it| it == HealthState::Down),
+        accidents: accidents::find(&verdicts, &found.entries, &refusals, is_partial),
+        health: Some(health),
         gaps: describe::gaps(
             found.gaps.0.into_iter().filter(|(gap, _)| gap.from <= until).collect(),
         ),
@@ -130,16 +134,11 @@ pub async fn report(
 }
 
 async fn list<'a>(
-    ctx: &'a Context,
-    store: &'a Store,
-    request: &'a Request,
+    undo: Undo<'a>,
     sites: &[Site],
-    (since, until): (Option<Time>, Time),
+    since: Option<Time>,
+    until: Time,
 ) -> Result<(Undo<'a>, Found, Choice), SourceError> {
-    if let Some(since) = since {
-        super::undo::fleet::check_period(since, Some(until))?;
-    }
-    let undo = Undo::for_timeline(ctx, store, request).await?;
     let found = read(&undo, sites, since, Purpose::List { until }).await?;
 
     let mut choice = undo.limits(sites);
@@ -167,7 +166,7 @@ async fn backups(
         .map(|it| TimelineBackup {
             name: it.backup.clone(),
             time: it.time,
-            has_files: outages::has_files(it),
+            has_files: !it.saved_claims().is_empty(),
         })
         .collect())
 }

@@ -114,11 +114,29 @@ impl<'a> Undo<'a> {
             return Err(SourceError::Waiting(Reason::StoreUnavailable, why));
         };
 
-        let broken_kinds = observe::broken_kinds(ctx, &coverage).await.map_err(unavailable)?;
+        Self::with_coverage(ctx, store, source, coverage).await.map_err(unavailable)
+    }
+
+    /// Like [`Self::for_timeline`], but does not wait for the latest events. Returns nothing before the first flush.
+    pub async fn as_stored(
+        ctx: &'a Context,
+        store: &'a Store,
+        source: &'a Request,
+    ) -> Result<Option<Self>, Error> {
+        let Some(coverage) = ctx.journal.stored() else { return Ok(None) };
+        Ok(Some(Self::with_coverage(ctx, store, source, Arc::new(coverage)).await?))
+    }
+
+    async fn with_coverage(
+        ctx: &'a Context,
+        store: &'a Store,
+        source: &'a Request,
+        coverage: Arc<Coverage>,
+    ) -> Result<Self, Error> {
+        let broken_kinds = observe::broken_kinds(ctx, &coverage).await?;
         let declares = |policy: &DeletionPolicy| !policy.spec.stateful_kinds.is_empty();
-        let policies = list_where(&Api::all(ctx.client.clone()), "list DeletionPolicies", declares)
-            .await
-            .map_err(unavailable)?;
+        let policies =
+            list_where(&Api::all(ctx.client.clone()), "list DeletionPolicies", declares).await?;
         Ok(Self {
             policies,
             ctx,

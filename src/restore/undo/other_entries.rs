@@ -18,7 +18,7 @@ use crate::journal::archives::Archives;
 use crate::journal::facts::{Origin, Version};
 use crate::journal::read::{Journal, Query};
 use crate::journal::timeline::event::event_hash;
-use crate::kinds::{EntryId, Reason, RestoreFailure, Site, UndoFlags, undo_command};
+use crate::kinds::{Command, EntryId, Reason, RestoreFailure, Site, UndoFlags};
 use crate::restore::archive::derived::owner_of;
 use crate::restore::job::failure;
 use crate::restore::serving::facts::{Pod, Service, Workload};
@@ -201,7 +201,7 @@ fn describe(request: &Request, site: &Identity, causes: &[&Version]) -> Option<R
     let why = format!(
         "the tenant stays down, because another entry has deleted or broken {}. To undo that too, run `{}`",
         named(causes.iter().map(|it| &it.key))?,
-        undo_command(&Vec::from_iter(ids), &[&site.id], flags),
+        Command::UndoEntries { ids: Vec::from_iter(ids), site_ids: &[&site.id], flags },
     );
     Some(failure(&site.name, None, Reason::WaitingForReady, why))
 }

@@ -313,6 +313,16 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
         Err(Unusable::Blocked(reason, _)) => Some(reason),
         _ => None,
     });
+
+    // Nothing else helps while the copy exists and its StorageClass does not.
+    let lacks_class = facts.cluster.class.is_some() && facts.cluster.storage_class.is_none();
+    let copy = all.iter().filter(|it| matches!(it.source, Source::Store(_)));
+    for it in copy.filter(|_| lacks_class && facts.cluster.has_movers) {
+        if let Err(Unusable::Blocked(reason, why)) = &it.data {
+            return Stop::Failed(*reason, why.clone());
+        }
+    }
+
     let has = |wanted: fn(&Source) -> bool| all.iter().any(|it| wanted(&it.source));
     let lacks = match (
         has(|it| matches!(it, Source::Snapshot | Source::ArchivedSnapshot)),

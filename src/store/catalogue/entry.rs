@@ -288,6 +288,12 @@ impl CatalogueEntry {
             || self.storage.as_ref().is_some_and(|it| it.snapshot_of(claim).is_some())
     }
 
+    /// Returns the PVCs of which it has a copy or its own snapshot.
+    pub fn saved_claims(&self) -> std::collections::BTreeSet<String> {
+        let copied = self.data.iter().filter(|it| it.volume.is_some()).map(|it| it.name.clone());
+        copied.chain(self.own_snapshots().map(|it| it.claim.clone())).collect()
+    }
+
     /// Advises the command that loads the dumps of this backup, if it has any.
     pub fn load_dumps(&self) -> Option<String> {
         let dump = &self.data.iter().find(|it| it.volume.is_none())?.name;

@@ -121,6 +121,9 @@ async fn check_names_the_cause_on_storage_that_does_not_protect() {
     }
     expect_rows(&results(check, 3), &[("lossy Undo Failed", "the disk no longer exists")]);
 
+    // A lack of time says nothing about the storage.
+    user.expect_line("check --storage-class standard --timeout 1", 3, &["untested (bin)"]);
+
     stage.admin.kubectl("delete volumesnapshotclass standard").expect_ok();
     let spec = json!({"backup": {"snapshots": true}, "recycleBin": {"excludeStorageClasses": ["standard"]}});
     stage.patch("dpol/default", &json!({"spec": spec}).to_string());

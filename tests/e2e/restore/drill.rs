@@ -115,7 +115,7 @@ pub fn expect_only_scratch_writes(log: &[AuditRecord]) -> BTreeSet<&str> {
             "namespaces" => name(r).starts_with("drill-"),
             // The journal, the breaker and the guard for CRDs keep their state at any time.
             "configmaps" if r.namespace == names::OPERATOR_NAMESPACE => {
-                name(r) == "reprieve-journal"
+                ["reprieve-health", "reprieve-journal"].contains(&&*name(r))
             }
             "clusterroles" if name(r) == "reprieve-breaker" => true,
             "customresourcedefinitions" => r.verb == "patch",

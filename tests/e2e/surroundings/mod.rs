@@ -174,6 +174,7 @@ fn a_purge_names_finalizers_and_a_restore_what_is_missing(cluster: &TestCluster)
         .expect_ok();
     admin.wait_for_state("second", "Completed");
     admin.kubectl("delete priorityclass/nightly clusterrolebinding/acme-agent").expect_ok();
+    admin.kubectl("delete rolebinding acme-reads -n default").expect_ok();
 
     let restore = cluster.restore("acme", &json!({"deletionRequestRef": {"name": "second"}}));
     let notices = &restore["status"]["notices"];
@@ -182,6 +183,7 @@ fn a_purge_names_finalizers_and_a_restore_what_is_missing(cluster: &TestCluster)
         &["ReferenceMissing", "CronJob acme/report", "PriorityClass.scheduling.k8s.io/nightly"],
     );
     expect_entry(notices, &["ReferenceMissing", "Namespace acme", "acme-agent"]);
+    expect_entry(notices, &["ReferenceMissing", "Namespace acme", "default/acme-reads"]);
     expect_entry(notices, &["StatusRestoredLate", "ScaledObject acme/web"]);
     admin.kubectl("get -n acme deployment/web deployment/idle cronjob/report").expect_ok();
     let quota = admin.get("quota smaller-plan -n acme");

@@ -81,6 +81,16 @@ impl Recorder {
             _ => return,
         };
 
+        let is_added = is_creation && !is_own_creation;
+        if is_added && record.key.runs_or_stores() {
+            self.ctx.journal.record_deployment(&record.site.name, record.time);
+        }
+        // A new PVC may have taken the place of another one.
+        match is_added && record.key.is_pvc() {
+            true => self.ctx.journal.flag(&record.site.name),
+            false => self.ctx.journal.touch_flag(&record.site.name),
+        }
+
         let record = Record { content, ..record };
         let change = Change {
             arrival: Arrival { instant: Instant::now(), time: record.time },

@@ -1,24 +1,114 @@
-//! Renders the timeline for a terminal, where the newest entry comes last.
+//! Renders the timeline for a terminal. It ends with the tenants in trouble, because that is what stays on the screen.
 
 use super::wording::{self, Item};
 use crate::cli::text::printable;
-use crate::kinds::{RestoreStatus, Timeline, TimelineEntry, Undone};
+use crate::kinds::format::counted;
+use crate::kinds::{RestoreStatus, Time, Timeline, TimelineEntry, Undone};
 use crate::kubectl::view::advice::with_flags;
 use crate::kubectl::view::reader::Reader;
 use crate::kubectl::view::undo::notices;
+use crate::kubectl::view::{screen, tasks, tenants};
 
 const MAX_SITES: usize = 5;
-const MAX_OUTAGES: usize = 10;
+/// The entries get the rest of this many lines, but at least the minimum.
+const MAX_LINES: usize = 30;
+const MIN_ROWS: usize = 6;
+const SITES_WIDTH: usize = 16;
+const WRITER_WIDTH: usize = 13;
 
+const EMPTY: &str = "The journal has no entry, apart from routine work.\n";
+
+fn title(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> String {
+    let since = timeline.since_time.map(|it| format!("Timeline since {}\n", reader.time(it)));
+    let is_empty = timeline.entries.is_empty() && status.failures.is_empty();
+    since.unwrap_or_default() + if is_empty { EMPTY } else { "" }
+}
+
+fn verdicts(timeline: &Timeline, reader: &Reader) -> String {
+    tenants::render(&timeline.verdicts(), &timeline.accidents, "add -o json", reader)
+}
+
+/// Gives each entry one line, and counts those that do not fit.
 pub fn render(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> String {
-    let mut text = timeline
-        .since_time
-        .map(|it| format!("Timeline since {}\n", reader.time(it)))
-        .unwrap_or_default();
-    text.extend(wording::omitted(timeline).map(|it| it + "\n"));
-    if timeline.entries.is_empty() && status.failures.is_empty() {
-        text += "The journal has no entry, apart from routine work.\n";
+    let title = title(timeline, status, reader);
+    let remarks = status.failures.iter().chain(&status.notices).take(MAX_SITES).map(|it| {
+        let text = format!("{}: {}", it.site, with_flags(&it.message));
+        screen::wrapped("Note: ", text.trim_start_matches(": "))
+    });
+    let end = format!("{}\n{}", String::from_iter(remarks), verdicts(timeline, reader));
+
+    // The table has a head and a last line.
+    let taken = title.lines().count() + end.lines().count() + 2;
+    let suspected = wording::suspected(timeline);
+    let is_suspected =
+        |item: &Item<'_>| matches!(item, Item::Entry(it) if suspected.contains(&it.id));
+    let items = wording::items(timeline);
+    let mut shown = Vec::from_iter((0..items.len()).rev());
+    shown.sort_by_key(|at| !is_suspected(&items[*at].1));
+    shown.truncate(MAX_LINES.saturating_sub(taken).max(MIN_ROWS));
+    shown.sort_unstable();
+
+    let shown = shown.iter().map(|at| &items[*at]);
+    let listed = shown.clone().filter(|it| matches!(it.1, Item::Entry(_))).count();
+    let rows = Vec::from_iter(shown.map(|(time, it)| row(*time, it, is_suspected(it), reader)));
+    let mut text = title;
+    if !rows.is_empty() {
+        let time = format!("TIME ({})", reader.zone_name());
+        text += &screen::table(reader, &["ID", &time, "SITES", "BY", "WHAT"], rows);
+        text += &last_line(timeline, listed, !suspected.is_empty());
     }
+    (text + &end).trim_end().to_owned() + "\n"
+}
+
+fn last_line(timeline: &Timeline, listed: usize, has_suspects: bool) -> String {
+    let hidden = timeline.omitted + (timeline.entries.len() - listed) as i64;
+    let others = (hidden > 0).then(|| format!("{} and ", counted(hidden, "older entry")));
+    format!(
+        "{}For {}each entry's undo command, add -o wide.\n",
+        if has_suspects { "! marks a suspect. " } else { "" },
+        others.unwrap_or_default()
+    )
+}
+
+fn row(time: Time, item: &Item<'_>, is_suspected: bool, reader: &Reader) -> Vec<String> {
+    let sites = |all: &[String], count: i64| screen::names(all, count as usize, SITES_WIDTH);
+    let [id, sites, writer, what] = match item {
+        Item::Entry(it) => [
+            format!("{}{}", it.id, if is_suspected { " !" } else { "" }),
+            sites(&it.sites, it.site_count),
+            screen::cut(it.manager.as_deref().unwrap_or("-"), WRITER_WIDTH),
+            summary(it),
+        ],
+        Item::Backup(it) => ["backup".into(), String::new(), String::new(), wording::backup(it)],
+        Item::Gap(it) => [
+            "gap".into(),
+            sites(&it.sites, it.site_count),
+            String::new(),
+            format!("events may be missing: {}", with_flags(&it.cause)),
+        ],
+    };
+    vec![id, reader.short_time(time), sites, writer, what]
+}
+
+/// For example, `changed ConfigMap settings; added 2 Deployments`.
+fn summary(entry: &TimelineEntry) -> String {
+    let actions = entry.objects.chunk_by(|a, b| a.action == b.action).map(|alike| {
+        let each = alike.iter().map(|it| tasks::objects(&it.kind, &it.names, it.count));
+        let verb = format!("{:?}", alike[0].action).to_lowercase();
+        format!("{verb} {}", Vec::from_iter(each).join(", "))
+    });
+    let state = match entry.undone {
+        Undone::Fully => "(undone) ",
+        _ if entry.ongoing => "(ongoing) ",
+        _ => "",
+    };
+    format!("{state}{}", Vec::from_iter(actions).join("; "))
+}
+
+/// Lists every entry with its objects, fields and command.
+pub fn render_wide(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> String {
+    let mut text = title(timeline, status, reader);
+    text.extend(wording::omitted(timeline).map(|it| it + "\n"));
 
     for (time, item) in wording::items(timeline) {
         let time = reader.exact_time(time);
@@ -33,7 +123,8 @@ pub fn render(timeline: &Timeline, status: &RestoreStatus, reader: &Reader) -> S
             ),
         };
     }
-    format!("{text}\n{}{}", notices(status), outages(timeline, reader)).trim_end().to_owned() + "\n"
+    format!("{text}\n{}{}", notices(status), verdicts(timeline, reader)).trim_end().to_owned()
+        + "\n"
 }
 
 fn entry(entry: &TimelineEntry, reader: &Reader) -> String {
@@ -55,49 +146,4 @@ fn entry(entry: &TimelineEntry, reader: &Reader) -> String {
         format!("  {}\n", wording::refusal(entry).unwrap_or_else(|| printable(&entry.command)))
     }));
     text
-}
-
-/// Names the Sites that are down, each with its last entry and the next step.
-fn outages(timeline: &Timeline, reader: &Reader) -> String {
-    let mut text = String::new();
-    for outage in timeline.down.iter().take(MAX_OUTAGES) {
-        text += &format!("! {} is down: {}\n", outage.site, printable(&outage.message));
-        if let Some(last) =
-            timeline.entries.iter().find(|it| Some(&it.id) == outage.last_entry.as_ref())
-        {
-            let objects = crate::kinds::format::listed(
-                &Vec::from_iter(last.objects.iter().map(wording::objects)),
-                3,
-            );
-            text += &format!(
-                "  Its last entry is {}, from {}: {} {objects}\n",
-                last.id,
-                reader.exact_time(last.end_time),
-                wording::writer(last)
-            );
-        }
-        text.extend(outage.advice.iter().map(|it| format!("  {}\n", printable(it))));
-    }
-
-    if let Some(rest) = timeline.down.get(MAX_OUTAGES..).filter(|it| !it.is_empty()) {
-        let names = Vec::from_iter(rest.iter().map(|it| it.site.clone()));
-        text += &format!(
-            "! Also down: {}\n",
-            wording::sites(&names, timeline.down_count - MAX_OUTAGES as i64, 20)
-        );
-    }
-    text
-}
-
-/// For `status` and `explain`.
-pub fn checked_outages(found: &Result<Timeline, String>, reader: &Reader) -> String {
-    match found {
-        Ok(timeline) if timeline.down.is_empty() => String::new(),
-        Ok(timeline) => format!(
-            "{}To undo an entry in all its Sites, see `{}`.\n",
-            outages(timeline, reader),
-            Timeline::COMMAND
-        ),
-        Err(why) => format!("Tenants were not checked for outages: {}.\n", printable(why)),
-    }
 }

@@ -1,5 +1,7 @@
 //! The phrases that the terminal and the page share. Every result is printable.
 
+use std::collections::BTreeSet;
+
 use crate::cli::text::printable;
 use crate::kinds::format::counted;
 use crate::kinds::{
@@ -60,25 +62,19 @@ pub fn writer(entry: &TimelineEntry) -> String {
     }
 }
 
-/// Says whether its Sites serve, and whether it is undone.
-pub fn state(entry: &TimelineEntry) -> String {
-    let others = entry.site_count - entry.down_count - entry.serving_count;
-    let counts = [
-        (entry.down_count, "DOWN"),
-        (entry.serving_count, "serving"),
-        (others, "without workloads"),
-    ];
-    let now = counts
-        .iter()
-        .filter(|(count, _)| *count > 0)
-        .map(|(count, word)| format!("{count} {word}"));
-    let undone = match entry.undone {
+/// Returns the IDs of the entries that a verdict or an accident names.
+pub fn suspected(timeline: &Timeline) -> BTreeSet<&String> {
+    let tenants = timeline.health.iter().flat_map(|it| &it.tenants).flat_map(|it| &it.entries);
+    tenants.chain(timeline.accidents.iter().flat_map(|it| &it.entries)).collect()
+}
+
+pub fn state(entry: &TimelineEntry) -> &'static str {
+    match entry.undone {
         Undone::None if entry.ongoing => "not undone, and may not be over",
         Undone::None => "not undone",
         Undone::Partly => "partly undone",
         Undone::Fully => "undone",
-    };
-    format!("now {}; {undone}", Vec::from_iter(now).join(", "))
+    }
 }
 
 pub fn backup(backup: &TimelineBackup) -> String {

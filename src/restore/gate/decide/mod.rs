@@ -1,6 +1,6 @@
 //! Judges the state in which a recovery would leave a tenant. Pure.
 
-mod service;
+pub mod service;
 mod volumes;
 
 use std::collections::BTreeSet;

@@ -22,7 +22,7 @@ fn closest(tenant: &Tenant, service: &Outline) -> Option<usize> {
     tenant.all(Role::Workload).filter_map(|it| distance(service, it)).min()
 }
 
-fn selects(tenant: &Tenant, service: &Outline, workload: &Outline) -> bool {
+pub fn selects(tenant: &Tenant, service: &Outline, workload: &Outline) -> bool {
     distance(service, workload).is_some_and(|it| it == 0 || Some(it) == closest(tenant, service))
 }
 

@@ -17,7 +17,7 @@ const MAX_LISTED: usize = 10;
 /// How long the sites of a Restore share a lookup. Most of them name the same few objects.
 const LOOKUP_MAX_AGE: Duration = Duration::from_secs(10);
 
-/// Names the cluster-scoped objects that the backup records as needed, and that the cluster lacks.
+/// Names the objects outside the Site that the backup records as needed, and that the cluster lacks.
 pub async fn missing_references(inputs: Inputs<'_>) -> Result<Vec<RestoreFailure>, Interrupted> {
     let Inputs { context, job, plan, .. } = inputs;
     if matches!(job.scope, JobScope::Drill { .. }) {
@@ -57,10 +57,14 @@ pub async fn missing_references(inputs: Inputs<'_>) -> Result<Vec<RestoreFailure
     Ok(notices)
 }
 
-/// Whether a cluster-scoped object exists. A failed read counts as yes, because this is only advice.
+/// Whether such an object exists. A failed read counts as yes, because this is only advice.
 async fn exists(inputs: Inputs<'_>, key: &ObjectKey) -> bool {
     let Inputs { context, writer, .. } = inputs;
-    let Some(kind) = writer.kinds.find_cluster_scoped(&key.kind, Some(&key.group)) else {
+    let kind = match key.namespace {
+        Some(_) => writer.kinds.find(&format!("{}/v1", key.group), &key.kind),
+        None => writer.kinds.find_cluster_scoped(&key.kind, Some(&key.group)),
+    };
+    let Some(kind) = kind else {
         return false;
     };
     let known = context.references.lock().get(key).copied();

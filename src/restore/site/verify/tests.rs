@@ -51,6 +51,11 @@ fn context(client: &kube::Client) -> (RestoreContext, Job) {
         volumes: Default::default(),
         options: Default::default(),
         references: Default::default(),
+        spec: serde_json::from_value::<crate::kinds::RestoreSpec>(
+            serde_json::json!({"source": {}}),
+        )
+        .unwrap()
+        .into(),
         cluster: Context::new(client.clone()),
         store: Store::over(Arc::new(InMemory::new()), "memory:///"),
         restore: "r".to_owned(),

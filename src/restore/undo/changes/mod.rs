@@ -3,6 +3,7 @@
 pub mod cause;
 pub mod decide;
 pub mod facts;
+mod helm;
 mod kept;
 mod needs;
 mod object;
@@ -87,6 +88,12 @@ pub async fn plan<'a>(
     planner.add_passwords().await?;
 
     let Planner { chosen, mut planned, writers, .. } = planner;
+    for (release, (period, keys)) in std::mem::take(&mut planned.releases) {
+        match release.rollback(undo.ctx, period).await? {
+            Some(command) => planned.rollbacks.push(command),
+            None => planned.deployed.entry("helm".to_owned()).or_default().extend(keys),
+        }
+    }
     if undo.include.is_empty() && undo.exclude.is_empty() {
         planned.takes_back = writers.into_iter().filter_map(|it| it.restore().cloned()).collect();
     }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::cause::Cause;
 use super::decide::{Decision, Wanted, bad_period, decide, former_values, overwrite};
 use super::facts::{Bodies, Facts, Live, in_order};
+use super::helm::Period;
 use super::planned::Planned;
 use super::recorded::Recorded;
 use super::workloads::Workloads;
@@ -303,7 +304,19 @@ impl<'a> Planner<'_, 'a> {
         if let Some(live) = &facts.live {
             let planned =
                 Overwrite { needs, volumes, is_only_state, ..overwrite(facts, live, is_stand_in) };
-            self.planned.overwrite(key, &live.object, planned);
+            let by_helm = facts.selected().filter(|it| {
+                matches!(&it.details.writer, Writer::Manager(name) if name.starts_with("helm"))
+            });
+            let times = by_helm.map(|it| it.seen);
+            let period = times.fold(None, |all: Option<Period>, it| {
+                Some(all.map_or((it, it), |(first, last)| (first.min(it), last.max(it))))
+            });
+            self.planned.overwrite(key, &live.object, planned, period);
+
+            let mounted = used_by(&live.object).into_iter().filter(ObjectKey::is_pvc);
+            let target = self.planned.adjusted.get(key).unwrap_or(version);
+            let left = Vec::from_iter(mounted.filter(|it| !target.uses.contains(it)));
+            self.planned.left_claims.extend(left);
         } else if !fields.is_empty() && !is_maintained {
             self.planned.follow_up.fields.insert(key.clone(), fields);
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::cause::Cause;
+use super::helm::{Period, Release};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::deploying_tool;
 use crate::journal::facts::Version;
@@ -30,7 +31,13 @@ pub struct Planned {
     pub needed: BTreeSet<ObjectKey>,
     left: BTreeMap<Cause, Vec<ObjectKey>>,
     /// The overwritten objects, by the tool that deploys them.
-    deployed: BTreeMap<String, Vec<ObjectKey>>,
+    pub(super) deployed: BTreeMap<String, Vec<ObjectKey>>,
+    /// Those whose bad values Helm has written, by their release.
+    pub(super) releases: BTreeMap<Release, (Period, Vec<ObjectKey>)>,
+    /// The commands that take Helm's records back too.
+    pub(super) rollbacks: Vec<String>,
+    /// The PVCs that an overwritten workload no longer mounts.
+    pub(super) left_claims: BTreeSet<ObjectKey>,
 }
 
 impl Planned {
@@ -54,10 +61,27 @@ impl Planned {
         self.kept_fields.extend(paths.iter().map(|path| format!("{} ({path})", key.displayed())));
     }
 
-    pub(super) fn overwrite(&mut self, key: &ObjectKey, live: &Value, planned: Overwrite) {
+    /// `by_helm` is set if Helm has made the undone writes.
+    pub(super) fn overwrite(
+        &mut self,
+        key: &ObjectKey,
+        live: &Value,
+        planned: Overwrite,
+        by_helm: Option<Period>,
+    ) {
         self.overwrites.insert(key.clone(), planned);
-        if let Some(tool) = deploying_tool(live) {
-            self.deployed.entry(tool.to_owned()).or_default().push(key.clone());
+
+        if let Some((release, (first, last))) = Release::of(live).zip(by_helm) {
+            let (period, keys) = self.releases.entry(release).or_insert(((first, last), vec![]));
+            *period = (period.0.min(first), period.1.max(last));
+            keys.push(key.clone());
+        } else if let Some(tool) = deploying_tool(live) {
+            // Helm's record does not have what others have written.
+            let may_repeat = by_helm.is_some() || !tool.starts_with("helm");
+            self.deployed
+                .entry(tool.to_owned())
+                .or_default()
+                .extend(may_repeat.then(|| key.clone()));
         }
     }
 
@@ -77,12 +101,11 @@ impl Planned {
     fn left_for(&self, site: &str, is_remainder: bool) -> impl Iterator<Item = RestoreFailure> {
         let left = self.left.iter().filter(move |(cause, _)| cause.is_remainder() == is_remainder);
         left.filter_map(move |(cause, keys)| {
-            let why = format!(
-                "{}, because {}: {}",
-                cause.outcome(),
-                cause.describe(),
-                named(keys.iter())?
-            );
+            let keys = keys
+                .iter()
+                .filter(|it| *cause != Cause::Irremovable || !self.left_claims.contains(it));
+            let why =
+                format!("{}, because {}: {}", cause.outcome(), cause.describe(), named(keys)?);
             Some(failure(site, None, Reason::ChangesNotUndone, why))
         })
     }
@@ -109,6 +132,17 @@ impl Planned {
             );
             Some(failure(site, None, Reason::MayBeAppliedAgain, why))
         });
-        left.chain(deployed).collect()
+        let rollbacks = self.rollbacks.iter().map(|command| {
+            let why = format!("helm may apply the change again, until you run `{command}`");
+            failure(site, None, Reason::MayBeAppliedAgain, why)
+        });
+        let data = self.left_claims.iter().map(|key| {
+            let why = format!(
+                "what was written since is only in PVC {}; copy what you need",
+                key.claim_name()
+            );
+            failure(site, None, Reason::DataLeftBehind, why)
+        });
+        data.chain(left).chain(deployed).chain(rollbacks).collect()
     }
 }

@@ -66,8 +66,9 @@ async fn holds_the_backup_before_a_loss(fixture: &Fixture, expiry: &Housekeeper)
         "FullerBackup",
         &["good"],
     );
-    let command = &crate::plugin::printed_commands(&advice)[0];
-    fixture.restore("advised", command.trim_start_matches("restore "), 0);
+    let undo =
+        advice.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).expect(&advice);
+    fixture.restorer.expect_line(&format!("{undo} --yes"), 0, &[]);
     assert_eq!(elements(&fixture.get("secret -n emptied")["items"]).len(), 6);
 
     fixture.restorer.expect_run(&["backup", "release", "night-4"], 1, &["night-4"]);

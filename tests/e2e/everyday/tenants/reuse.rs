@@ -17,7 +17,7 @@ async fn a_new_tenant_gets_nothing_of_the_purged_one_with_its_id() {
 
     let expect_apart = |command: &str, code: i32| {
         let output = office.run("oncall", command, code, &[]);
-        for advice in ["include-purged", "more complete", "bin restore", "old-corp"] {
+        for advice in ["include-purged", "The older backup", "bin restore", "old-corp"] {
             assert!(!output.contains(advice), "{command}: {output}");
         }
         assert!(

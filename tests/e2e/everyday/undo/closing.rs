@@ -27,7 +27,7 @@ async fn a_restore_after_an_undo_returns_the_repaired_state() {
     let result = office.run("oncall", "restore site site-1 --yes", 0, &[]);
     assert_eq!(office.password("acme"), "of-acme");
     assert_eq!(office.value("settings"), "good");
-    assert!(!result.contains("more complete"), "{result}");
+    assert!(!result.contains("The older backup"), "{result}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

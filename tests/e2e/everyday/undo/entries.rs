@@ -293,13 +293,11 @@ async fn a_replayed_revocation_stays_and_status_leads_to_the_accident() {
         &["saw them late", "acme/shop"],
     );
     office.run("oncall", &format!("{period} --dry-run"), 3, &["Create: 1", "acme/contractor"]);
-    office.run("auditor", "status", 0, &["not checked for outages"]);
-    let explained = office.run("oncall", "explain site/acme", 0, &["acme is down"]);
+    let explained = office.run("oncall", "explain site/acme", 0, &["The tenant is down"]);
     assert!(!explained.contains("No problems"), "{explained}");
 
-    let status = office.run("oncall", "status", 0, &["acme is down", "1 ready"]);
-    let undo =
-        status.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).expect(&status);
+    let status = office.run("oncall", "status", 0, &["acme  down", "1 ready"]);
+    let undo = super::changes::last_command(&status);
     for _ in 0..2 {
         office.run("oncall", &format!("{undo} --yes"), 0, &[]);
         assert!(

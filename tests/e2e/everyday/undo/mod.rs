@@ -24,6 +24,7 @@ mod restarts;
 mod routine;
 mod slow_script;
 mod too_many;
+mod verdicts;
 mod versions;
 mod warn_mode;
 mod wrong_id;

@@ -55,7 +55,7 @@ async fn a_deleted_namespace_comes_back_until_its_site_retires() {
 
     let message = office.wait_for_condition("site acme", "Retiring", "NamespacesDeleted");
     let list = message.split('`').find_map(|it| it.strip_prefix("kubectl reprieve ")).unwrap();
-    let timeline = office.run("oncall", list, 0, &["deleted 1 Namespace", "acme is down"]);
+    let timeline = office.run("oncall", list, 0, &["deleted 1 Namespace", "acme  down"]);
     for _ in 0..2 {
         office.run(
             "oncall",

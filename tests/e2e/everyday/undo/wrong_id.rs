@@ -102,6 +102,7 @@ async fn no_command_of_the_timeline_harms_a_healthy_fleet() {
     let start = office.manifests();
     let listed = office.run("oncall", "timeline", 0, &["Its undo is refused"]);
     eprintln!("{listed}");
+    assert_eq!(office.verdicts("oncall", "timeline"), [""; 0], "an ordinary week flags nobody");
 
     // The newest entry comes first, because an object that is removed and restored has a longer history.
     let mut passed = BTreeSet::new();

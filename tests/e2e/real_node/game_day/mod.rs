@@ -1,6 +1,8 @@
 //! Four of six Helm tenants go down in three ways, while a fifth upgrades. A customer's Pod judges the recovery.
 //! `REPRIEVE_TEST_PAGE` names a file for the timeline's page, from which the README's picture is taken.
 
+mod rounds;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
@@ -15,17 +17,13 @@ const SITES: [&str; 6] = ["acme", "bolt", "cork", "dune", "echo", "fern"];
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/real_node/game_day/shop");
 const STAGING: &str = include_str!("../../everyday/undo/staging.yaml");
 
-fn deploy(stage: &Stage, site: &str, plan: &str) {
-    let mut helm = stage.sandbox.helm().expect("Helm");
-    run_checked(helm.args([
-        "upgrade",
-        "--install",
-        "-n",
-        site,
-        &format!("--set=plan={plan}"),
-        "shop",
-        CHART,
-    ]));
+fn helm(stage: &Stage, line: &str) {
+    let args = line.split(' ').map(|it| if it == "CHART" { CHART } else { it });
+    run_checked(stage.sandbox.helm().expect("Helm").args(args));
+}
+
+fn upgrade(stage: &Stage, site: &str, value: &str) {
+    helm(stage, &format!("upgrade --install --reuse-values -n {site} --set={value} shop CHART"));
 }
 
 /// Returns the distinct answers to twelve requests.
@@ -57,7 +55,7 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
     kubectl("run customer --image=postgres:sandbox --command -- sleep 9999");
     for site in SITES {
         stage.create_site(site, &json!({}));
-        deploy(stage, site, "basic");
+        upgrade(stage, site, "plan=basic");
     }
     kubectl("wait --for=condition=Ready pod/customer");
     let mut expected = SITES.map(|site| {
@@ -73,7 +71,7 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
             .with_input(&format!("apply -n {site} -f -"), &STAGING.replace("SHOP", "shop"))
             .expect_ok();
     }
-    deploy(stage, "echo", "gold");
+    upgrade(stage, "echo", "plan=gold");
     expected[4] = expected[4].iter().map(|it| it.replace("basic", "gold")).collect();
     kubectl("exec -n dune deployment/shop -- rm /files/orders");
     kubectl("delete pods -A -l track=stable");

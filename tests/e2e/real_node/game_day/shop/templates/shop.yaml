@@ -10,12 +10,13 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {name: shop}
 data:
-  DB_HOST: db.production
+  DB_HOST: {{ .Values.dbHost }}
   PLAN: {{ .Values.plan }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: files}
+metadata:
+  name: {{ .Values.claimName }}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}
 ---
 apiVersion: v1
@@ -30,11 +31,14 @@ spec:
   strategy: {type: Recreate}
   selector: {matchLabels: {app: shop, track: stable}}
   template:
-    metadata: {labels: {app: shop, track: stable}}
+    metadata:
+      labels: {app: shop, track: stable}
+      annotations:
+        checksum/config: {{ print .Values.plan .Values.dbHost | sha256sum | trunc 12 | quote }}
     spec:
       terminationGracePeriodSeconds: 1
       securityContext: {fsGroup: 999}
-      volumes: [{name: files, persistentVolumeClaim: {claimName: files}}]
+      volumes: [{name: files, persistentVolumeClaim: {claimName: {{ .Values.claimName }} } }]
       containers:
         - name: web
           image: postgres:sandbox

@@ -1,0 +1,114 @@
+//! What is known about one tenant when it gets its verdict. Pure.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::outline::{Outline, Role};
+use crate::journal::timeline::entries::Entry;
+use crate::journal::timeline::event::Event;
+use crate::journal::timeline::parts::Part;
+use crate::kinds::{
+    ConditionType, Conditions as _, HeldBackup, Reason, Site, Time, TimelineAction as Action,
+};
+use crate::restore::gate::facts::Tenant;
+use crate::restore::serving::facts::Survey;
+use crate::restore::timeline::describe::Refusals;
+use crate::store::CatalogueEntry;
+
+/// An older entry is an unlikely cause of an outage.
+const RECENT_SECONDS: i64 = 86_400;
+
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    pub site: &'a Site,
+    pub survey: &'a Survey,
+    /// Whether the journal would have its deletions.
+    pub is_recorded: bool,
+    /// Whether it may have damage that could not be read.
+    pub is_unread: bool,
+    /// Its own parts of the entries, oldest first.
+    pub parts: &'a [(&'a Entry, &'a Part)],
+    /// It is read only if [`Self::needs_tenant`].
+    pub tenant: &'a Tenant,
+    /// Those of the [`Self::deleted_needs`] that do not exist.
+    pub missing: &'a BTreeSet<ObjectKey>,
+    /// Oldest first. They are read only if no entry explains a loss or an outage.
+    pub backups: &'a [CatalogueEntry],
+    pub refusals: &'a Refusals,
+    pub now: Time,
+}
+
+/// An event of another writer that is still in effect.
+#[derive(Clone, Copy)]
+pub struct Open<'a> {
+    pub entry: &'a Entry,
+    pub part: &'a Part,
+    pub event: &'a Event,
+}
+
+pub fn is_open(event: &Event) -> bool {
+    !event.is_undone && !event.is_routine && !event.writer.is_reprieve()
+}
+
+pub fn held_for(site: &Site, reason: Reason) -> impl DoubleEndedIterator<Item = &HeldBackup> {
+    let all = site.status.iter().flat_map(|it| &it.held_backups);
+    all.filter(move |it| it.reason == reason.as_str())
+}
+
+pub fn is_not_ready_for(site: &Site, reasons: &[Reason]) -> bool {
+    let ready = site.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Ready));
+    ready.is_some_and(|it| reasons.iter().any(|reason| it.reason == reason.as_str()))
+}
+
+fn has_binned_volume(site: &Site) -> bool {
+    site.status.iter().any(|it| it.conditions.is_true(ConditionType::VolumesInBin))
+}
+
+/// Whether the cluster alone suggests that the Site's journal has an accident.
+pub fn has_symptom(site: &Site, survey: &Survey) -> bool {
+    let reasons = [Reason::ClaimTerminating, Reason::NamespaceLost, Reason::NamespaceTerminating];
+    survey.outages().next().is_some()
+        || is_not_ready_for(site, &reasons)
+        || held_for(site, Reason::VolumeLost).next().is_some()
+}
+
+impl<'a> Facts<'a> {
+    pub fn open(&self, action: Action) -> impl DoubleEndedIterator<Item = Open<'a>> + use<'a> {
+        let all = self.parts.iter().flat_map(|&(entry, part)| {
+            part.events.iter().map(move |event| Open { entry, part, event })
+        });
+        all.filter(move |it| it.event.action == action && is_open(it.event))
+    }
+
+    pub fn last_deletion(&self, key: &ObjectKey) -> Option<Open<'a>> {
+        self.open(Action::Deleted).rfind(|it| it.event.key == *key)
+    }
+
+    pub fn is_recent(&self, event: &Event) -> bool {
+        self.now.seconds_since(event.time) <= RECENT_SECONDS
+    }
+
+    /// A loss of data counts for as long as the recycle bin could repair it.
+    pub fn may_have_lost_data(&self, event: &Event) -> bool {
+        self.is_recent(event) || has_binned_volume(self.site)
+    }
+
+    /// Returns the workloads that should have Pods.
+    pub fn running(&self) -> impl Iterator<Item = &'a Outline> + Clone + use<'a> {
+        self.tenant.all(Role::Workload).filter(|it| it.replicas > 0)
+    }
+
+    pub fn needs_tenant(&self) -> bool {
+        has_symptom(self.site, self.survey)
+            || self.open(Action::Deleted).next().is_some()
+            || self.open(Action::Added).any(|it| it.event.key.is_pvc())
+    }
+
+    /// Returns the deleted objects without which a Pod cannot start. They may have come back unseen.
+    pub fn deleted_needs(&self) -> BTreeSet<&'a ObjectKey> {
+        let needed: BTreeSet<_> =
+            self.running().flat_map(|it| it.uses.difference(&it.optional)).collect();
+        let deleted = self.open(Action::Deleted).map(|it| &it.event.key);
+        deleted.filter(|key| needed.contains(key) && !key.is("", "Service")).collect()
+    }
+}

@@ -1,0 +1,129 @@
+//! Reads what the verdicts need beyond the survey, but only for the Sites that may be in trouble.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use kube::ResourceExt;
+
+use super::decide::{Verdict, needs_backups, verdict};
+use super::facts::{Facts, has_symptom};
+use crate::cluster::Context;
+use crate::journal::timeline::entries::Entry;
+use crate::kinds::Site;
+use crate::restore::gate::facts::Tenant;
+use crate::restore::gate::observe::tenants;
+use crate::restore::serving::facts::Survey;
+use crate::restore::timeline::describe::Refusals;
+use crate::restore::timeline::proposal::may_harm;
+use crate::restore::timeline::refusals;
+use crate::restore::undo::fleet::Undo;
+
+/// The workloads of this many Sites are in memory together.
+const MAX_SITES: usize = 1000;
+/// A tenant that lacks this many objects has its verdict.
+const MAX_MISSING: usize = 10;
+const MAX_CATALOGUES: usize = 200;
+
+pub type Surveys = BTreeMap<String, Survey>;
+
+#[derive(Default)]
+pub struct Judged {
+    /// By the name of the Site.
+    pub verdicts: BTreeMap<String, Verdict>,
+    pub refusals: Refusals,
+}
+
+/// Returns the Sites whose journal may have an accident, so that the others need not be read.
+pub fn suspicious(ctx: &Context, sites: &[Site], surveys: &Surveys) -> Vec<Site> {
+    let flagged = ctx.journal.flagged_sites();
+    let is_suspicious = |site: &&Site| {
+        let name = site.name_any();
+        flagged.contains_key(&name) || surveys.get(&name).is_some_and(|it| has_symptom(site, it))
+    };
+    sites.iter().filter(is_suspicious).cloned().collect()
+}
+
+/// `undo` is unset if the journal cannot be read. With `checks_all`, the gate is asked about every entry.
+pub async fn judge(
+    ctx: &Context,
+    undo: Option<&Undo<'_>>,
+    (sites, surveys): (&[Site], &Surveys),
+    entries: &[Entry],
+    checks_all: bool,
+) -> Judged {
+    let mut by_site: HashMap<_, Vec<_>> = HashMap::new();
+    for entry in entries {
+        for part in &entry.parts {
+            by_site.entry(part.site.name.clone()).or_default().push((entry, part));
+        }
+    }
+    let touched = Vec::from_iter(
+        entries.iter().flat_map(Entry::events).filter(|it| may_harm(it)).map(|it| &it.key),
+    );
+
+    let flagged = ctx.journal.flagged_sites();
+    let (idle, empty, none, passed) = Default::default();
+    let facts_of = |site| {
+        let name = ResourceExt::name_any(site);
+        Facts {
+            site,
+            survey: surveys.get(&name).unwrap_or(&idle),
+            is_recorded: undo.is_some_and(|it| it.has_bin(site)),
+            is_unread: undo.is_none() && flagged.contains_key(&name),
+            parts: by_site.get(&name).map_or(&[], Vec::as_slice),
+            tenant: &empty,
+            missing: &none,
+            backups: &[],
+            refusals: &passed,
+            now: ctx.now(),
+        }
+    };
+    let (read, plain): (Vec<_>, Vec<_>) = sites.iter().partition(|site| {
+        let facts = facts_of(site);
+        let may_be_refused = facts.parts.iter().flat_map(|it| &it.1.events).any(may_harm);
+        facts.needs_tenant() || checks_all && may_be_refused
+    });
+
+    let mut judged = Judged::default();
+    judged.verdicts.extend(plain.into_iter().map(|it| (it.name_any(), verdict(&facts_of(it)))));
+
+    let mut catalogues = 0;
+    for chunk in read.chunks(MAX_SITES) {
+        // The accident may have taken the conversion webhook of a kind that it has touched.
+        let found = match Box::pin(tenants(ctx, chunk, &touched)).await {
+            Err(_) => Box::pin(tenants(ctx, chunk, &[])).await,
+            found => found,
+        };
+        let log = |error: &_| tracing::warn!(%error, "cannot read the workloads of some Sites");
+        let Ok(mut found) = found.inspect_err(log) else {
+            let unread = |site| Facts { is_unread: true, parts: &[], ..facts_of(site) };
+            judged.verdicts.extend(chunk.iter().map(|it| (it.name_any(), verdict(&unread(*it)))));
+            continue;
+        };
+        for site in chunk {
+            let name = site.name_any();
+            let tenant: &Tenant = &found.remove(&name).unwrap_or_default();
+            let facts = Facts { tenant, ..facts_of(site) };
+            judged.refusals.extend(refusals::of_site(&name, tenant, facts.parts));
+
+            let mut missing = BTreeSet::new();
+            for key in facts.deleted_needs().into_iter().take(MAX_MISSING) {
+                let is_there = ctx.read_object(key).await.is_ok_and(|it| it.is_some());
+                missing.extend((!is_there).then(|| key.clone()));
+            }
+            let facts = Facts { missing: &missing, refusals: &judged.refusals, ..facts };
+            let mut result = verdict(&facts);
+
+            let is_needed = needs_backups(&facts, &result) && catalogues < MAX_CATALOGUES;
+            if let Some(undo) = undo.filter(|_| is_needed) {
+                catalogues += 1;
+                let backups = &undo.backups_of(site).await.unwrap_or_default();
+                result = verdict(&Facts { backups, ..facts });
+            }
+            judged.verdicts.insert(name, result);
+        }
+    }
+
+    let in_trouble = judged.verdicts.values().filter(|it| it.health.state.is_trouble());
+    in_trouble.for_each(|it| ctx.journal.keep_flag(&it.health.site));
+    judged
+}

@@ -1,0 +1,3 @@
+plan: basic
+dbHost: db.production
+claimName: files
