@@ -56,7 +56,7 @@ async fn the_printed_commands_bring_deleted_files_back() {
 
     step("a restore over the emptied PVC is no success, and a plan names the fuller backup");
     stage.back_up("acme", "empty");
-    restorer.expect_line("rollback site-acme --dry-run", 0, &["The older backup good"]);
+    restorer.expect_line("rollback site-acme --dry-run", 0, &["The older backup", "20 files"]);
     admin.kubectl("delete deployment/files -n acme").expect_ok();
     let refusal = restorer.expect_line("restore backup good", 3, &["20 files"]);
 
