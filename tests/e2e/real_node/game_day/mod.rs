@@ -1,5 +1,4 @@
 //! Four of six Helm tenants go down in three ways, while a fifth upgrades. A customer's Pod judges the recovery.
-//! `REPRIEVE_TEST_PAGE` names a file for the timeline's page, from which the README's picture is taken.
 
 mod rounds;
 
@@ -82,10 +81,6 @@ async fn the_commands_of_the_timeline_get_every_tenant_served() {
     });
 
     eprintln!("{}", stage.restorer.expect_line("timeline", 0, &[]));
-    if let Ok(file) = std::env::var("REPRIEVE_TEST_PAGE") {
-        std::fs::write(file, stage.restorer.output(&["timeline", "-ohtml"]).stdout)
-            .expect("write the page");
-    }
     let found = timeline(stage);
     let accidents = elements(&found["entries"]).iter().filter(|it| it["manager"] != "helm");
     let mut commands = Vec::from_iter(

@@ -2,6 +2,7 @@
 //!
 //! `tests/golden/screens` has the screens, and `REPRIEVE_TEST_SCREENS=write` replaces them. A busy machine splits entries
 //! differently, so a timeline is compared from its verdicts on, and IDs, names and times are ignored.
+//! `REPRIEVE_TEST_PAGE` is a prefix for the files of each timeline's page. The README's picture shows the second.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
