@@ -131,6 +131,18 @@ pub async fn release(
     Ok(())
 }
 
+/// Deletes the volume and the Job of a failed fill, so that it can start again under the same name.
+pub async fn discard_attempt(movers: &Movers, transfer: &super::job::Transfer) -> Result<()> {
+    let ctx = &movers.ctx;
+    // The PVC goes first, because only the Job knows that its volume was empty.
+    if let Some(claim) = super::volumes::own_claim(ctx, transfer).await? {
+        remove(ctx, &claim).await?;
+    }
+    release(ctx, transfer, false).await?;
+    movers.forget_list().await;
+    Ok(())
+}
+
 /// Returns false if the object needs another call.
 async fn remove(ctx: &Context, object: &Value) -> Result<bool> {
     let client = &ctx.client;

@@ -11,7 +11,7 @@ use crate::cluster::objects::hold_record::merge;
 use crate::hooks::job::{pod_problem, read};
 use crate::kinds::format::duration;
 use crate::kinds::{HookState, names};
-use crate::snapshots::objects::Owner;
+use crate::snapshots::objects::{Owner, quantity};
 use crate::store::{Placement, Repository};
 
 /// The prefix of the names of a transfer's objects.
@@ -46,6 +46,12 @@ pub struct MoverSettings {
 }
 
 impl MoverSettings {
+    /// Makes restic collect its garbage before the container reaches its memory limit.
+    fn heap_limit(&self) -> String {
+        let limit = self.resources["limits"]["memory"].as_str().and_then(quantity);
+        limit.map_or("off".to_owned(), |bytes| format!("{:.0}", bytes * 0.8))
+    }
+
     pub fn parse(text: &str) -> Result<Box<Self>, String> {
         serde_json::from_str(text).map_err(|error| {
             format!(r#"expected JSON such as {{"image":"reprieve:1.0"}}: {error}"#)
@@ -167,7 +173,7 @@ impl Transfer {
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,
             "args": (["move".to_owned()].iter().chain(args).chain(&stall).collect::<Vec<_>>()),
             "envFrom": [{ "secretRef": { "name": name, "optional": !self.direction.uses_repository() } }],
-            "env": [{ "name": "RESTIC_CACHE_DIR", "value": "/tmp/cache" }],
+            "env": [{ "name": "RESTIC_CACHE_DIR", "value": "/tmp/cache" }, { "name": "GOMEMLIMIT", "value": settings.heap_limit() }],
             "resources": settings.resources,
             "volumeMounts": mounts,
             "securityContext": {

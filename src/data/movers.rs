@@ -56,6 +56,8 @@ pub struct Movers {
     state: Arc<Mutex<State>>,
     pub volumes: VolumeIndex,
     pub mount_results: Arc<parking_lot::Mutex<MountResults>>,
+    /// The bytes that the next attempt of a transfer requests. After a restart, it begins with the first size again.
+    pub larger_volumes: Arc<parking_lot::Mutex<HashMap<String, i64>>>,
 }
 
 #[derive(Default)]
@@ -114,6 +116,7 @@ impl Movers {
             state: Arc::default(),
             volumes: VolumeIndex::default(),
             mount_results: Arc::default(),
+            larger_volumes: Arc::default(),
         }
     }
 

@@ -55,6 +55,8 @@ pub enum Cause {
     Occupied,
     /// The Job has reached its deadline.
     Timeout,
+    /// The volume to fill has run out of space.
+    Full,
 }
 
 impl Cause {

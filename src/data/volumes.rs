@@ -28,6 +28,7 @@ pub(super) const FOR_DRILL: &str = "reprieve.dev/filled-for-drill";
 pub(super) const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// The annotation on an alias with the name of the tenant's PersistentVolume.
 pub(super) const ALIAS_OF: &str = "reprieve.dev/alias-of";
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// A volume that a mover has filled and checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,9 +68,12 @@ pub async fn set_half_filled(ctx: &Context, volume: &Value, by: Option<&Transfer
 
 /// Whether the transfer has a PVC, and so has begun.
 pub async fn has_begun(ctx: &Context, transfer: &Transfer) -> Result<bool> {
-    let name = transfer.name();
-    let claim = untyped::get(&ctx.client, "PersistentVolumeClaim", Some(DATA_NAMESPACE), &name);
-    Ok(claim.await?.is_some())
+    Ok(own_claim(ctx, transfer).await?.is_some())
+}
+
+/// Reads the PVC that the transfer's mover mounts.
+pub async fn own_claim(ctx: &Context, transfer: &Transfer) -> Result<Option<Value>> {
+    untyped::get(&ctx.client, "PersistentVolumeClaim", Some(DATA_NAMESPACE), &transfer.name()).await
 }
 
 pub async fn volume(ctx: &Context, name: &str) -> Result<Option<Value>> {
@@ -182,17 +186,22 @@ pub async fn provide_alias(ctx: &Context, transfer: &Transfer, source: &Value) -
     untyped::create(&ctx.client, &claim).await
 }
 
-/// Provides an empty volume of this size, which suits the tenant's PVC `wanted`.
+/// Provides an empty volume of this size, which suits the tenant's PVC `wanted`. A provisioner puts it within
+/// reach of `node`.
 pub async fn provide_empty(
     ctx: &Context,
     transfer: &Transfer,
     wanted: &Value,
     modes: &Value,
     size: &Value,
+    node: Option<&str>,
 ) -> Result<()> {
     let spec = &wanted["spec"];
     let mut claim = claim(transfer, &spec["storageClassName"], modes, size);
     claim["spec"]["volumeAttributesClassName"] = spec["volumeAttributesClassName"].clone();
     claim["spec"]["selector"] = spec["selector"].clone();
+    if let Some(node) = node {
+        claim["metadata"]["annotations"][SELECTED_NODE] = json!(node);
+    }
     untyped::create(&ctx.client, &claim).await
 }

@@ -77,7 +77,7 @@ async fn start(
         start_api_server(&binaries, &layout, &authority, &name, &extra_flags).await?;
     let egress = match &real_node {
         Some(dirs) => {
-            setup::write_kubeconfigs(&layout, &authority, &endpoint)?;
+            setup::write_kubeconfigs(&layout, &authority, &endpoint, dirs.zones)?;
             setup::start(dirs, &layout, &reprieve, &admin, &endpoint).await?
         }
         None => egress::start(&reprieve, &layout)?,
@@ -179,9 +179,9 @@ async fn start_rest(sandbox: &mut Sandbox) -> Result<()> {
     start_component(sandbox, Program::ControllerManager)?;
     start_component(sandbox, Program::Scheduler)?;
     let admin = sandbox.admin();
-    if sandbox.real_node.is_some() {
+    if let Some(dirs) = &sandbox.real_node {
         let node = &mut sandbox.egress;
-        wait_for_process("the node", node, || setup::is_ready(&admin)).await?;
+        wait_for_process("the node", node, || setup::is_ready(&admin, dirs.zones)).await?;
     } else {
         simulate_nodes(sandbox).await?;
     }

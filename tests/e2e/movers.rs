@@ -135,7 +135,7 @@ fn each_fault_ends_in_a_failure_that_names_its_cause() -> std::io::Result<()> {
     let target = volume(&gateway);
     let small = format!("mount -t tmpfs -o size=1m small {}/data && exec \"$@\"", target.display());
     let wrapper = ["unshare", "--mount", "sh", "-c", &small, "sh"];
-    expect_failure(gateway.mover("acme", &target, &wrapper, &restore), Cause::Permanent, "full");
+    expect_failure(gateway.mover("acme", &target, &wrapper, &restore), Cause::Full, "full");
 
     std::thread::scope(|threads| {
         let mover = gateway.mover("acme", &source, &[], &backup);

@@ -45,6 +45,7 @@ func (c *controller) ControllerGetCapabilities(context.Context, *csi.ControllerG
 
 // CreateVolume rounds the size up to the StorageClass parameter minimumBytes, as cloud disks do.
 // With the parameter shareName, all volumes of the class are that share, which is deleted with any of them.
+// With enforceSize, a volume that starts empty can become full.
 func (c *controller) CreateVolume(_ context.Context, request *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -71,10 +72,16 @@ func (c *controller) CreateVolume(_ context.Context, request *csi.CreateVolumeRe
 		if err := c.disks.create(volume, source, size); err != nil {
 			return nil, err
 		}
+		if source == "" && request.Parameters["enforceSize"] == "true" {
+			if err := limitSize(volume, size); err != nil {
+				return nil, err
+			}
+		}
 	}
-	return &csi.CreateVolumeResponse{
-		Volume: &csi.Volume{VolumeId: id, CapacityBytes: size, ContentSource: request.VolumeContentSource},
-	}, nil
+	topology, err := place(volume, request.AccessibilityRequirements)
+	return &csi.CreateVolumeResponse{Volume: &csi.Volume{
+		VolumeId: id, CapacityBytes: size, ContentSource: request.VolumeContentSource, AccessibleTopology: topology,
+	}}, err
 }
 
 func (c *controller) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
@@ -111,6 +118,7 @@ func (c *controller) CreateSnapshot(_ context.Context, request *csi.CreateSnapsh
 		return nil, err
 	}
 	_, notReady := c.disks.fault(faultNotReady, request.SourceVolumeId)
+	notReady = notReady || c.disks.isUploading(snapshot, result.CreationTime.AsTime())
 	result.SourceVolumeId, result.ReadyToUse = request.SourceVolumeId, !notReady
 	return &csi.CreateSnapshotResponse{Snapshot: result}, nil
 }
@@ -125,9 +133,12 @@ func (c *controller) take(snapshot disk, volumeID string) error {
 	}
 	size, _, err := volume.describe()
 	if err != nil {
+		return c.disks.asCloudError(err, volume)
+	}
+	if err := withWritersFrozen(volume, func() error { return c.disks.create(snapshot, volume, size) }); err != nil {
 		return err
 	}
-	return withWritersFrozen(volume, func() error { return c.disks.create(snapshot, volume, size) })
+	return c.disks.bill(snapshot, volume)
 }
 
 // ListSnapshots supports only the lookup by ID, which is what the snapshotter sidecar uses.

@@ -61,11 +61,16 @@ func (identity) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, e
 }
 
 func (identity) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
-	return &csi.GetPluginCapabilitiesResponse{Capabilities: []*csi.PluginCapability{{
-		Type: &csi.PluginCapability_Service_{
-			Service: &csi.PluginCapability_Service{Type: csi.PluginCapability_Service_CONTROLLER_SERVICE},
-		},
-	}}}, nil
+	supports := func(service csi.PluginCapability_Service_Type) *csi.PluginCapability {
+		return &csi.PluginCapability{
+			Type: &csi.PluginCapability_Service_{Service: &csi.PluginCapability_Service{Type: service}},
+		}
+	}
+	all := []*csi.PluginCapability{supports(csi.PluginCapability_Service_CONTROLLER_SERVICE)}
+	if ownZone() != "" {
+		all = append(all, supports(csi.PluginCapability_Service_VOLUME_ACCESSIBILITY_CONSTRAINTS))
+	}
+	return &csi.GetPluginCapabilitiesResponse{Capabilities: all}, nil
 }
 
 // registrar replaces the node-driver-registrar sidecar.

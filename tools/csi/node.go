@@ -17,7 +17,7 @@ type node struct {
 
 func (node) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
 	name, err := os.Hostname()
-	return &csi.NodeGetInfoResponse{NodeId: name}, err
+	return &csi.NodeGetInfoResponse{NodeId: name + ownZone(), AccessibleTopology: topologyOf(ownZone())}, err
 }
 
 func (node) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
@@ -30,6 +30,9 @@ func (n node) NodePublishVolume(_ context.Context, request *csi.NodePublishVolum
 		return nil, err
 	}
 	if _, _, err := volume.describe(); err != nil {
+		return nil, n.disks.asCloudError(err, volume)
+	}
+	if err := checkZone(volume); err != nil {
 		return nil, err
 	}
 	// The kubelet may repeat the call, so replace any earlier mount.

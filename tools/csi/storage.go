@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -18,8 +19,9 @@ import (
 // storage is a directory with these entries:
 //
 //	volumes/ID/data/      the files of a volume
-//	volumes/ID/size       its nominal size in bytes, which is not enforced
-//	snapshots/ID/         the same for a snapshot
+//	volumes/ID/size       its nominal size in bytes, which is enforced only with enforceSize
+//	volumes/ID/zone       its zone, if the sandbox has several
+//	snapshots/ID/         the same for a snapshot, with its source and its kind
 //	faults/NAME           injects a fault for every volume
 //	faults/NAME.VOLUME    injects a fault for one volume
 type storage string
@@ -111,5 +113,16 @@ func (d disk) exists() bool {
 
 func (d disk) remove() error {
 	log.Printf("deleting %s", d)
+	// This fails unless the size of the volume is enforced.
+	_ = syscall.Unmount(d.data(), syscall.MNT_DETACH)
 	return os.RemoveAll(string(d))
+}
+
+func (d disk) attribute(name string) string {
+	text, _ := os.ReadFile(filepath.Join(string(d), name))
+	return string(text)
+}
+
+func (d disk) setAttribute(name, value string) error {
+	return os.WriteFile(filepath.Join(string(d), name), []byte(value), 0o644)
 }

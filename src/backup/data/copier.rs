@@ -287,13 +287,19 @@ impl Copier<'_> {
             args.push("--resume".to_owned());
         }
         let mut placement = placement::of_mover(self.placement(copy).await?, &source, node);
-        // A snapshot may outlive the zone of its volume.
-        if snapshot.is_some()
-            && self.movers.volumes.is_unreachable(&self.ctx.client, &Volume::of(&source)).await?
-        {
+        if snapshot.is_some() && !self.clone_follows(&Volume::of(&source)).await? {
             placement.node_affinity = Value::Null;
         }
         self.movers.start(transfer, &args, &placement, snapshot.is_none()).await
+    }
+
+    /// Whether a clone is provisioned where the tenant's volume is. Otherwise the clone places its mover.
+    async fn clone_follows(&self, source: &Volume) -> Result<bool> {
+        let client = &self.ctx.client;
+        // A snapshot may outlive the zone of its volume.
+        Ok(source.node_affinity.is_some()
+            && storage_class(client, &source.class).await?.is_some_and(|it| !it.binds_immediately)
+            && !self.movers.volumes.is_unreachable(client, source).await?)
     }
 
     /// Describes finished copies for the catalogue, or returns why the store does not have them. A

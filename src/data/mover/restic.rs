@@ -23,6 +23,8 @@ pub const WRONG_VOLUME: &str = "the names, owners, modes or attributes on the ne
     backup; use a StorageClass whose volumes start empty and can keep them (--storage-class)";
 /// The exit code of a backup that has written a snapshot without some files.
 const INCOMPLETE: i32 = 3;
+/// restic has buffers for each thread, and would start one thread for each core of a large node.
+const MAX_THREADS: usize = 4;
 const UNREADABLE: &str = "a file on the volume cannot be read";
 
 /// Texts in restic's errors, and what they mean. The first row that matches any line wins. An outage
@@ -30,8 +32,9 @@ const UNREADABLE: &str = "a file on the volume cannot be read";
 const CAUSES: [(&[&str], Cause, &str); 10] = [
     (
         &["no space left on device", "disk quota exceeded"],
-        Cause::Permanent,
-        "the volume is full; restore with a StorageClass that has more room (--storage-class)",
+        Cause::Full,
+        "the volume is full; provide a larger one, free space in its storage system, or choose another \
+         StorageClass (--storage-class)",
     ),
     (&["operation not permitted", "operation not supported"], Cause::Permanent, WRONG_VOLUME),
     (
@@ -132,9 +135,16 @@ impl Restic {
 
     /// Returns everything that restic prints for people, whether or not it succeeds.
     pub fn transcript(&self, args: &[&str]) -> Result<String, Failure> {
-        let output = Command::new(&self.program).args(args).current_dir(&self.directory).output();
+        let output = self.command().args(args).output();
         let output = output.map_err(|error| cannot_run(&self.program, &error))?;
         Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].join(&b'\n')).into_owned())
+    }
+
+    fn command(&self) -> Command {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut restic = Command::new(&self.program);
+        restic.current_dir(&self.directory).env("GOMAXPROCS", cores.min(MAX_THREADS).to_string());
+        restic
     }
 
     fn execute(
@@ -142,8 +152,8 @@ impl Restic {
         args: &[impl AsRef<OsStr>],
         failed: &mut BTreeSet<String>,
     ) -> Result<Vec<Value>, Failure> {
-        let mut restic = Command::new(&self.program);
-        restic.args(["--json", "--quiet"]).args(args).current_dir(&self.directory);
+        let mut restic = self.command();
+        restic.args(["--json", "--quiet"]).args(args);
         // Each clone of a volume is another device, which would otherwise change every directory.
         restic.env("RESTIC_FEATURES", "device-id-for-hardlinks");
         restic.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -1,20 +1,23 @@
 //! Fills a volume from the backup store. The PVC gets the volume only after a mover has checked it, so no
 //! workload can start on half a volume.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::facts::{Facts, Operation, Stop, Unusable};
 use super::provider::Provider;
+use super::sizes;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::request_verification;
+use crate::cluster::runtime::schedule::hash;
 use crate::data::handover::{Recipient, hand_over, handed_over};
 use crate::data::report::{Cause, Failure, LOST_FILES, LostFiles, Report};
 use crate::data::volumes::Filled;
-use crate::data::{Direction, Progress, Transfer, cleanup, volumes};
+use crate::data::{Direction, Movers, Progress, Transfer, cleanup, volumes};
 use crate::kinds::Reason;
 use crate::kinds::format::size;
 use crate::restore::estimate::work_of;
-use crate::snapshots::objects::quantity;
+use crate::snapshots::api::class_for;
+use crate::snapshots::objects::{format_bytes, quantity};
 use crate::store::{CataloguedData, Mark, Placement, Repository};
 
 /// A mover gets this time, and one second for each unit of work. That is about a hundred times what it
@@ -23,6 +26,10 @@ pub(super) const BASE_TIMEOUT_SECONDS: i64 = 3600;
 
 fn waiting(why: impl Into<String>) -> Stop {
     Stop::Wait(Reason::FillingVolumes, why.into())
+}
+
+fn bytes(size: &Value) -> i64 {
+    size.as_str().and_then(quantity).unwrap_or_default() as i64
 }
 
 /// Identifies the transfer that fills the existing volume `into` for a PVC, or else a new one.
@@ -86,6 +93,9 @@ impl Provider<'_> {
             work_of(copy.content.bytes, copy.content.files),
             &Progress::Ended(Report::Done),
         );
+        self.movers
+            .iter()
+            .for_each(|it| _ = it.larger_volumes.lock().remove(&fill.transfer.name()));
         // A new volume's PVC stays until the Restore ends, because it leads to the volume.
         if ended.is_ok() {
             let _ = cleanup::release(self.ctx, &fill.transfer, into.is_some()).await;
@@ -122,8 +132,11 @@ impl Provider<'_> {
     async fn advance(&self, fill: &Fill<'_>) -> Result<Result<Filled, Failure>, Stop> {
         let (Fill { transfer, copy, .. }, movers) =
             (fill, self.movers.expect("the store is a source only with movers"));
-        let placement = self.placement(fill.facts, copy).await?;
+        let mut placement = self.placement(fill.facts, copy).await?;
         let progress = movers.progress(transfer).await?;
+        if matches!(&progress, Progress::Ended(Report::Failed(it)) if it.cause == Cause::Full) {
+            self.retry_larger(fill, movers).await?;
+        }
         self.fills.record(transfer, work_of(copy.content.bytes, copy.content.files), &progress);
         let filling =
             format!("filling a volume with {} from the backup store", size(copy.content.bytes));
@@ -134,7 +147,7 @@ impl Provider<'_> {
                 return Err(waiting(format!("{filling}: {problem}")));
             }
             Progress::Turn => {
-                let started = match self.provide_volume(fill).await? {
+                let started = match self.provide_volume(fill, movers, &mut placement).await? {
                     Ok(()) => movers.start(transfer, &arguments(fill), &placement, false).await?,
                     Err(why) => Err(Failure::new(Cause::Permanent, why)),
                 };
@@ -183,7 +196,64 @@ impl Provider<'_> {
         }))
     }
 
-    async fn provide_volume(&self, fill: &Fill<'_>) -> Result<Result<(), String>, Stop> {
+    /// Discards a new volume that is full, and stops the attempt. Does nothing if no larger one can help.
+    async fn retry_larger(&self, fill: &Fill<'_>, movers: &Movers) -> Result<(), Stop> {
+        let class = class_for(&self.ctx.client, &fill.manifest["spec"]).await?;
+        if fill.target.is_some() || !class.is_some_and(|it| it.provisions()) {
+            return Ok(());
+        }
+        let claim = volumes::own_claim(self.ctx, &fill.transfer).await?.unwrap_or_default();
+        let first = bytes(&self.first_size(fill).await?);
+        let full = bytes(&claim["spec"]["resources"]["requests"]["storage"]);
+        let Some(next) = sizes::larger(first, full, &fill.copy.content) else { return Ok(()) };
+
+        movers.larger_volumes.lock().insert(fill.transfer.name(), next);
+        cleanup::discard_attempt(movers, &fill.transfer).await?;
+        Err(waiting(format!(
+            "the files do not fit in {}; retrying with {}",
+            size(full),
+            size(next)
+        )))
+    }
+
+    /// The volume that was copied can be larger than its PVC has requested.
+    async fn first_size(&self, fill: &Fill<'_>) -> Result<Value, Stop> {
+        let recorded = self.manifest(&fill.copy.name, fill.copy.volume.as_deref()).await?;
+        let capacity =
+            recorded.map(|(it, _)| it["spec"]["capacity"]["storage"].clone()).unwrap_or_default();
+        let requested = &fill.manifest["spec"]["resources"]["requests"]["storage"];
+        Ok(if bytes(&capacity) > bytes(requested) { capacity } else { requested.clone() })
+    }
+
+    /// A class with `Immediate` binding ignores the mover, so this returns a node for its volume to follow.
+    /// The bound volume then places the mover, which keeps only the constraints of the tenant's Pod.
+    async fn node_for_volume(
+        &self,
+        fill: &Fill<'_>,
+        placement: &mut Placement,
+    ) -> Result<Option<String>, Stop> {
+        let client = &self.ctx.client;
+        if placement.node_selector.is_null() && placement.node_affinity.is_null()
+            || !class_for(client, &fill.manifest["spec"])
+                .await?
+                .is_some_and(|it| it.binds_immediately)
+        {
+            return Ok(None);
+        }
+
+        let nodes = self.index.nodes(client).await?;
+        let wanted = std::mem::replace(placement, fill.copy.placement.clone());
+        let all = nodes.suitable(&wanted.node_selector, &wanted.node_affinity, &wanted.tolerations);
+        let position = (hash(&fill.transfer.name()) as usize).checked_rem(all.len());
+        Ok(position.map(|it| all[it].to_owned()))
+    }
+
+    async fn provide_volume(
+        &self,
+        fill: &Fill<'_>,
+        movers: &Movers,
+        placement: &mut Placement,
+    ) -> Result<Result<(), String>, Stop> {
         if let Some(target) = &fill.target {
             return Ok(volumes::provide_alias(self.ctx, &fill.transfer, target).await.map(Ok)?);
         }
@@ -191,16 +261,27 @@ impl Provider<'_> {
             Ok(modes) => modes,
             Err(why) => return Ok(Err(why)),
         };
-        // The volume that was copied can be larger than its PVC has requested.
-        let recorded = self.manifest(&fill.copy.name, fill.copy.volume.as_deref()).await?;
-        let capacity =
-            recorded.map(|(it, _)| it["spec"]["capacity"]["storage"].clone()).unwrap_or_default();
-        let requested = &fill.manifest["spec"]["resources"]["requests"]["storage"];
-        let bytes = |size: &Value| size.as_str().and_then(quantity);
-        let size = if bytes(&capacity) > bytes(requested) { &capacity } else { requested };
-        Ok(volumes::provide_empty(self.ctx, &fill.transfer, fill.manifest, &modes, size)
-            .await
-            .map(Ok)?)
+        let earlier = volumes::own_claim(self.ctx, &fill.transfer).await?;
+        if earlier.is_some_and(|it| it["metadata"]["deletionTimestamp"].is_string()) {
+            return Err(waiting("waiting for the deletion of the volume that was too small"));
+        }
+
+        let node = self.node_for_volume(fill, placement).await?;
+        let larger = movers.larger_volumes.lock().get(&fill.transfer.name()).copied();
+        let size = match larger {
+            Some(bytes) => json!(format_bytes(bytes)),
+            None => self.first_size(fill).await?,
+        };
+        volumes::provide_empty(
+            self.ctx,
+            &fill.transfer,
+            fill.manifest,
+            &modes,
+            &size,
+            node.as_deref(),
+        )
+        .await?;
+        Ok(Ok(()))
     }
 
     /// Places the mover as the PVC's Pod was, so that a class with `WaitForFirstConsumer` provisions the

@@ -16,6 +16,7 @@ mod mount_test;
 mod observe;
 mod provider;
 mod reattach;
+mod sizes;
 pub mod wording;
 
 pub use provider::Provider;

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use tokio::net::{TcpListener, UnixStream};
 
 use super::mounts::{self, HOME, Shared};
-use super::options::{ADDRESS, API_SOCKET, Inputs, NODE_NAME};
+use super::options::{ADDRESS, API_SOCKET, Inputs, kubelet_name, node_name};
 use crate::sandbox::components::egress::{self, Reach};
 use crate::sandbox::process::{log_tail, output};
 use crate::sandbox::wait::WAIT_TIMEOUT;
@@ -24,6 +24,8 @@ const KUBELET_WAITS: &str = "/run/kubelet-waits";
 /// Marks that all other processes have started and the images are imported.
 const KUBELET_MAY_START: &str = "/run/kubelet-may-start";
 const KUBELET_STARTS: u32 = 3;
+/// The port of a further kubelet is this plus the index of its zone.
+const KUBELET_PORTS: u16 = 10300;
 
 /// An entry of `services.yaml`.
 #[derive(Deserialize)]
@@ -54,7 +56,7 @@ pub fn main(inputs: &Inputs, memory: &Path) -> Result<()> {
     ];
     mounts::isolate(&shared, memory)?;
     std::env::set_current_dir(format!("{HOME}/sandbox"))?;
-    rustix::system::sethostname(NODE_NAME.as_bytes())?;
+    rustix::system::sethostname(node_name(0).as_bytes())?;
     output(Command::new("ip").arg("-batch").arg(format!("{HOME}/config/network.ip")))?;
     fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
     fs::create_dir_all("/var/lib/kubelet/plugins_registry")?;
@@ -66,17 +68,17 @@ pub fn main(inputs: &Inputs, memory: &Path) -> Result<()> {
     runtime.spawn(forward_to_api_server(api));
     runtime.spawn(egress::serve_socket(Path::new(egress::SOCKET), Reach::Node));
 
-    let kubelet =
-        format!("unshare --mount --propagation unchanged {HOME}/reprieve sandbox node-kubelet");
+    let kubelet = format!(
+        "unshare --mount --propagation unchanged {HOME}/reprieve sandbox node-kubelet {}",
+        inputs.zones
+    );
     let kubelet: Vec<String> = kubelet.split(' ').map(str::to_owned).collect();
-    let mut running = HashMap::from([(start("kubelet", &kubelet)?.id(), "kubelet".to_owned())]);
+    let mut running =
+        HashMap::from([(start("kubelet", &kubelet, None)?.id(), "kubelet".to_owned())]);
     wait_for(Path::new(KUBELET_WAITS))?;
     mounts::hide_memory_cgroup()?;
-    let services = fs::read_to_string(format!("{HOME}/config/services.yaml"))?;
-    let services: Vec<Service> =
-        serde_saphyr::from_str(&services).context("invalid services.yaml")?;
-    for Service { name, command, creates, once } in services {
-        let mut child = start(&name, &command)?;
+    for (zone, Service { name, command, creates, once }) in services(inputs.zones)? {
+        let mut child = start(&name, &command, (inputs.zones > 1).then_some(zone))?;
         if once {
             ensure!(child.wait()?.success(), "{name} failed. Last lines of {}", last_lines(&name));
         } else {
@@ -94,16 +96,54 @@ pub fn main(inputs: &Inputs, memory: &Path) -> Result<()> {
     }
 }
 
-/// Runs the kubelet, in a mount namespace of its own.
-pub fn kubelet() -> Result<()> {
+/// Reads the processes to start, each with the index of its zone.
+fn services(zones: u8) -> Result<Vec<(u8, Service)>> {
+    let mut all = vec![];
+    for zone in 0..zones {
+        let file = if zone == 0 { "services.yaml" } else { "zone.yaml" };
+        let text = fs::read_to_string(format!("{HOME}/config/{file}"))?;
+        let parsed: Vec<Service> =
+            serde_saphyr::from_str(&text.replace("INDEX", &zone.to_string()))
+                .with_context(|| format!("invalid {file}"))?;
+        all.extend(parsed.into_iter().map(|service| (zone, service)));
+    }
+    Ok(all)
+}
+
+/// Runs the kubelets until one has failed, in a mount namespace of their own.
+pub fn kubelets(zones: u8) -> Result<()> {
     ensure!(Path::new(HOME).is_dir(), "this command runs only inside a node");
     mounts::show_memory_cgroup()?;
     fs::write(KUBELET_WAITS, "")?;
     wait_for(Path::new(KUBELET_MAY_START))?;
 
+    let (ended, first) = std::sync::mpsc::channel();
+    for zone in 0..zones {
+        let ended = ended.clone();
+        std::thread::spawn(move || ended.send(kubelet(zone)));
+    }
+    first.recv()?
+}
+
+fn kubelet(zone: u8) -> Result<()> {
+    let name = kubelet_name(zone);
+    let mut config = fs::read_to_string(format!("{HOME}/config/kubelet.yaml"))?;
+    if zone > 0 {
+        let port = KUBELET_PORTS + u16::from(zone);
+        config = config.replace("/run/containerd/", &format!("/run/containerd-{zone}/"));
+        config += &format!("port: {port}\nhealthzPort: 0\npodLogsDir: /var/log/pods-{zone}\n");
+    }
+    fs::write(format!("/run/{name}.yaml"), config)?;
+
     let mut kubelet = Command::new("kubelet");
-    kubelet.args([format!("--config={HOME}/config/kubelet.yaml"), format!("--node-ip={ADDRESS}")]);
-    kubelet.arg(format!("--kubeconfig={HOME}/sandbox/kubeconfigs/kubelet.kubeconfig"));
+    kubelet.args([
+        format!("--config=/run/{name}.yaml"),
+        format!("--kubeconfig={HOME}/sandbox/kubeconfigs/{name}.kubeconfig"),
+        format!("--root-dir=/var/lib/{name}"),
+        format!("--cert-dir=/var/lib/{name}/pki"),
+        format!("--hostname-override={}", node_name(zone)),
+        format!("--node-ip={ADDRESS}"),
+    ]);
 
     // A kubelet can crash while it starts, and expects a service manager to restart it.
     for _ in 0..KUBELET_STARTS {
@@ -121,7 +161,7 @@ fn last_lines(name: &str) -> String {
     log_tail(&log_of(name), 8)
 }
 
-fn start(name: &str, command: &[String]) -> Result<Child> {
+fn start(name: &str, command: &[String], zone: Option<u8>) -> Result<Child> {
     let (program, args) =
         command.split_first().with_context(|| format!("{name} has no command"))?;
     let log = File::options().create(true).append(true).open(log_of(name))?;
@@ -137,6 +177,7 @@ fn start(name: &str, command: &[String]) -> Result<Child> {
             parts(&["debian/usr/lib/x86_64-linux-gnu", "debian/lib/x86_64-linux-gnu"]),
         )
         .env("HOME", "/tmp")
+        .env("ZONE", zone.map(|index| format!("zone-{index}")).unwrap_or_default())
         .env_remove("TMPDIR")
         .env_remove("XDG_RUNTIME_DIR")
         .stdin(Stdio::null())

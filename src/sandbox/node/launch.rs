@@ -26,9 +26,9 @@ pub enum Command {
         #[arg(long)]
         memory_cgroup: PathBuf,
     },
-    /// Run the kubelet of a real node.
+    /// Run the kubelets of a real node.
     #[command(hide = true)]
-    NodeKubelet,
+    NodeKubelet { zones: u8 },
 }
 
 pub fn main(command: &Command) -> Result<()> {
@@ -40,7 +40,7 @@ pub fn main(command: &Command) -> Result<()> {
         #[cfg(target_os = "linux")]
         Command::NodeInit { inputs, memory_cgroup } => super::init::main(inputs, memory_cgroup),
         #[cfg(target_os = "linux")]
-        Command::NodeKubelet => super::init::kubelet(),
+        Command::NodeKubelet { zones } => super::init::kubelets(*zones),
         #[cfg(not(target_os = "linux"))]
         _ => bail!("the real node needs Linux"),
     }
@@ -56,6 +56,7 @@ pub(super) fn arguments(subcommand: &str, inputs: &Inputs) -> Vec<OsString> {
         flag("config", &inputs.config),
         flag("storage", &inputs.storage),
         flag("api-port", inputs.api_port.to_string()),
+        flag("zones", inputs.zones.to_string()),
     ]
 }
 

@@ -6,8 +6,6 @@ use super::support;
 
 /// The name of the node's process, and of its log.
 pub const PROCESS: &str = "node";
-/// The name of the Node object.
-pub const NODE_NAME: &str = "node-0";
 /// The node's address. Pods reach the API server, DNS and S3 there.
 pub const ADDRESS: &str = "10.99.0.1";
 /// The Service CIDR, and the address of the `kubernetes` Service.
@@ -16,12 +14,23 @@ pub const FIRST_SERVICE: &str = "10.96.0.1";
 /// The socket in the sandbox's directory that leads to the API server.
 pub const API_SOCKET: &str = "api.sock";
 
+/// Returns the name of the Node in the zone with this index.
+pub fn node_name(zone: u8) -> String {
+    format!("node-{zone}")
+}
+
+/// Returns the name of the kubelet in the zone with this index, which its files have too.
+pub fn kubelet_name(zone: u8) -> String {
+    if zone == 0 { "kubelet".to_owned() } else { format!("kubelet-{zone}") }
+}
+
 /// The directories of a node on the machine.
 #[derive(Clone, Debug)]
 pub struct Directories {
     pub checkout: PathBuf,
     pub parts: PathBuf,
     pub storage: PathBuf,
+    pub zones: u8,
 }
 
 impl Directories {
@@ -43,6 +52,8 @@ pub struct Inputs {
     pub storage: PathBuf,
     #[arg(long)]
     pub api_port: u16,
+    #[arg(long, default_value_t = 1)]
+    pub zones: u8,
 }
 
 /// Options for [`Sandbox::start_with_real_node`](crate::sandbox::Sandbox::start_with_real_node).
@@ -56,6 +67,11 @@ pub struct RealNode {
     /// with the sandbox, and several sandboxes can share it. Defaults to a directory inside the
     /// sandbox.
     pub storage: Option<PathBuf>,
+    /// The number of zones. Each has one Node with its own kubelet, and with several zones a volume
+    /// can be mounted only in its own. Defaults to 1.
+    pub zones: u8,
+    /// The binary in Reprieve's image. Defaults to the binary of the sandbox.
+    pub operator: Option<PathBuf>,
     pub(in crate::sandbox) images: Vec<ProgramImage>,
     /// The images that are whole directories, by name.
     pub(in crate::sandbox) roots: Vec<(String, PathBuf)>,
@@ -75,6 +91,8 @@ impl Default for RealNode {
         Self {
             checkout: env!("CARGO_MANIFEST_DIR").into(),
             storage: None,
+            zones: 1,
+            operator: None,
             images: vec![],
             roots: vec![],
         }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::storage::v1::CSINode;
 use kube::{Api, Client};
 
-use super::options::{Directories, Inputs, NODE_NAME, PROCESS, RealNode};
+use super::options::{Directories, Inputs, PROCESS, RealNode, kubelet_name, node_name};
 use super::{image, launch, parts};
 use crate::sandbox::apply::Applier;
 use crate::sandbox::certs::Authority;
@@ -37,7 +37,10 @@ pub fn prepare(
     for dir in ["disks", "keys"].map(|dir| storage.join(dir)) {
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    image::operator(reprieve, &layout.root.join("reprieve.tar"))?;
+    image::operator(
+        node.operator.as_deref().unwrap_or(reprieve),
+        &layout.root.join("reprieve.tar"),
+    )?;
     for (name, root) in &node.roots {
         image::root(name, root, &layout.root)?;
     }
@@ -48,6 +51,7 @@ pub fn prepare(
         checkout: node.checkout.canonicalize()?,
         parts,
         storage: storage.canonicalize()?,
+        zones: node.zones.max(1),
     })
 }
 
@@ -56,17 +60,18 @@ pub fn write_kubeconfigs(
     layout: &Layout,
     authority: &Authority,
     endpoint: &Endpoint,
+    zones: u8,
 ) -> Result<()> {
-    let kubelet = format!("system:node:{NODE_NAME}");
-    let users: [(&str, &str, &[&str]); 4] = [
-        ("kubelet", &kubelet, &["system:nodes"]),
-        ("kube-proxy", "system:kube-proxy", &[]),
-        ("coredns", "coredns", &["system:masters"]),
-        ("csi", "csi", &["system:masters"]),
-    ];
-    for (file, user, groups) in users {
+    let write = |file: &str, user: &str, groups: &[&str]| {
         let identity = authority.client(user, groups)?;
-        endpoint.write(&layout.kubeconfig(file), user, &Credential::Certificate(&identity))?;
+        endpoint.write(&layout.kubeconfig(file), user, &Credential::Certificate(&identity))
+    };
+
+    write("kube-proxy", "system:kube-proxy", &[])?;
+    write("coredns", "coredns", &["system:masters"])?;
+    write("csi", "csi", &["system:masters"])?;
+    for zone in 0..zones {
+        write(&kubelet_name(zone), &format!("system:node:{}", node_name(zone)), &["system:nodes"])?;
     }
     Ok(())
 }
@@ -92,6 +97,7 @@ pub async fn start(
         parts: dirs.parts.clone(),
         config: dirs.config(),
         storage: dirs.storage.clone(),
+        zones: dirs.zones,
         api_port: url::Url::parse(&endpoint.server)?
             .port()
             .context("the API server has no port")?,
@@ -100,10 +106,13 @@ pub async fn start(
     Spec { name: PROCESS.to_owned(), program: reprieve.to_owned(), args }.start(&layout.root)
 }
 
-/// Whether the node accepts Pods with volumes.
-pub async fn is_ready(admin: &Client) -> bool {
-    let drivers = Api::<CSINode>::all(admin.clone()).get(NODE_NAME).await;
-    let has_driver =
-        drivers.is_ok_and(|node| serde_json::json!(node)["spec"]["drivers"][0].is_object());
-    has_driver && nodes_are_ready(admin, 1).await
+/// Whether every zone accepts Pods with volumes.
+pub async fn is_ready(admin: &Client, zones: u8) -> bool {
+    for zone in 0..zones {
+        let drivers = Api::<CSINode>::all(admin.clone()).get(&node_name(zone)).await;
+        if !drivers.is_ok_and(|node| serde_json::json!(node)["spec"]["drivers"][0].is_object()) {
+            return false;
+        }
+    }
+    nodes_are_ready(admin, zones.into()).await
 }

@@ -47,7 +47,9 @@ impl Stage {
     }
 
     /// Like [`Self::bare`], with these options.
-    pub async fn on(node: RealNode) -> Option<Self> {
+    pub async fn on(mut node: RealNode) -> Option<Self> {
+        // This shows whether a test fails with an earlier release.
+        node.operator = std::env::var_os("REPRIEVE_TEST_OPERATOR").map(PathBuf::from);
         crate::tools::prerequisites::real_node(&node)?;
         let sandbox = Sandbox::start_with_real_node(Options::new(REPRIEVE), node)
             .await
@@ -67,9 +69,16 @@ impl Stage {
 
     /// Starts the node and installs the Helm chart with these extra arguments, and with the protections of the README's policy.
     pub async fn start(storage: Option<&Path>, helm_args: &[&str]) -> Option<Self> {
+        let mut node = RealNode::default();
+        node.storage = storage.map(Path::to_owned);
+        Self::start_on(node, helm_args).await
+    }
+
+    /// Like [`Self::start`], with these options.
+    pub async fn start_on(node: RealNode, helm_args: &[&str]) -> Option<Self> {
         // The test decides when a second cluster gets the store, which the journal needs.
-        let is_first = storage.is_none_or(|it| !it.join("keys").exists());
-        let stage = Self::bare(storage).await?;
+        let is_first = node.storage.as_ref().is_none_or(|it| !it.join("keys").exists());
+        let stage = Self::on(node).await?;
         stage.sandbox.install_chart(helm_args).await.expect("install the chart");
         stage.sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
         if is_first {

@@ -40,6 +40,8 @@ pub struct Class {
     pub cause: String,
     /// The values of all parameters.
     pub values: Vec<String>,
+    /// Whether a volume is provisioned without regard to its Pod, in a zone that the provisioner chooses.
+    pub binds_immediately: bool,
 }
 
 impl Class {
@@ -56,6 +58,7 @@ impl Class {
         Self {
             name: text(&live["metadata"]["name"]),
             provisioner: text(&live["provisioner"]),
+            binds_immediately: live["volumeBindingMode"] != "WaitForFirstConsumer",
             sharing,
             cause,
             values: parameters.as_object().into_iter().flatten().map(|(_, it)| text(it)).collect(),

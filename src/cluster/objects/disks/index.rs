@@ -62,6 +62,8 @@ impl Volumes {
     }
 }
 
+type ListedNodes = (Instant, Arc<ReadyNodes>);
+
 struct Listed {
     user: String,
     at: Instant,
@@ -72,7 +74,7 @@ struct Listed {
 #[derive(Clone, Default)]
 pub struct VolumeIndex {
     volumes: Arc<Mutex<Option<Listed>>>,
-    nodes: Arc<Mutex<Option<(Instant, ReadyNodes)>>>,
+    nodes: Arc<Mutex<Option<ListedNodes>>>,
 }
 
 impl VolumeIndex {
@@ -83,12 +85,18 @@ impl VolumeIndex {
         else {
             return Ok(false);
         };
+        Ok(!self.nodes(client).await?.satisfy(&required))
+    }
+
+    pub async fn nodes(&self, client: &Client) -> Result<Arc<ReadyNodes>> {
         let mut listed = self.nodes.lock().await;
-        if listed.as_ref().is_none_or(|(at, _)| at.elapsed() >= MAX_AGE) {
-            let nodes = ReadyNodes::list(client).await?;
-            *listed = Some((Instant::now(), nodes));
+        if let Some((_, nodes)) = listed.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
+            return Ok(nodes.clone());
         }
-        Ok(listed.as_ref().is_some_and(|(_, nodes)| !nodes.satisfy(&required)))
+
+        let nodes = Arc::new(ReadyNodes::list(client).await?);
+        *listed = Some((Instant::now(), nodes.clone()));
+        Ok(nodes)
     }
 
     /// Returns a recent list. A list that was made for another `user`, such as an earlier Restore, is

@@ -16,8 +16,36 @@ const PAGE: u32 = 100;
 const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
 
-/// The labels of each ready node, and its field `metadata.name`.
-pub struct ReadyNodes(Vec<BTreeMap<String, String>>);
+pub struct ReadyNodes(Vec<ReadyNode>);
+
+struct ReadyNode {
+    /// Its labels, and its field `metadata.name`.
+    attributes: BTreeMap<String, String>,
+    /// The keys of the taints that keep Pods away.
+    taints: Vec<String>,
+}
+
+impl ReadyNode {
+    fn satisfies(&self, required: &[Option<Selector>]) -> bool {
+        required.iter().any(|term| term.as_ref().is_none_or(|it| it.matches(&self.attributes)))
+    }
+
+    fn has_labels(&self, selector: &Value) -> bool {
+        let mut wanted = selector.as_object().into_iter().flatten();
+        wanted.all(|(key, value)| self.attributes.get(key).is_some_and(|it| value == it))
+    }
+}
+
+/// Parses a NodeSelector. A term is `None` if it has an operator that labels lack, such as `Gt`.
+fn terms(required: &Value) -> Vec<Option<Selector>> {
+    let parse = |term: &Value| {
+        let lists = ["matchExpressions", "matchFields"].map(|field| term[field].as_array());
+        let rules =
+            json!({ "matchExpressions": Vec::from_iter(lists.into_iter().flatten().flatten()) });
+        Selector::try_from(serde_json::from_value::<LabelSelector>(rules).ok()?).ok()
+    };
+    required["nodeSelectorTerms"].as_array().into_iter().flatten().map(parse).collect()
+}
 
 impl ReadyNodes {
     pub async fn list(client: &Client) -> Result<Self> {
@@ -34,13 +62,21 @@ impl ReadyNodes {
 
     /// `required` is a NodeSelector. An operator that labels do not have, such as `Gt`, matches.
     pub fn satisfy(&self, required: &Value) -> bool {
-        required["nodeSelectorTerms"].as_array().into_iter().flatten().any(|term| {
-            let lists = ["matchExpressions", "matchFields"].map(|field| term[field].as_array());
-            let rules = json!({ "matchExpressions": Vec::from_iter(lists.into_iter().flatten().flatten()) });
-            let selector = serde_json::from_value::<LabelSelector>(rules).ok();
-            let selector = selector.and_then(|it| Selector::try_from(it).ok());
-            selector.is_none_or(|selector| self.0.iter().any(|node| selector.matches(node)))
-        })
+        let terms = terms(required);
+        terms.iter().any(Option::is_none) || self.0.iter().any(|node| node.satisfies(&terms))
+    }
+
+    /// Names the nodes for a Pod with this node selector, required affinity and tolerations.
+    pub fn suitable(&self, selector: &Value, required: &Value, tolerations: &[Value]) -> Vec<&str> {
+        let terms = terms(required);
+        let is_tolerated =
+            |key: &String| tolerations.iter().any(|it| it["key"].is_null() || it["key"] == **key);
+        let suits = |node: &&ReadyNode| {
+            node.has_labels(selector)
+                && (terms.is_empty() || node.satisfies(&terms))
+                && node.taints.iter().all(is_tolerated)
+        };
+        self.0.iter().filter(suits).map(|node| node.attributes["metadata.name"].as_str()).collect()
     }
 }
 
@@ -55,7 +91,7 @@ pub async fn unready_nodes(client: &Client, names: BTreeSet<String>) -> Result<B
     Ok(unready)
 }
 
-fn attributes(node: &Node) -> Option<BTreeMap<String, String>> {
+fn attributes(node: &Node) -> Option<ReadyNode> {
     let mut conditions = node.status.as_ref()?.conditions.iter().flatten();
     conditions.find(|it| it.type_ == "Ready" && it.status == "True")?;
 
@@ -66,7 +102,10 @@ fn attributes(node: &Node) -> Option<BTreeMap<String, String>> {
         let value = all.get(label).cloned();
         all.extend(value.map(|it| (label.replace("topology", "failure-domain.beta"), it)));
     }
-    Some(all)
+
+    let taints = node.spec.iter().flat_map(|spec| &spec.taints).flatten();
+    let taints = taints.filter(|it| it.effect != "PreferNoSchedule").map(|it| it.key.clone());
+    Some(ReadyNode { attributes: all, taints: taints.collect() })
 }
 
 #[cfg(test)]

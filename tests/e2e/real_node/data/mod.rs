@@ -12,6 +12,7 @@ mod no_harm;
 mod repairs;
 mod sources;
 mod storage;
+mod zones;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
