@@ -68,7 +68,8 @@ const PURE: &[&str] = &[
     "cluster/objects/legal_holds",
     "cluster/objects/third_party",
     "data/gateway/request",
-    "data/queue",
+    "data/queue/order",
+    "backup/turn",
     "data/supply",
     "data/ticket",
     "deletion/gates",
@@ -493,6 +494,7 @@ fn only_known_files_delete_objects() {
     let expected = [
         "backup/expiry/act.rs",
         "backup/snapshots/mod.rs",
+        "backup/snapshots/retake.rs",
         "check/cleanup.rs",
         "check/run.rs",
         "cluster/client/impersonate.rs",
@@ -555,7 +557,7 @@ fn only_a_removal_deletes_a_backup_or_a_part_of_one() {
         ]),
         [act]
     );
-    assert_eq!(any(&[".delete_archive("]), ["backup/act", act]);
+    assert_eq!(any(&[".delete_archive("]), ["backup/draft", act]);
     assert_eq!(any(&["delete_from_storage("]), [act, "snapshots/cleanup"]);
     assert_eq!(any(&[".delete_if_exists(", ".delete_stream("]), [""; 0]);
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::batch::View;
-use super::claim::Claim;
 use super::claims::{self, Located};
 use super::contents::{Inventory, record_bindings};
 use super::decide::replaced_namespace;
 use super::decision::{Job, SiteUpdate};
+use super::draft::{CollectedSite, Draft};
 use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
 use super::retention;
@@ -17,33 +17,11 @@ use super::unchanged::{self, ReadBack, Unchanged};
 use crate::cluster::objects::pages::{CollectError, Freshness};
 use crate::cluster::objects::site_objects::{FullObject, SharedMetadata, SiteContent, Walk};
 use crate::cluster::{Context, Error, Result, patch_site_status};
-use crate::kinds::{ChangedObjects, ReadVersions, Reason, StoredVolume, Time};
+use crate::kinds::{ChangedObjects, Reason, StoredVolume, Time};
 use crate::store::{
-    ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Contents, Entry, Expected,
-    Header, Safety, Storage, Store, StoreError, Tiers, Volumes, Written, archive, catalogue,
+    ArchiveWriter, CatalogueEntry, CataloguedData, CataloguedSnapshot, Entry, Expected, Header,
+    Safety, Storage, Store, StoreError, Tiers, Volumes, Written, archive, catalogue,
 };
-
-/// An archive that is written, but not yet verified or in the catalogue.
-pub struct Draft {
-    pub job: Job,
-    entry: CatalogueEntry,
-    written: Written,
-    read: CollectedSite,
-    same_as: Option<String>,
-}
-
-impl Draft {
-    /// Deletes the archive of a Backup that has failed. It would otherwise outlive the Site's backups.
-    pub async fn discard(self, store: &Store) {
-        if let Err(error) = store.delete_archive(&self.written.location).await {
-            tracing::warn!("cannot delete the archive of a failed Backup: {error}");
-        }
-    }
-
-    pub fn claims(&self) -> &[Claim] {
-        &self.read.tally.claims
-    }
-}
 
 /// Writes the archive. Does not modify any of the Site's objects.
 pub async fn write_draft(
@@ -66,7 +44,8 @@ pub async fn write_draft(
         }
         None => write_objects(store, &job, &view).await?,
     };
-    Ok(Draft { job, entry, written, read, same_as })
+    let entry = CatalogueEntry { keys_digest: Some(store.keys_digest()), ..entry };
+    Ok(Draft { job, entry, written, read, same_as, is_published: false })
 }
 
 pub async fn check_store(store: &Store) -> Result<(), Outcome> {
@@ -84,7 +63,7 @@ pub async fn publish(
     data: Vec<CataloguedData>,
     failed: Vec<String>,
 ) -> Result<BackupResult, Outcome> {
-    let Draft { job, entry, written, read, same_as } = draft;
+    let Draft { job, entry, written, read, same_as, is_published } = draft;
     let entry = CatalogueEntry { data, failed, ..entry };
     let inherited = claims::inherited(ctx, store, &entry, &read.tally.claims, &snapshots).await;
     snapshots.extend(inherited.map_err(discovery_failed)?);
@@ -131,7 +110,6 @@ pub async fn publish(
         resource_versions: Some(result.versions.clone()),
         changed_objects: Some(result.changed.clone()).filter(|changed| changed.count > 0),
         contents: read.contents,
-        keys_digest: Some(store.keys_digest()),
         ..entry
     };
     if let Some(contents) = &mut entry.contents {
@@ -171,7 +149,10 @@ pub async fn publish(
     if entry.can_have_tiers() {
         entry.tiers = Tiers::assign(job.keep_backups, entry.time, is_sound);
     }
-    store.add_to_catalogue(&entry).await.map_err(unavailable)?;
+    // Failures are saved before the first attempt, so its entry lacks no more than this one.
+    if !is_published {
+        store.add_to_catalogue(&entry).await.map_err(unavailable)?;
+    }
     if result.same_as.is_some() {
         ctx.metrics.unchanged_backups.inc();
     }
@@ -256,14 +237,6 @@ async fn start_walk(job: &Job, view: &View) -> Result<Walk> {
     .map_err(|error| Error::other(format!("collect the objects of Site {site}"), error))
 }
 
-struct CollectedSite {
-    tally: Tally,
-    versions: ReadVersions,
-    changed: ChangedObjects,
-    contents: Option<Contents>,
-    content_digest: Option<String>,
-}
-
 /// Writes all objects of a Site, then checks which of them changed during the backup.
 async fn write(
     writer: &mut ArchiveWriter,
@@ -284,7 +257,7 @@ async fn write(
         };
         tally.mounts.add(&object.key, live.get());
         if !derived {
-            inventory.add(&object, &view.kinds);
+            inventory.add(&object.key, &object.form, &view.kinds);
             if let Some(content) = &mut content {
                 content.add(&object.key, &live.read().unwrap_or_default());
             }

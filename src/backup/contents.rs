@@ -8,7 +8,6 @@ use serde_json::Value;
 use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::references::to_cluster_scoped;
-use crate::cluster::objects::site_objects::Collected;
 use crate::cluster::{Context, Result};
 use crate::kinds::names;
 use crate::store::{CataloguedApp, CataloguedKind, CataloguedReference, Contents};
@@ -26,26 +25,26 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    pub fn add(&mut self, object: &Collected, kinds: &Kinds) {
+    pub fn add(&mut self, key: &ObjectKey, form: &Value, kinds: &Kinds) {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        if object.key.is(names::GROUP, "App") {
+        if key.is(names::GROUP, "App") {
             self.apps.push(CataloguedApp {
-                id: text(&object.form["spec"]["id"]),
-                namespace: object.key.namespace.clone().unwrap_or_default(),
-                name: object.key.name.clone(),
+                id: text(&form["spec"]["id"]),
+                namespace: key.namespace.clone().unwrap_or_default(),
+                name: key.name.clone(),
             });
         }
         let group_of_kind = |kind: &str, group: Option<&str>| {
             Some(kinds.find_cluster_scoped(kind, group)?.resource.group.clone())
         };
-        for named in to_cluster_scoped(&object.form, group_of_kind) {
-            self.references.entry(named).or_insert_with(|| object.key.to_string());
+        for named in to_cluster_scoped(form, group_of_kind) {
+            self.references.entry(named).or_insert_with(|| key.to_string());
         }
         // Every cluster serves the core group and groups without a domain, such as `apps`.
-        if !object.key.group.contains('.') || object.key.group == names::GROUP {
+        if !key.group.contains('.') || key.group == names::GROUP {
             return;
         }
-        let (api_version, kind) = (text(&object.form["apiVersion"]), text(&object.form["kind"]));
+        let (api_version, kind) = (text(&form["apiVersion"]), text(&form["kind"]));
         if let Some(served) = kinds.find(&api_version, &kind) {
             let crd = format!("{}.{}", served.resource.plural, served.resource.group);
             self.kinds.insert(CataloguedKind { api_version, kind, crd });

@@ -548,6 +548,7 @@ fn not_succeeded(
     now: Time,
 ) -> Decision {
     let mut status = status_of(facts);
+    status.conditions.unset(ConditionType::Queued);
     // Emit an event only when the message changes, not on every attempt.
     let previous = status.conditions.get(ConditionType::Succeeded);
     let is_repeat = previous.is_some_and(|condition| condition.message == message);

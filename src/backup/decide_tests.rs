@@ -29,6 +29,7 @@ pub fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         last: None,
         attempt: "0f".to_owned(),
         api_time: Some(now()),
+        saved_status: None,
     }
 }
 

@@ -6,13 +6,16 @@ use serde_json::Value;
 
 use crate::kinds::BackupPurpose;
 use crate::kinds::{
-    Backup, ChangedObjects, Deletion, DeletionPhase, HeldBackup, KeepBackups, ReadVersions, Reason,
-    Site, StoredVolume, Time, VolumeProtection,
+    Backup, BackupStatus, ChangedObjects, Deletion, DeletionPhase, HeldBackup, KeepBackups,
+    ReadVersions, Reason, Site, StoredVolume, Time, VolumeProtection,
 };
 
 #[derive(Clone, Debug)]
 pub struct Facts {
+    /// Its status can have steps that are not saved yet.
     pub backup: Backup,
+    /// The status that the API server has.
+    pub saved_status: Option<BackupStatus>,
     pub site: Option<Site>,
     /// The raw Site for the archive, including fields that this release does not know.
     pub site_object: Arc<Value>,

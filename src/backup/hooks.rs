@@ -78,6 +78,9 @@ async fn advance(
     hooks: &[Hook],
 ) -> Result<Progress> {
     let (ctx, Some(site)) = (data.ctx, facts.site.clone()) else { return Ok(Progress::Done) };
+    if !hooks.is_empty() {
+        super::status::save(ctx, facts).await?;
+    }
     let status = facts.backup.status.clone().unwrap_or_default();
     let mut skip_reason = decide::why_hooks_are_skipped(facts);
     // The Job's name is a hash of this text. Changing it would orphan running hooks on upgrade.
@@ -140,6 +143,7 @@ async fn advance(
         facts.backup =
             patch_status_if_unchanged(&api, &precondition, json!({ (field): records }), operation)
                 .await?;
+        facts.saved_status.clone_from(&facts.backup.status);
         run.finish_recorded(&record).await;
         if let Some(event) = event {
             ctx.record_event(&facts.backup, &event).await;

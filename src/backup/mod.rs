@@ -15,6 +15,7 @@ mod contents;
 mod data;
 mod decide;
 mod decision;
+mod draft;
 mod erasure;
 pub mod expiry;
 mod facts;
@@ -28,7 +29,9 @@ mod runner;
 mod saved_files;
 pub mod schedule;
 mod snapshots;
+mod status;
 pub(crate) mod store_watch;
+mod turn;
 mod unchanged;
 mod wakeups;
 mod watch;
@@ -46,7 +49,7 @@ use self::facts::Facts;
 use self::runner::Runner;
 use self::wakeups::Wakeups;
 use crate::cluster::{Context, Error, Result, Shutdown, drive, spawn_all, write_status};
-use crate::data::{Movers, cleanup};
+use crate::data::{Movers, Queue, cleanup};
 use crate::kinds::{Backup, Time, names};
 use crate::store::Store;
 
@@ -74,19 +77,19 @@ const YIELD_INTERVAL: Duration = Duration::from_secs(10);
 pub async fn run(
     mut ctx: Context,
     store: Store,
-    max_snapshots: u16,
+    queue: Queue,
     movers: Option<Movers>,
     down: Shutdown,
 ) {
     ctx.concurrency = ctx.concurrency.min(MAX_CONCURRENT_BACKUPS);
-    let (queue, woken) = futures::channel::mpsc::unbounded();
-    let controller = watch::start(&ctx).reconcile_on(woken);
+    let (reconciles, woken) = futures::channel::mpsc::unbounded();
+    let controller = watch::start(&ctx, queue.clone()).reconcile_on(woken);
     let wakeups =
-        Wakeups { ctx: ctx.clone(), movers: movers.clone(), open: controller.store(), queue };
+        Wakeups { ctx: ctx.clone(), queue: queue.clone(), open: controller.store(), reconciles };
     let wakeups = wakeups.run(down.clone());
 
     let batches = Arc::new(Batches::of(controller.store()));
-    let runner = Arc::new(Runner::new(ctx.clone(), store, max_snapshots, movers));
+    let runner = Arc::new(Runner::new(ctx.clone(), store, queue, movers));
     let backups = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {
         reconcile(runner.clone(), batches.clone(), backup)
     });
@@ -121,6 +124,7 @@ async fn reconcile(
     let Some(mut facts) =
         observe::observe(ctx, &backup.name_any(), runner.movers.is_some()).await?
     else {
+        runner.forget(&backup.uid().unwrap_or_default());
         return Ok(Action::await_change());
     };
     if facts.backup.has_ended() {
@@ -147,16 +151,17 @@ async fn finish(ctx: &Context, facts: &Facts, decision: Decision) -> Result<Acti
         act::record_last_backup(ctx, facts, update).await?;
     }
     let api: Api<Backup> = Api::all(ctx.client.clone());
-    let old = facts.backup.status.as_ref();
+    let old = facts.saved_status.as_ref();
     write_status(&api, &facts.backup, old, &decision.status, false).await?;
     for event in &decision.events {
         ctx.record_event(&facts.backup, event).await;
     }
     // Only now, because a restart before the write would need the snapshots again.
-    if decision.status.has_ended() && decision.status.data.is_some() {
+    if decision.status.has_ended()
+        && decision.status.data.is_some()
+        && facts.backup.status.as_ref().is_some_and(|it| it.has_started())
+    {
         cleanup::after(ctx, &snapshots::owner(&facts.backup)).await;
-    } else if decision.status.has_ended() && snapshots::retake::has_discarded(facts) {
-        crate::snapshots::cleanup::after(ctx, &snapshots::owner(&facts.backup)).await?;
     }
     match decision.next {
         Next::Done => Ok(Action::await_change()),

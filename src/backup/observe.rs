@@ -57,6 +57,7 @@ pub async fn observe(ctx: &Context, name: &str, has_movers: bool) -> Result<Opti
     };
     let (site_object, attempt) = (site_object.unwrap_or_default().into(), attempt()?);
     Ok(Some(Facts {
+        saved_status: backup.status.clone(),
         backup,
         site,
         site_object,

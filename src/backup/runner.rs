@@ -1,26 +1,28 @@
-//! Takes a Backup through its steps: hooks, snapshots, hooks, archive, copies, catalogue.
+//! Takes a Backup through its steps: queue, hooks, snapshots, hooks, archive, copies, catalogue.
 //!
 //! The archive is written as soon as the snapshots are taken, so that objects and data match. It
 //! enters the catalogue only when the snapshots are ready and the data is copied, which can take hours.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use kube::{Api, ResourceExt};
+use kube::ResourceExt;
 use parking_lot::Mutex;
 
-use super::act::{self, Draft};
-use super::data::{self, Copied, Data};
+use super::data::{self, Copied, Data, Turns};
 use super::decision::{Decision, Job, Next, Step};
+use super::draft::Draft;
 use super::facts::{Facts, Outcome};
-use super::snapshots::{self, Slots};
-use super::{decide, hooks, observe};
+use super::snapshots::retake::Archive;
+use super::snapshots::{self, Taken};
+use super::status::save;
+use super::{act, decide, hooks, observe, turn};
 use crate::cluster::objects::site_objects::SharedMetadata;
-use crate::cluster::{Context, Result, write_status};
-use crate::data::Movers;
-use crate::kinds::{Backup, ConditionType, Conditions};
-use crate::store::Store;
+use crate::cluster::{Context, Result};
+use crate::data::{Movers, Queue};
+use crate::kinds::{BackupStatus, ConditionType, Conditions, Time};
+use crate::store::{CataloguedData, CataloguedSnapshot, Store};
 
 /// How long a backup runs before its status reports `Progressing`.
 const PROGRESS_DELAY: Duration = Duration::from_secs(10);
@@ -30,16 +32,43 @@ type Survey = Option<Arc<SharedMetadata>>;
 pub struct Runner {
     pub ctx: Context,
     pub store: Store,
-    slots: Slots,
+    queue: Queue,
     pub movers: Option<Movers>,
-    /// The archives that wait for snapshots or copies, by Backup UID. They are written again after a restart.
-    drafts: Mutex<HashMap<String, Draft>>,
+    /// By the UID of the Backup.
+    runs: Mutex<HashMap<String, Run>>,
+}
+
+/// What the operator remembers between the reconciles of a Backup that has started.
+struct Run {
+    /// When the work began, or continued after an interruption.
+    since: Time,
+    /// Whether the last reconcile could not work towards the archive.
+    is_interrupted: bool,
+    draft: Option<Box<Draft>>,
+    /// The temporary snapshots, once all are ready. Staging checks each of them again.
+    ready: Option<Vec<CataloguedSnapshot>>,
+    turns: Turns,
+}
+
+impl Run {
+    fn new(since: Time) -> Self {
+        Self { since, is_interrupted: false, draft: None, ready: None, turns: Turns::new() }
+    }
+}
+
+fn has_started(facts: &Facts) -> bool {
+    facts.backup.status.as_ref().is_some_and(BackupStatus::has_started)
 }
 
 impl Runner {
-    pub fn new(ctx: Context, store: Store, max_snapshots: u16, movers: Option<Movers>) -> Self {
-        let slots = Slots::new(max_snapshots.into(), ctx.metrics.snapshots_in_progress.clone());
-        Self { ctx, store, slots, movers, drafts: Mutex::default() }
+    pub fn new(ctx: Context, store: Store, queue: Queue, movers: Option<Movers>) -> Self {
+        Self { ctx, store, queue, movers, runs: Mutex::default() }
+    }
+
+    /// Forgets a Backup that was deleted.
+    pub fn forget(&self, uid: &str) {
+        self.runs.lock().remove(uid);
+        self.queue.lock().leave_all(uid);
     }
 
     fn data(&self) -> Data<'_> {
@@ -48,12 +77,32 @@ impl Runner {
 
     /// Advances an unfinished Backup as far as possible.
     pub async fn advance(&self, facts: &mut Facts, survey: Survey) -> Result<Decision> {
-        let (ctx, uid) = (&self.ctx, facts.backup.uid().unwrap_or_default());
+        let uid = facts.backup.uid().unwrap_or_default();
+        let mut run = self.runs.lock().remove(&uid).unwrap_or_else(|| Run::new(self.ctx.now()));
+        let result = self.step(facts, &mut run, survey).await;
+
+        let is = |type_| result.as_ref().is_ok_and(|it| it.status.conditions.is_true(type_));
+        let has_ended = result.as_ref().is_ok_and(|it| it.status.has_ended());
+        let mut queue = self.queue.lock();
+        match turn::occupied(&facts.backup, facts.site.as_ref()) {
+            _ if has_ended || run.is_interrupted => queue.leave_all(&uid),
+            Some(request) => queue.hold(request, Instant::now()),
+            None if is(ConditionType::Queued) && !has_started(facts) => {}
+            None => queue.leave(&uid),
+        }
+        if !has_ended && (has_started(facts) || run.draft.is_some()) {
+            self.runs.lock().insert(uid, run);
+        }
+        result
+    }
+
+    async fn step(&self, facts: &mut Facts, run: &mut Run, survey: Survey) -> Result<Decision> {
+        let ctx = &self.ctx;
         if hooks::are_overdue(facts, ctx.now()) {
             hooks::run_after_snapshot(self.data(), facts).await?;
         }
         // A backup that has its objects and data is completed even if the namespace was lost since.
-        let drafted = self.drafts.lock().get(&uid).map(|draft| draft.job.clone());
+        let drafted = run.draft.as_ref().map(|draft| draft.job.clone());
         let site_uid = facts.site.as_ref().and_then(ResourceExt::uid);
         let drafted = drafted.filter(|job| {
             site_uid.as_ref() == Some(&job.header.site.uid)
@@ -62,8 +111,11 @@ impl Runner {
         });
         let mut decision =
             match drafted.map_or_else(|| decide::decide(facts, ctx.now()), Step::BackUp) {
-                Step::Report(decision) => decision,
-                Step::BackUp(job) => self.back_up(facts, job, survey).await?,
+                Step::Report(decision) => {
+                    run.is_interrupted = true;
+                    decision
+                }
+                Step::BackUp(job) => self.back_up(facts, run, job, survey).await?,
             };
         if decision.status.conditions.is_true(ConditionType::Stalled)
             && decision.status.has_started()
@@ -80,91 +132,162 @@ impl Runner {
             }
         }
         if decision.status.has_ended() {
+            // Nothing else would delete them soon after a crash. Temporary snapshots must outlast the last write.
+            if snapshots::retake::has_discarded(facts) && !snapshots::decide::are_temporary(facts) {
+                crate::snapshots::cleanup::after(ctx, &snapshots::owner(&facts.backup)).await?;
+            }
             snapshots::decide::conclude(&mut decision.status, ctx.now());
             self.data().conclude(&mut decision.status).await?;
-            self.slots.release(&uid);
-            let unused = self.drafts.lock().remove(&uid);
-            if let Some(draft) = unused {
+            if let Some(draft) = run.draft.take() {
                 draft.discard(&self.store).await;
             }
         }
         Ok(decision)
     }
 
-    async fn back_up(&self, facts: &mut Facts, job: Job, survey: Survey) -> Result<Decision> {
-        let Self { ctx, store, .. } = self;
-        let (uid, version) =
-            (facts.backup.uid().unwrap_or_default(), facts.backup.resource_version());
-        let report =
-            |facts: &Facts, outcome: Outcome| Ok(decide::report(facts, &outcome, ctx.now()));
+    /// Plans a new Backup and waits for its turn. Returns `None` when the hooks may start.
+    async fn enter(&self, facts: &mut Facts) -> Result<Option<Decision>> {
+        let ctx = &self.ctx;
         // Hooks and snapshots run only once, so do not start them while the backup cannot be written.
-        let starts_data =
-            data::decide::wanted(facts).is_some() && data::decide::data_of(facts).is_none();
-        if (hooks::are_ahead(facts) || snapshots::need_plan(facts) || starts_data)
-            && let Err(outcome) = act::check_store(store).await
+        if (hooks::are_ahead(facts) || snapshots::are_wanted(facts))
+            && let Err(outcome) = act::check_store(&self.store).await
         {
-            return report(facts, outcome);
+            return Ok(Some(decide::report(facts, &outcome, ctx.now())));
         }
-        if let Some(decision) = self.data().prepare(facts).await? {
+
+        let mut request = turn::to_start(facts, &[], None);
+        if snapshots::are_wanted(facts) {
+            let (claims, classes) = snapshots::observe::claims(ctx, facts).await?;
+            if let Some(refusal) = snapshots::plan_for(ctx, facts, &claims, classes.as_deref()) {
+                return Ok(Some(refusal));
+            }
+            request = turn::to_start(facts, &claims, classes.as_deref());
+        }
+
+        // After a restart, the queue does not know the running movers yet.
+        if let Some(movers) = self.movers.as_ref().filter(|_| request.is_some()) {
+            movers.refresh().await?;
+        }
+        if let Some(blocker) = request.and_then(|it| self.queue.lock().ask(it, Instant::now())) {
+            return Ok(Some(turn::queued(facts, blocker, ctx.now())));
+        }
+
+        if let Some(status) = &mut facts.backup.status {
+            status.conditions.unset(ConditionType::Queued);
+        }
+        self.data().open_generation(facts).await.map(|()| None)
+    }
+
+    async fn back_up(
+        &self,
+        facts: &mut Facts,
+        run: &mut Run,
+        job: Job,
+        survey: Survey,
+    ) -> Result<Decision> {
+        let Self { ctx, store, .. } = self;
+        if run.is_interrupted {
+            if let Err(outcome) = act::check_store(store).await {
+                return Ok(decide::report(facts, &outcome, ctx.now()));
+            }
+            run.is_interrupted = false;
+            run.since = ctx.now();
+        }
+        turn::forget_plan(facts);
+        if let Some(decision) = self.data().prepare(facts) {
             return Ok(decision);
         }
-        if let Some(decision) = snapshots::prepare(ctx, &self.slots, facts).await? {
+        if !has_started(facts)
+            && let Some(decision) = self.enter(facts).await?
+        {
             return Ok(decision);
         }
         if let Some(decision) = hooks::run_before_backup(self.data(), facts).await? {
             return Ok(decision);
         }
-        let ready = match snapshots::take(ctx, facts).await? {
-            Ok(ready) => ready,
-            Err(decision) => return Ok(*decision),
+
+        if run.draft.is_none() {
+            run.draft = Draft::resume(ctx, store, facts, &job).await?.map(Box::new);
+        }
+        let archive = if run.draft.is_some() { Archive::Written } else { Archive::Due(run.since) };
+        let Taken { ready, finished } = match run.ready.clone() {
+            ready @ Some(_) => Taken { ready, finished: vec![] },
+            None => match snapshots::take(ctx, facts, archive).await? {
+                Ok(taken) => taken,
+                Err(decision) => return Ok(*decision),
+            },
         };
         if let Some(decision) = hooks::run_after_snapshot(self.data(), facts).await? {
             return Ok(decision);
         }
-        let drafted = self.drafts.lock().get(&uid).map(|draft| draft.claims().to_vec());
-        let claims = match drafted {
-            Some(claims) => claims,
-            None => {
-                // Discard the shared list if hooks may have run since it was taken.
-                let survey = survey.filter(|_| facts.backup.resource_version() == version);
-                let draft = match self
-                    .with_progress(facts, act::write_draft(ctx, store, job, survey))
-                    .await
-                {
-                    Ok(draft) => draft,
-                    Err(outcome) => return report(facts, outcome),
-                };
-                let claims = draft.claims().to_vec();
-                self.drafts.lock().insert(uid.clone(), draft);
-                claims
+
+        let draft = match &mut run.draft {
+            Some(draft) => draft,
+            none => {
+                // The shared list is older than the hooks and the snapshots.
+                let survey = survey.filter(|_| !has_started(facts));
+                match self.with_progress(facts, act::write_draft(ctx, store, job, survey)).await {
+                    Ok(draft) => none.insert(Box::new(draft)),
+                    Err(outcome) => {
+                        run.is_interrupted = true;
+                        return Ok(decide::report(facts, &outcome, ctx.now()));
+                    }
+                }
             }
         };
-        if !snapshots::decide::cover(facts, &claims) {
-            return self.include_new_claims(facts).await;
+        if let Some(status) = &mut facts.backup.status {
+            draft.record(status);
         }
-        let Some(mut ready) = ready else {
+
+        let claims = draft.claims().to_vec();
+        let mut is_covered = snapshots::decide::cover(facts, &claims);
+        if let Some(ready) = ready.as_ref().filter(|_| is_covered) {
+            is_covered = self.data().plan(facts, &claims, ready).await?;
+        }
+        snapshots::delete_finished(ctx, facts, &finished).await?;
+        if !is_covered {
+            return self.include_new_claims(facts, run).await;
+        }
+        let Some(ready) = ready else {
             return Ok(snapshots::decide::waiting(facts, ctx.now()));
         };
-        self.slots.release(&uid);
-        let stored = match self.data().copy(facts, &claims, &ready).await? {
-            Copied::All(stored) => stored,
-            Copied::Not(decision) => return Ok(*decision),
-            Copied::OtherClaims => return self.include_new_claims(facts).await,
-        };
+
+        let copied = self.data().copy(facts, &claims, &ready, &mut run.turns).await?;
+        match copied {
+            Copied::All(stored) => self.publish(facts, run, ready, stored).await,
+            Copied::Not(decision) => {
+                run.ready = snapshots::decide::are_temporary(facts).then_some(ready);
+                Ok(*decision)
+            }
+        }
+    }
+
+    async fn publish(
+        &self,
+        facts: &mut Facts,
+        run: &mut Run,
+        mut ready: Vec<CataloguedSnapshot>,
+        stored: Vec<CataloguedData>,
+    ) -> Result<Decision> {
+        let Self { ctx, store, .. } = self;
         ready.retain(|_| !snapshots::decide::are_temporary(facts));
         let failure = |facts: &Facts| {
             snapshots::decide::failure(facts, ctx.now())
                 .or_else(|| data::decide::failure(facts, ctx.now()))
         };
         // PVCs also fail while their namespace is being deleted. Such a backup must not become the newest.
-        if let Some(failure) = failure(facts)
-            && observe::is_losing_a_namespace(ctx, facts).await?
-        {
-            return Ok(failure);
+        if let Some(failure) = failure(facts) {
+            if observe::is_losing_a_namespace(ctx, facts).await? {
+                return Ok(failure);
+            }
+            save(ctx, facts).await?;
         }
+
+        // If this attempt fails, the next one continues as after a restart.
         let draft =
-            self.drafts.lock().remove(&uid).expect("only this Backup's reconcile removes it");
-        let published = act::publish(ctx, store, draft, ready, stored, decide::failed_data(facts));
+            std::mem::replace(run, Run::new(ctx.now())).draft.expect("the archive is written");
+        let claims = draft.claims().to_vec();
+        let published = act::publish(ctx, store, *draft, ready, stored, decide::failed_data(facts));
         match self.with_progress(facts, published).await {
             Ok(result) => {
                 let mut decision = match failure(facts) {
@@ -175,14 +298,17 @@ impl Runner {
                 snapshots::decide::ready(&mut decision.status, &unbound, ctx.now());
                 Ok(decision)
             }
-            Err(outcome) => report(facts, outcome),
+            Err(outcome) => Ok(decide::report(facts, &outcome, ctx.now())),
         }
     }
 
     /// Handles a PVC that was bound in the meantime: takes its snapshot, then writes the archive again.
-    async fn include_new_claims(&self, facts: &mut Facts) -> Result<Decision> {
-        let outdated = self.drafts.lock().remove(&facts.backup.uid().unwrap_or_default());
-        if let Some(draft) = outdated {
+    async fn include_new_claims(&self, facts: &mut Facts, run: &mut Run) -> Result<Decision> {
+        run.ready = None;
+        if let Some(status) = &mut facts.backup.status {
+            status.resource_versions = None;
+        }
+        if let Some(draft) = run.draft.take() {
             draft.discard(&self.store).await;
         }
         let refusal = snapshots::plan(&self.ctx, facts).await?;
@@ -198,16 +324,9 @@ impl Runner {
         if let Ok(result) = tokio::time::timeout(PROGRESS_DELAY, &mut work).await {
             return result;
         }
-        let status = decide::in_progress(facts, self.ctx.now());
-        let api: Api<Backup> = Api::all(self.ctx.client.clone());
-        match write_status(&api, &facts.backup, facts.backup.status.as_ref(), &status, false).await
-        {
-            Ok(written) => {
-                facts.backup.metadata.resource_version =
-                    written.as_ref().unwrap_or(&facts.backup).resource_version();
-                facts.backup.status = Some(status);
-            }
-            Err(error) => tracing::warn!("cannot report the progress of a Backup: {error}"),
+        facts.backup.status = Some(decide::in_progress(facts, self.ctx.now()));
+        if let Err(error) = save(&self.ctx, facts).await {
+            tracing::warn!("cannot report the progress of a Backup: {error}");
         }
         work.await
     }

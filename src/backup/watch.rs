@@ -4,28 +4,67 @@
 //! changes them, so only a small summary of each is cached.
 
 use std::future::ready;
+use std::time::Instant;
 
 use futures::TryStreamExt;
-use kube::Api;
 use kube::core::DeserializeGuard;
+use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher::Event;
 use kube::runtime::{Controller, WatchStreamExt, reflector};
+use kube::{Api, ResourceExt};
 
 use super::retention::is_pending;
+use super::turn;
 use crate::cluster::{Context, events};
+use crate::data::Queue;
 use crate::kinds::Backup;
 
 type Watched = DeserializeGuard<Backup>;
 
 /// Returns the controller for unfinished Backups. Its watch also fills [`Context::backups`].
-pub fn start(ctx: &Context) -> Controller<Watched> {
-    let (open, writer) = reflector::store();
+pub fn start(ctx: &Context, queue: Queue) -> Controller<Watched> {
+    let (open, mut writer) = reflector::store();
     let index = ctx.backups.clone();
+    let cache = open.clone();
+
     let changed = events(Api::all(ctx.client.clone()), None).try_filter_map(move |event| {
         index.lock().apply(&event);
-        ready(Ok(without_finished(event)))
+        let Some(event) = without_finished(event) else { return ready(Ok(None)) };
+        update_queue(&queue, &event);
+
+        let is_own_write = is_own_write(&cache, &event);
+        writer.apply_watcher_event(&event);
+        ready(Ok((!is_own_write).then_some(event)))
     });
-    Controller::for_stream(changed.reflect(writer).applied_objects(), open)
+    Controller::for_stream(changed.applied_objects(), open)
+}
+
+/// Counts the snapshots from before a restart, before any other Backup can ask for its turn.
+fn update_queue(queue: &Queue, event: &Event<Watched>) {
+    match event {
+        Event::InitApply(DeserializeGuard(Ok(backup))) => {
+            if let Some(request) = turn::occupied(backup, None) {
+                queue.lock().hold(request, Instant::now());
+            }
+        }
+        Event::Delete(backup) => queue.lock().leave_all(&backup.uid().unwrap_or_default()),
+        _ => {}
+    }
+}
+
+/// Whether only the status of a running Backup has changed. The reconcile that wrote it has set the time of the next.
+fn is_own_write(cache: &Store<Watched>, event: &Event<Watched>) -> bool {
+    let Event::Apply(DeserializeGuard(Ok(new))) = event else { return false };
+    let Some(old) = cache.get(&ObjectRef::new(&new.name_any())) else { return false };
+
+    old.0.as_ref().is_ok_and(|old| {
+        !new.has_ended()
+            && !old.has_ended()
+            && old.metadata.uid == new.metadata.uid
+            && old.metadata.generation == new.metadata.generation
+            && old.labels() == new.labels()
+            && old.annotations() == new.annotations()
+    })
 }
 
 /// Keeps the Backups that need no reconcile out of the controller's cache.

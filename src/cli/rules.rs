@@ -196,6 +196,16 @@ pub fn rules() -> Vec<Rule> {
             runbook: "backups-overdue",
         },
         Rule {
+            alert: "ReprieveBackupsQueued",
+            expr: format!("max(reprieve_backup_queue_wait_seconds) > {}", crate::kinds::Backup::MAX_QUEUED_SECONDS),
+            pending: "5m",
+            severity: "warning",
+            summary: "Backups wait too long for snapshots or movers",
+            description: "A Backup is still in the queue after {{ $value | humanizeDuration }}, so its \
+                 Site's objects and files are saved that much later than planned.",
+            runbook: "backups-queued",
+        },
+        Rule {
             alert: "ReprieveChangesUnsaved",
             expr: "max(reprieve_longest_unsaved_seconds) and max(reprieve_sites_unsaved) > 0".to_owned(),
             pending: "15m",

@@ -42,13 +42,29 @@ impl Loop for Cleanup {
 
     async fn reconcile(&mut self) -> Result<Duration> {
         let key = self.movers.ticket_key().await;
-        let collected = collect(&self.movers.ctx, self.round == 0).await;
-        let refreshed = self.movers.refresh().await;
+        let collected = collect(&self.movers, self.round == 0).await;
+        let refreshed = self.movers.refresh().await.and(dequeue_deleted(&self.movers).await);
         self.round = (self.round + 1) % ROUNDS_PER_FULL_SCAN;
 
         key.and(collected).and(refreshed)?;
         Ok(INTERVAL)
     }
+}
+
+/// Frees the positions of the Restores that have ended or were deleted.
+async fn dequeue_deleted(movers: &Movers) -> Result<()> {
+    let mut owners = Vec::from_iter(
+        movers.queue.lock().owners().filter(|it| it.kind == Owner::RESTORE).cloned(),
+    );
+    owners.sort_by(|a, b| a.uid.cmp(&b.uid));
+    owners.dedup();
+
+    for owner in owners {
+        if !is_running(&movers.ctx, owner.clone()).await? {
+            movers.queue.lock().leave_all(&owner.uid);
+        }
+    }
+    Ok(())
 }
 
 async fn objects(ctx: &Context, labels: &str) -> Result<Vec<Value>> {
@@ -60,7 +76,8 @@ async fn objects(ctx: &Context, labels: &str) -> Result<Vec<Value>> {
     Ok(all)
 }
 
-async fn collect(ctx: &Context, is_full_scan: bool) -> Result<()> {
+async fn collect(movers: &Movers, is_full_scan: bool) -> Result<()> {
+    let ctx = &movers.ctx;
     let mut all = objects(ctx, LABEL_MOVER).await?;
     all.extend(
         snapshots::api::list(&ctx.client, content_kind(), LABEL_MOVER).await?.unwrap_or_default(),
@@ -69,6 +86,10 @@ async fn collect(ctx: &Context, is_full_scan: bool) -> Result<()> {
         all.iter().filter_map(|it| Owner::in_label(it, LABEL_MOVER)).collect();
     owners.sort_by(|a, b| a.uid.cmp(&b.uid));
     owners.dedup();
+    // A waiting Backup leaves the queue when it ends, so it need not be read.
+    owners.retain(|it| {
+        it.kind != Owner::BACKUP || !movers.queue.lock().waiting().any(|queued| queued.owner == *it)
+    });
     let mut result = Ok(());
     for owner in owners {
         if !is_running(ctx, owner.clone()).await? {

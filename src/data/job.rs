@@ -10,7 +10,7 @@ use crate::cluster::objects::digest::digest_of;
 use crate::cluster::objects::hold_record::merge;
 use crate::hooks::job::{pod_problem, read};
 use crate::kinds::format::duration;
-use crate::kinds::{HookState, names};
+use crate::kinds::{HookState, Time, names};
 use crate::snapshots::objects::{Owner, quantity};
 use crate::store::{Placement, Repository};
 
@@ -221,6 +221,11 @@ fn termination(pod: &Value) -> &Value {
 }
 
 impl LiveMover {
+    pub fn age(&self, now: Time) -> i64 {
+        let created = Time::deserialize(&self.job["metadata"]["creationTimestamp"]);
+        created.map_or(0, |created| now.seconds_since(created))
+    }
+
     pub fn has_ended(&self) -> bool {
         read(&self.job).end.is_some()
     }

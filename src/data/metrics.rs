@@ -18,6 +18,8 @@ metrics! {
         pub running: Gauge = "movers_running",
         /// Volumes and dumps that are waiting for a free mover
         pub waiting: Gauge = "movers_waiting",
+        /// Age of the oldest Backup that is waiting for its turn at the snapshots or the movers
+        pub longest_wait: Gauge = "backup_queue_wait_seconds",
         /// PVCs and dumps in finished backups, by result: stored, failed, or not_stored if the backup
         /// did not copy them
         copies: Family<CopyResult, Counter> = "data_copies",
@@ -46,5 +48,6 @@ impl ControllerMetrics for DataMetrics {
     fn clear(&self) {
         self.running.set(0);
         self.waiting.set(0);
+        self.longest_wait.set(0);
     }
 }

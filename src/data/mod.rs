@@ -18,13 +18,16 @@ pub mod mover;
 mod movers;
 mod new_repository;
 mod pull_secrets;
-mod queue;
+pub mod queue;
+pub mod refusal;
 pub mod report;
+mod roster;
 pub mod supply;
 pub mod ticket;
 pub mod volumes;
+pub mod watch;
 
 pub use job::{Direction, MoverSettings, Transfer};
 pub use movers::{Movers, Progress};
 pub use new_repository::NewRepository;
-pub use queue::Rank;
+pub use queue::{Queue, Rank, Urgency};

@@ -14,8 +14,10 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::job::{Direction, LiveMover, MoverSettings, Transfer};
 use super::metrics::DataMetrics;
 use super::mount_results::MountResults;
-use super::queue::{MAX_START, Queue};
+use super::queue::{Limit, Need, Queue, Request};
+use super::refusal;
 use super::report::{Cause, Failure, Report, hex};
+use super::roster::{Entry, Roster};
 use super::supply::describe_taken;
 use super::ticket::{Access, KEY_BYTES, TicketKey};
 use super::volumes;
@@ -25,11 +27,11 @@ use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::objects::disks::warnings::volume_warnings;
 use crate::cluster::objects::untyped::{self, api_kind};
 use crate::cluster::{Context, Error, Result};
-use crate::kinds::{Time, names};
+use crate::kinds::names;
 use crate::store::{Placement, Repository, Store};
 
 /// How long callers share one list of the Jobs and their Pods.
-const MAX_AGE: Duration = Duration::from_secs(1);
+const MAX_AGE: Duration = Duration::from_secs(10);
 /// How long a Pod may be pending before its events are read.
 const USUAL_START_SECONDS: i64 = 20;
 /// A ticket outlasts its Job by this time, because clocks differ.
@@ -52,21 +54,12 @@ pub struct Movers {
     pub(super) ctx: Context,
     pub(super) store: Store,
     pub(super) settings: Arc<MoverSettings>,
-    limit: usize,
-    state: Arc<Mutex<State>>,
+    pub(crate) queue: Queue,
+    pub(super) roster: Arc<Mutex<Roster>>,
     pub volumes: VolumeIndex,
     pub mount_results: Arc<parking_lot::Mutex<MountResults>>,
     /// The bytes that the next attempt of a transfer requests. After a restart, it begins with the first size again.
     pub larger_volumes: Arc<parking_lot::Mutex<HashMap<String, i64>>>,
-}
-
-#[derive(Default)]
-struct State {
-    queue: Queue,
-    live: HashMap<String, LiveMover>,
-    listed: Option<Instant>,
-    /// Whether each Job may use its volume, once that is decided.
-    admitted: HashMap<String, Result<(), Failure>>,
 }
 
 pub(super) fn random_hex(bytes: usize) -> Result<String> {
@@ -107,13 +100,20 @@ pub(super) async fn live_movers(ctx: &Context, labels: &str) -> Result<HashMap<S
 }
 
 impl Movers {
-    pub fn new(ctx: Context, store: Store, settings: MoverSettings, limit: u16) -> Self {
+    pub fn new(
+        ctx: Context,
+        store: Store,
+        settings: MoverSettings,
+        queue: Queue,
+        limit: u16,
+    ) -> Self {
+        queue.lock().movers = Limit::new(Some(limit), 0);
         Self {
             ctx,
             store,
             settings: Arc::new(settings),
-            limit: limit.into(),
-            state: Arc::default(),
+            queue,
+            roster: Arc::default(),
             volumes: VolumeIndex::default(),
             mount_results: Arc::default(),
             larger_volumes: Arc::default(),
@@ -121,85 +121,99 @@ impl Movers {
     }
 
     pub fn limit(&self) -> usize {
-        self.limit
+        self.queue.lock().movers.count
     }
 
-    /// Returns the number of transfers that wait for a mover.
-    pub async fn waiting(&self) -> usize {
-        self.state.lock().await.queue.waiting(Instant::now())
+    /// Passes the number of running movers on to the queue and the metrics.
+    pub(super) fn count(&self, roster: &Roster) {
+        let running = roster.running(self.ctx.now());
+        self.queue.lock().running = running;
+        self.ctx.metrics.of::<DataMetrics>().running.set(running.total() as i64);
     }
 
-    fn age(&self, mover: &LiveMover) -> i64 {
-        let created =
-            serde_json::from_value::<Time>(mover.job["metadata"]["creationTimestamp"].clone());
-        created.map_or(0, |created| self.ctx.now().seconds_since(created))
-    }
-
-    fn running(&self, state: &State) -> usize {
-        let is_stuck =
-            |it: &LiveMover| it.is_pending() && self.age(it) > MAX_START.as_secs() as i64;
-        let is_refused = |name: &str| state.admitted.get(name).is_some_and(Result::is_err);
-        state
-            .live
-            .iter()
-            .filter(|(name, it)| !it.has_ended() && !is_stuck(it) && !is_refused(name))
-            .count()
-    }
-
-    /// Lists the Jobs unless that was done a moment ago, and updates the metrics.
-    pub(super) async fn refresh(&self) -> Result<()> {
+    /// Lists the Jobs unless that was done a moment ago.
+    pub async fn refresh(&self) -> Result<()> {
         self.current().await.map(drop)
     }
 
-    /// Makes the next caller list the Jobs, because one has ended.
+    /// Makes the next caller list the Jobs.
     pub async fn forget_list(&self) {
-        self.state.lock().await.listed = None;
+        self.roster.lock().await.listed = None;
     }
 
-    async fn current(&self) -> Result<MutexGuard<'_, State>> {
-        let mut state = self.state.lock().await;
-        if state.listed.is_some_and(|at| at.elapsed() < MAX_AGE) {
-            return Ok(state);
+    async fn current(&self) -> Result<MutexGuard<'_, Roster>> {
+        let mut roster = self.roster.lock().await;
+        if roster.listed.is_none_or(|at| at.elapsed() >= MAX_AGE) {
+            roster.replace(live_movers(&self.ctx, names::LABEL_MOVER).await?);
+            self.count(&roster);
         }
-        let live = live_movers(&self.ctx, names::LABEL_MOVER).await?;
-        state.admitted.retain(|name, _| live.contains_key(name));
-        (state.live, state.listed) = (live, Some(Instant::now()));
-        let metrics = self.ctx.metrics.of::<DataMetrics>();
-        metrics.running.set(self.running(&state) as i64);
-        metrics.waiting.set(state.queue.waiting(Instant::now()) as i64);
-        Ok(state)
+        Ok(roster)
     }
 
     /// Returns the progress of a transfer, and queues it if it has no Job. It makes requests of its own
     /// only while a Job waits for its volume, so a thousand transfers can ask every second.
     pub async fn poll(&self, transfer: &Transfer) -> Result<Progress> {
-        let (name, mut state) = (transfer.name(), self.current().await?);
-        if let Some(mover) = state.live.get(&name) {
-            let running = || Progress::Running(mover.problem().map(|it| it.message));
-            let progress = mover
-                .result()
-                .or_else(|| mover.not_started(self.age(mover)))
-                .map_or_else(running, Progress::Ended);
-            let (waits, timeout_seconds) = (mover.awaits_admission(), mover.timeout_seconds());
-            let mut admitted = state.admitted.get(&name).cloned();
-            drop(state);
-            if admitted.is_none() && waits {
-                admitted = self.admit(&Transfer { timeout_seconds, ..transfer.clone() }).await?;
-                self.state.lock().await.admitted.extend(admitted.clone().map(|it| (name, it)));
+        let name = transfer.name();
+        let mut roster = self.current().await?;
+        let Some(entry) = roster.jobs.get_mut(&name) else {
+            let request = Request {
+                name,
+                owner: transfer.owner.clone(),
+                rank: transfer.rank,
+                need: Need::Mover,
+            };
+            let blocker = self.queue.lock().ask(request, Instant::now());
+            return Ok(if blocker.is_none() { Progress::Turn } else { Progress::Queued });
+        };
+
+        let mover = &entry.mover;
+        entry.transfer.get_or_insert_with(|| Transfer {
+            timeout_seconds: mover.timeout_seconds(),
+            ..transfer.clone()
+        });
+        let progress = match mover.result().or_else(|| mover.not_started(mover.age(self.ctx.now())))
+        {
+            Some(report) => Progress::Ended(report),
+            None => Progress::Running(mover.problem().map(|it| it.message)),
+        };
+        drop(roster);
+
+        Ok(self.admit_once(&name).await?.map_or(progress, |it| Progress::Ended(Report::Failed(it))))
+    }
+
+    /// Decides the admission of a Job if that is due. Returns why it may not run.
+    pub(super) async fn admit_once(&self, name: &str) -> Result<Option<Failure>> {
+        let (transfer, credentials) = match self.roster.lock().await.jobs.get(name) {
+            Some(Entry { admitted: Some(result), .. }) => return Ok(result.clone().err()),
+            Some(Entry { mover, transfer: Some(transfer), credentials, .. })
+                if mover.awaits_admission() =>
+            {
+                (transfer.clone(), credentials.clone())
             }
-            return Ok(match admitted {
-                Some(Err(failure)) => Progress::Ended(Report::Failed(failure)),
-                _ => progress,
-            });
+            _ => return Ok(None),
+        };
+
+        let Some(result) = self.admit(&transfer, credentials).await? else { return Ok(None) };
+        self.record_admission(name, result.clone()).await;
+        Ok(result.err())
+    }
+
+    async fn record_admission(&self, name: &str, result: Result<(), Failure>) {
+        let mut roster = self.roster.lock().await;
+        if let Some(entry) = roster.jobs.get_mut(name) {
+            entry.admitted = Some(result);
+            entry.credentials = None;
         }
-        let free = self.limit.saturating_sub(self.running(&state));
-        let is_turn = state.queue.ask(&name, transfer.rank, free, Instant::now());
-        Ok(if is_turn { Progress::Turn } else { Progress::Queued })
+        self.count(&roster);
     }
 
     /// Lets a Pod start if it has the volume that was meant, and does not write to shared storage. With
     /// `WaitForFirstConsumer`, the volume exists only after the Pod. Returns `None` until then.
-    async fn admit(&self, transfer: &Transfer) -> Result<Option<Result<(), Failure>>> {
+    async fn admit(
+        &self,
+        transfer: &Transfer,
+        credentials: Option<Value>,
+    ) -> Result<Option<Result<(), Failure>>> {
         let claim = volumes::claim_of(&transfer.name());
         let (Some(claim), Some(live)) = volumes::claim_and_volume(&self.ctx, &claim).await? else {
             return Ok(None);
@@ -212,7 +226,7 @@ impl Movers {
             return Ok(Some(Err(Failure::new(Cause::Occupied, why))));
         }
         if transfer.direction == Direction::Backup {
-            return self.provide_secret(transfer).await.map(Some);
+            return self.provide_secret(transfer, credentials).await.map(Some);
         }
         let all = self.volumes.get(&self.ctx.client, &transfer.owner.uid).await?;
         let (volume, original) =
@@ -228,16 +242,25 @@ impl Movers {
         {
             volumes::set_half_filled(&self.ctx, &target, Some(transfer)).await?;
         }
-        self.provide_secret(transfer).await.map(Some)
+        self.provide_secret(transfer, credentials).await.map(Some)
     }
 
-    async fn provide_secret(&self, transfer: &Transfer) -> Result<Result<(), Failure>> {
+    async fn credentials_for(&self, transfer: &Transfer) -> Result<Result<Value, Failure>> {
         let access =
             if transfer.direction == Direction::Backup { Access::Append } else { Access::Read };
-        let data = match self
-            .credentials(&transfer.repository, access, transfer.deadline_seconds())
-            .await?
-        {
+        self.credentials(&transfer.repository, access, transfer.deadline_seconds()).await
+    }
+
+    async fn provide_secret(
+        &self,
+        transfer: &Transfer,
+        known: Option<Value>,
+    ) -> Result<Result<(), Failure>> {
+        let credentials = match known {
+            Some(known) => Ok(known),
+            None => self.credentials_for(transfer).await?,
+        };
+        let data = match credentials {
             Ok(data) => json!({ "stringData": data }),
             Err(failure) => return Ok(Err(failure)),
         };
@@ -253,13 +276,18 @@ impl Movers {
     /// Like [`Movers::poll`], but also finds out why a Job does not start, and logs a failure.
     pub async fn progress(&self, transfer: &Transfer) -> Result<Progress> {
         let (name, progress) = (transfer.name(), self.poll(transfer).await?);
-        let Some(mover) = self.state.lock().await.live.get(&name).cloned() else {
+        let Some(mover) = self.roster.lock().await.jobs.get(&name).map(|it| it.mover.clone())
+        else {
             return Ok(progress);
         };
         match &progress {
             Progress::Running(_)
-                if mover.is_pending() && self.age(&mover) > USUAL_START_SECONDS =>
+                if mover.is_pending() && mover.age(self.ctx.now()) > USUAL_START_SECONDS =>
             {
+                if let Some(failure) = refusal::of_pod(&self.ctx, &mover).await? {
+                    self.record_admission(&name, Err(failure.clone())).await;
+                    return Ok(Progress::Ended(Report::Failed(failure)));
+                }
                 let warnings = volume_warnings(&self.ctx.client, names::DATA_NAMESPACE).await;
                 let see = format!(
                     "the mover has not started; see kubectl describe job/{name} pvc/{name} -n {}",
@@ -303,27 +331,35 @@ impl Movers {
         shared: bool,
     ) -> Result<Result<(), Failure>> {
         let provided = match transfer.needs_admission(shared) {
-            _ if !transfer.direction.uses_repository() => Ok(()),
+            _ if !transfer.direction.uses_repository() => Ok(None),
             // The Secret follows in `admit`. A missing key must fail before a volume is provisioned.
-            true => self.credentials(&transfer.repository, Access::Read, 0).await?.map(drop),
-            false => self.provide_secret(transfer).await?,
+            true => self.credentials_for(transfer).await?.map(Some),
+            false => self.provide_secret(transfer, None).await?.map(|()| None),
         };
-        if provided.is_err() {
-            return Ok(provided);
-        }
+        let credentials = match provided {
+            Ok(credentials) => credentials,
+            Err(failure) => return Ok(Err(failure)),
+        };
         super::pull_secrets::provide(&self.ctx, &self.settings.image_pull_secrets).await?;
+
         let job = transfer.job(&self.settings, args, placement, shared);
         // Hold the lock, so that no list from before the Job replaces this entry.
-        let mut state = self.state.lock().await;
-        untyped::create(&self.ctx.client, &job).await?;
-        state.queue.remove(&transfer.name());
-        state.live.insert(transfer.name(), LiveMover { job, pods: vec![] });
+        let mut roster = self.roster.lock().await;
+        if let Err(error) = untyped::create(&self.ctx.client, &job).await {
+            return refusal::of_request(&error).map(Err).ok_or(error);
+        }
+
+        let mover = LiveMover { job, pods: vec![] };
+        let entry = Entry { mover, transfer: Some(transfer.clone()), credentials, admitted: None };
+        roster.jobs.insert(transfer.name(), entry);
+        self.count(&roster);
+        self.withdraw(transfer);
         Ok(Ok(()))
     }
 
-    /// Gives up the turn of a transfer that cannot start.
-    pub async fn withdraw(&self, transfer: &Transfer) {
-        self.state.lock().await.queue.remove(&transfer.name());
+    /// Removes a transfer from the queue.
+    pub fn withdraw(&self, transfer: &Transfer) {
+        self.queue.lock().leave(&transfer.name());
     }
 
     /// Returns the environment with which restic reaches one repository for this many seconds.

@@ -140,6 +140,16 @@ impl Backup {
         self.status.as_ref().is_some_and(BackupStatus::is_partial)
     }
 
+    /// The longest wait in the queue that still gives hourly backups on change.
+    pub(crate) const MAX_QUEUED_SECONDS: i64 = 3600;
+
+    /// Returns the age of a Backup that is waiting in the queue.
+    pub(crate) fn queued_seconds(&self, now: Time) -> Option<i64> {
+        let created = Time::from(self.metadata.creation_timestamp.as_ref()?);
+        let is_queued = self.status.as_ref()?.conditions.is_true(ConditionType::Queued);
+        (is_queued && !self.has_ended()).then(|| now.seconds_since(created))
+    }
+
     /// Returns whether the Backup saves a state that is being repaired.
     pub fn is_safety(&self) -> bool {
         self.spec.purpose == BackupPurpose::Manual

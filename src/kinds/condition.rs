@@ -107,6 +107,8 @@ condition_types! {
     /// The PVCs of each Pod were saved at one instant. This condition is informational, and is present
     /// only while it is `False`.
     VolumesConsistent,
+    /// The Backup waits for its turn at the snapshots or the movers. This condition is present only while it is `True`.
+    Queued,
     /// The recycle bin has the volume of a deleted PVC of the Site (abnormal-true).
     VolumesInBin,
     /// The circuit breaker has tripped. It is present while the breaker is on or tripped.

@@ -116,7 +116,7 @@ conditions! {
         Stalled: SiteNotFound EntityNotActive HookFailed HookTimedOut HookRefused HookLost
             ArchiveInvalid SnapshotUnsupported SnapshotFailed SnapshotMissing DataUnsupported DataIncomplete
             DataDamaged;
-        [VolumesConsistent: SavedSeparately; Reconciled: ReconcileFailed;]
+        [VolumesConsistent: SavedSeparately; Queued: CopyingData SnapshotLimitReached; Reconciled: ReconcileFailed;]
     }
     "Restore" {
         Succeeded: Verified Progressing RequestStillOpen Restoring StoreUnavailable DiscoveryFailed

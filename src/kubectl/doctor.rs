@@ -25,6 +25,7 @@ pub async fn doctor(session: &Session) -> Result<Exit> {
     let mut findings = findings(&facts, &session.reader);
     findings.extend(super::view::protections::findings(&facts, session.reader.now));
     findings.extend(super::view::breaker::findings(&facts.policies));
+    findings.extend(super::view::queue::finding(&facts.backups, session.reader.now));
     findings.push(super::view::coverage::finding(&facts));
     let lease = session.lease(names::STORE_LEASE).await;
     findings.push(super::view::store_owner::finding(lease.as_ref()));

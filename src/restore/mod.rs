@@ -168,7 +168,10 @@ async fn reconcile(reconciler: Reconciler, restore: Arc<Restore>) -> Result<Acti
             decision
         }
     };
-    if decision.requeue.is_none() && reconciler.movers.is_some() && !had_ended {
+    if let Some(movers) =
+        reconciler.movers.as_ref().filter(|_| decision.requeue.is_none() && !had_ended)
+    {
+        movers.queue.lock().leave_all(&uid);
         data::cleanup::after(ctx, &Owner::restore(&name, &uid)).await;
     }
     if decision.requeue.is_none() {

@@ -49,6 +49,12 @@ pub fn archive(site_id: &str, backup: &str, backup_uid: &str, attempt: &str) -> 
     format!("{}/{backup}.{uid}.{attempt}{ARCHIVE_SUFFIX}", site_directory(site_id))
 }
 
+/// Whether two locations are archives from attempts of the same Backup. The later one sorts last.
+pub fn are_of_one_backup(a: &str, b: &str) -> bool {
+    let [a, b] = [a, b].map(|it| Some(it.strip_suffix(ARCHIVE_SUFFIX)?.rsplit_once('.')?.0));
+    a.is_some() && a == b
+}
+
 /// What the name of a backup's files says about it, so that a reader can skip its catalogue entry.
 /// Modification times would not do, because they change when a bucket is copied.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -577,3 +577,15 @@ tests:
       - expr: count(ALERTS{alertname="ReprieveChangesUnsaved", alertstate="firing", severity="warning"})
         eval_time: 17m
         exp_samples: [{labels: '{}', value: 1}]
+
+  - name: ReprieveBackupsQueued fires five minutes after an hour's wait
+    interval: 1m
+    input_series:
+      - series: reprieve_backup_queue_wait_seconds
+        values: '3540+60x30'
+    alert_rule_test:
+      - {alertname: ReprieveBackupsQueued, eval_time: 6m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ReprieveBackupsQueued", alertstate="firing", severity="warning"})
+        eval_time: 7m
+        exp_samples: [{labels: '{}', value: 1}]

@@ -102,6 +102,7 @@ impl Cluster {
             last: None,
             attempt: String::new(),
             api_time: None,
+            saved_status: None,
         }
     }
 

@@ -191,6 +191,18 @@ spec:
       for: 5m
       labels:
         severity: critical
+    - alert: ReprieveBackupsQueued
+      annotations:
+        description: >-
+          A Backup is still in the queue after {{ $value | humanizeDuration }}, so its
+          Site's objects and files are saved that much later than planned.
+        runbook: docs/runbooks/backups-queued.md
+        runbook_url: docs/runbooks/backups-queued.md
+        summary: Backups wait too long for snapshots or movers
+      expr: max(reprieve_backup_queue_wait_seconds) > 3600
+      for: 5m
+      labels:
+        severity: warning
     - alert: ReprieveChangesUnsaved
       annotations:
         description: >-

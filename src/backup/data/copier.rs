@@ -1,6 +1,5 @@
 //! Advances the copies of one Backup, and describes the finished ones for the catalogue.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use tokio::sync::{Mutex, OnceCell};
@@ -11,13 +10,14 @@ use crate::backup::claim::Claim;
 use crate::backup::claims;
 use crate::backup::facts::Facts;
 use crate::backup::snapshots::owner;
+use crate::backup::turn;
 use crate::cluster::objects::disks::volume::Volume;
 use crate::cluster::runtime::schedule::Schedule;
 use crate::cluster::{Context, Error, EventRecord, Result};
 use crate::data::generations::{Need, with_tiers};
 use crate::data::mover::PARTS;
 use crate::data::report::{Cause, Failure, Report};
-use crate::data::{Direction, Movers, Progress, Rank, Transfer, cleanup, dumps, volumes};
+use crate::data::{Direction, Movers, Progress, Transfer, cleanup, dumps, refusal, volumes};
 use crate::kinds::format::size;
 use crate::kinds::{BackupPurpose, Consistency, CopyState, DataCopy, Reason, Site, Time};
 use crate::snapshots::api::storage_class;
@@ -34,6 +34,20 @@ const MIN_SHRINKING_BYTES: i64 = 1 << 20;
 /// The default deadline allows for a clone that is read this slowly.
 const MIN_BYTES_PER_SECOND: f64 = (5 << 20) as f64;
 const MAX_TIMEOUT_SECONDS: i64 = 172_800;
+/// A shorter wait for the snapshot controller is not worth a write of the status.
+const USUAL_STAGING_SECONDS: i64 = 60;
+
+/// When each copy first had its turn, by name. A restart gives a copy its full time again.
+pub type Turns = BTreeMap<String, Time>;
+
+/// The state of a copy after a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Advanced {
+    Queued,
+    Running,
+    Ended,
+    FoundDamage,
+}
 
 pub struct Copier<'a> {
     pub ctx: &'a Context,
@@ -60,11 +74,7 @@ impl Copier<'_> {
             repository: self.repository.clone(),
             direction: if copy.volume.is_some() { Direction::Backup } else { Direction::Check },
             timeout_seconds: self.site.spec.data.clone().unwrap_or_default().copy_timeout(),
-            rank: Rank {
-                is_backup: true,
-                priority: Reverse(self.site.spec.priority),
-                ..Rank::default()
-            },
+            rank: turn::rank(&self.facts.backup, Some(self.site)),
         }
     }
 
@@ -162,26 +172,48 @@ impl Copier<'_> {
         }))
     }
 
-    /// Takes the next step of a pending copy. Returns whether it has found damage in the repository.
-    pub async fn advance(&self, copy: &mut DataCopy) -> Result<bool> {
+    /// Takes the next step of a pending copy.
+    pub async fn advance(&self, copy: &mut DataCopy, turns: &mut Turns) -> Result<Advanced> {
         let transfer = self.transfer(copy);
-        let failure = match self.movers.progress(&transfer).await? {
+        let progress = match self.movers.progress(&transfer).await {
+            Ok(progress) => progress,
+            Err(error) => {
+                Progress::Ended(Report::Failed(refusal::of_request(&error).ok_or(error)?))
+            }
+        };
+        let now = self.ctx.now();
+        let elapsed = match progress {
+            Progress::Queued => 0,
+            _ => now.seconds_since(*turns.entry(copy.name.clone()).or_insert(now)),
+        };
+        // This limits the attempts to start. A running mover measures its own progress.
+        let is_overdue = elapsed > transfer.timeout_seconds;
+
+        let failure = match progress {
             Progress::Queued => {
                 copy.message = Some("waiting for a free mover".to_owned());
-                return Ok(false);
+                return Ok(Advanced::Queued);
             }
             Progress::Running(problem) => {
                 copy.message = problem;
-                return Ok(false);
+                return Ok(Advanced::Running);
             }
-            Progress::Turn => match self.start(copy, &transfer).await? {
-                Ok(()) => return Ok(false),
-                Err(failure) => failure,
+            Progress::Turn => match self.start(copy, &transfer, elapsed).await {
+                Ok(Ok(())) => return Ok(Advanced::Running),
+                Ok(Err(failure)) => failure,
+                Err(error) if let Some(failure) = refusal::of_request(&error) => failure,
+                Err(error) if is_overdue => Failure::new(Cause::Transient, error.to_string()),
+                // An exhausted quota must not stop the other copies, whose end may free it.
+                Err(error) if error.status().is_some_and(|it| it.code == 403) => {
+                    copy.message = Some(error.to_string());
+                    return Ok(Advanced::Running);
+                }
+                Err(error) => return Err(error),
             },
             Progress::Ended(Report::Copied(content)) => {
                 (copy.state, copy.content, copy.message) = (CopyState::Stored, Some(content), None);
-                copy.time.get_or_insert(self.ctx.now());
-                return Ok(false);
+                copy.time.get_or_insert(now);
+                return Ok(Advanced::Ended);
             }
             // The Pods of a Job that has timed out are gone, so only the status knows their problem.
             Progress::Ended(Report::Failed(failure)) => match &copy.message {
@@ -195,15 +227,17 @@ impl Copier<'_> {
             },
             Progress::Ended(Report::Done | Report::Salvaged(_)) => {
                 let why = "the mover's Pod was deleted with its result";
-                if self.is_overdue(&transfer) {
+                if is_overdue {
                     Failure::new(Cause::Transient, why)
                 } else {
                     copy.message = Some(format!("{why}; starting it again"));
-                    return cleanup::release(self.ctx, &transfer, false).await.map(|()| false);
+                    return cleanup::release(self.ctx, &transfer, false)
+                        .await
+                        .map(|()| Advanced::Running);
                 }
             }
         };
-        self.movers.withdraw(&transfer).await;
+        self.movers.withdraw(&transfer);
         copy.time.get_or_insert(self.ctx.now());
         let (mark, advice) = match failure.cause {
             Cause::Damage | Cause::IndexDamage => (Some(Mark::Damaged), ""),
@@ -217,16 +251,16 @@ impl Copier<'_> {
         if let Some(mark) = mark {
             self.store.mark_generation(&self.repository, mark).await.map_err(unavailable)?;
         }
-        Ok(failure.cause.is_damage())
+        Ok(if failure.cause.is_damage() { Advanced::FoundDamage } else { Advanced::Ended })
     }
 
-    /// Limits repeated Jobs, each of which has its own deadline.
-    fn is_overdue(&self, transfer: &Transfer) -> bool {
-        let created = self.facts.backup.metadata.creation_timestamp.as_ref().map(Time::from);
-        created.is_some_and(|time| self.ctx.now().seconds_since(time) > transfer.timeout_seconds)
-    }
-
-    async fn start(&self, copy: &mut DataCopy, transfer: &Transfer) -> Result<Result<(), Failure>> {
+    /// `elapsed` is the number of seconds since the copy's first turn.
+    async fn start(
+        &self,
+        copy: &mut DataCopy,
+        transfer: &Transfer,
+        elapsed: i64,
+    ) -> Result<Result<(), Failure>> {
         let refuse = |why: String| Ok(Err(Failure::new(Cause::Permanent, why)));
         copy.message = None;
         let Some(volume) = &copy.volume else {
@@ -258,8 +292,12 @@ impl Copier<'_> {
                 Availability::Ready => {}
                 Availability::Missing(why) => return refuse(why),
                 Availability::Unknown(why) => {
-                    copy.message = Some(why.clone());
-                    return if self.is_overdue(transfer) { refuse(why) } else { Ok(Ok(())) };
+                    copy.message = (elapsed > USUAL_STAGING_SECONDS).then(|| why.clone());
+                    return if elapsed > transfer.timeout_seconds {
+                        refuse(why)
+                    } else {
+                        Ok(Ok(()))
+                    };
                 }
             }
         } else {

@@ -13,8 +13,8 @@ use crate::kinds::{
     Reason, Time,
 };
 
-/// Progress wakes a Backup. This check finds timeouts and problems, and keeps its place in the queue.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Progress wakes a Backup. This check finds timeouts and problems.
+const CHECK_INTERVAL: Duration = Duration::from_secs(25);
 
 pub fn data_of(facts: &Facts) -> Option<&BackupData> {
     facts.backup.status.as_ref()?.data.as_ref()
@@ -52,7 +52,7 @@ fn described(data: &BackupData, state: CopyState) -> Option<String> {
     (!all.is_empty()).then(|| listed(&all.into_iter().map(describe).collect::<Vec<_>>(), MAX_NAMED))
 }
 
-fn pending(facts: &Facts, message: &str, now: Time) -> BackupStatus {
+pub fn pending(facts: &Facts, message: &str, now: Time) -> BackupStatus {
     let mut status = pending_status(facts, Reason::CopyingData, message, now);
     let (unknown, generation) = (ConditionStatus::Unknown, status.observed_generation);
     status.conditions.set(
@@ -76,21 +76,9 @@ pub fn with_data(facts: &Facts, data: BackupData, now: Time) -> BackupStatus {
     BackupStatus { data: Some(data), site, ..pending(facts, &message, now) }
 }
 
-fn wait(status: BackupStatus) -> Decision {
-    Decision { status, site_update: None, events: vec![], next: Next::Wait(CHECK_INTERVAL) }
-}
-
-/// Delays the start of a Backup, so that its snapshots do not wait for a mover.
-pub fn queued(facts: &Facts, limit: usize, now: Time) -> Decision {
-    let message = format!(
-        "waiting for other backups and restores, because the limit is {}",
-        counted(limit, "mover")
-    );
-    wait(pending(facts, &message, now))
-}
-
 pub fn waiting(facts: &Facts, now: Time) -> Decision {
-    wait(with_data(facts, data_of(facts).cloned().unwrap_or_default(), now))
+    let status = with_data(facts, data_of(facts).cloned().unwrap_or_default(), now);
+    Decision { status, site_update: None, events: vec![], next: Next::Wait(CHECK_INTERVAL) }
 }
 
 /// Fails the Backup if one of its copies has failed.

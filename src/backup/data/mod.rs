@@ -8,22 +8,25 @@ pub mod decide;
 mod placement;
 pub mod plan;
 
-use kube::{Api, ResourceExt};
+use kube::ResourceExt;
 
-use self::copier::{Copier, unavailable};
+pub use self::copier::Turns;
+use self::copier::{Advanced, Copier, unavailable};
 use self::decide::data_of;
 use super::claim::Claim;
 use super::decision::Decision;
 use super::facts::Facts;
-use super::snapshots;
+use super::status::save;
+use super::{snapshots, turn};
 use crate::cluster::objects::disks::users::ClaimUsers;
-use crate::cluster::{Context, Result, request_verification, write_status};
+use crate::cluster::{Context, Result, request_verification};
 use crate::data::generations::{Need, with_tiers};
 use crate::data::metrics::DataMetrics;
+use crate::data::queue::Blocker;
 use crate::data::{Movers, cleanup, dumps};
 use crate::hooks::dump::{Dump, Task};
 use crate::kinds::{
-    Backup, BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
+    BackupData, BackupStatus, ConditionType, Conditions, CopyState, Hook, Reason, names,
 };
 use crate::kinds::{Site, Time, default_keep_seconds};
 use crate::store::{CataloguedData, CataloguedSnapshot, Mark, Repository, Store};
@@ -40,8 +43,6 @@ pub enum Copied {
     All(Vec<CataloguedData>),
     /// The Backup waits or has failed.
     Not(Box<Decision>),
-    /// The archive has other PVCs than the copies, so it must be written again.
-    OtherClaims,
 }
 
 fn repository(facts: &Facts) -> Repository {
@@ -59,43 +60,40 @@ fn need(facts: &Facts, site: &Site, now: Time) -> Need {
 }
 
 impl Data<'_> {
-    /// Records what the Backup copies, once movers are free. Returns `None` when the hooks may start.
-    pub async fn prepare(self, facts: &mut Facts) -> Result<Option<Decision>> {
-        let (now, has_started) =
-            (self.ctx.now(), facts.backup.status.as_ref().is_some_and(BackupStatus::has_started));
+    /// Notes what a new Backup copies. Returns a decision if that is impossible.
+    pub fn prepare(self, facts: &mut Facts) -> Option<Decision> {
+        let now = self.ctx.now();
+        let has_started = facts.backup.status.as_ref().is_some_and(BackupStatus::has_started);
         let new = decide::wanted(facts).filter(|_| data_of(facts).is_none() && !has_started);
-        let Some(movers) = self.movers else {
+        if self.movers.is_none() && (new.is_some() || data_of(facts).is_some()) {
             let why = format!("cannot copy the Site's data, because {}", dumps::NOT_INSTALLED);
-            let is_needed = new.is_some() || data_of(facts).is_some();
-            return Ok(is_needed.then(|| decide::failed(facts, Reason::DataUnsupported, &why, now)));
-        };
-        let Some(data) = new else { return Ok(None) };
-        if movers.waiting().await > 0 {
-            return Ok(Some(decide::queued(facts, movers.limit(), now)));
+            return Some(decide::failed(facts, Reason::DataUnsupported, &why, now));
         }
-        self.record(movers, facts, data).await.map(|()| None)
+
+        self.record(facts, new?);
+        None
     }
 
-    /// Writes the data to the status, with a generation as soon as something needs one.
-    async fn record(self, movers: &Movers, facts: &mut Facts, mut data: BackupData) -> Result<()> {
+    fn record(self, facts: &mut Facts, data: BackupData) {
+        if data_of(facts) != Some(&data) {
+            facts.backup.status = Some(decide::with_data(facts, data, self.ctx.now()));
+        }
+    }
+
+    /// Selects the generation, if a dump or a planned copy needs one.
+    pub async fn open_generation(self, facts: &mut Facts) -> Result<()> {
+        let (Some(mut data), Some(movers), Some(site)) =
+            (data_of(facts).cloned(), self.movers, &facts.site)
+        else {
+            return Ok(());
+        };
         let is_needed = super::decide::has_dumps(facts)
             || data.copies.iter().any(|it| it.state == CopyState::Pending);
-        if let Some(site) = facts.site.as_ref().filter(|_| is_needed && data.generation.is_none()) {
+        if is_needed && data.generation.is_none() {
             let need = need(facts, site, self.ctx.now());
             data.generation =
                 Some(movers.generation(&site.name_any(), &site.spec.id, &need).await?);
-        }
-        if data_of(facts) == Some(&data) {
-            return Ok(());
-        }
-        let (api, status) = (
-            Api::<Backup>::all(self.ctx.client.clone()),
-            decide::with_data(facts, data, self.ctx.now()),
-        );
-        if let Some(written) =
-            write_status(&api, &facts.backup, facts.backup.status.as_ref(), &status, true).await?
-        {
-            facts.backup = written;
+            self.record(facts, data);
         }
         Ok(())
     }
@@ -111,12 +109,53 @@ impl Data<'_> {
         dumps::access(self.movers, &repository(facts), hook, Task::Store { tag }).await
     }
 
-    /// Advances the copies of the archive's `claims`. `snapshots` are those of the Backup, all ready.
+    /// Plans the copies of the archive's `claims`. `snapshots` are those of the Backup, all ready. Returns false if the
+    /// Site has other PVCs by now, so that the archive must be written again.
+    pub async fn plan(
+        self,
+        facts: &mut Facts,
+        claims: &[Claim],
+        snapshots: &[CataloguedSnapshot],
+    ) -> Result<bool> {
+        let Some(mut data) = data_of(facts).cloned() else { return Ok(true) };
+        let has_nothing = claims.is_empty() && !super::decide::has_dumps(facts);
+        if has_nothing || !data.copies.is_empty() && decide::cover(facts, claims) {
+            return Ok(true);
+        }
+
+        let (live, classes) = match data.volumes {
+            true => snapshots::observe::claims(self.ctx, facts).await?,
+            false => (vec![], None),
+        };
+        // A PVC that was bound after the snapshots were planned gets its snapshot first.
+        if snapshots::are_missing(facts, &live, classes.as_deref()) {
+            return Ok(false);
+        }
+
+        let users =
+            ClaimUsers::read(&self.ctx.client, &facts.owned.iter().cloned().collect()).await?;
+        data.copies = plan::plan(facts, &live, classes.as_deref(), &users);
+        for copy in
+            data.copies.iter_mut().filter(|it| it.state == CopyState::Pending && it.time.is_some())
+        {
+            copy.time = snapshots
+                .iter()
+                .find(|it| it.claim == copy.name)
+                .and_then(|it| it.time)
+                .or(copy.time);
+        }
+        self.record(facts, data);
+        self.open_generation(facts).await?;
+        Ok(decide::cover(facts, claims))
+    }
+
+    /// Advances the planned copies.
     pub async fn copy(
         self,
         facts: &mut Facts,
         claims: &[Claim],
         snapshots: &[CataloguedSnapshot],
+        turns: &mut Turns,
     ) -> Result<Copied> {
         let (Some(mut data), Some(movers), Some(site)) =
             (data_of(facts).cloned(), self.movers, facts.site.clone())
@@ -125,29 +164,15 @@ impl Data<'_> {
         };
         let not = |decision| Ok(Copied::Not(Box::new(decision)));
         let (ctx, store) = (self.ctx, self.store);
-        if data.copies.is_empty() || !decide::cover(facts, claims) {
-            let (live, classes) = match data.volumes {
-                true => snapshots::observe::claims(ctx, facts).await?,
-                false => (vec![], None),
-            };
-            // A PVC that was bound after the snapshots were planned gets its snapshot first.
-            if snapshots::are_missing(facts, &live, classes.as_deref()) {
-                return Ok(Copied::OtherClaims);
-            }
-            let users =
-                ClaimUsers::read(&ctx.client, &facts.owned.iter().cloned().collect()).await?;
-            data.copies = plan::plan(facts, &live, classes.as_deref(), &users);
-            self.record(movers, facts, data).await?;
-            data = data_of(facts).cloned().unwrap_or_default();
-            if let Some(failure) =
-                decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial())
-            {
-                return not(failure);
-            }
-            if !decide::cover(facts, claims) {
-                return Ok(Copied::OtherClaims);
-            }
+        let fatal =
+            |facts: &Facts| decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial());
+        if let Some(failure) = fatal(facts) {
+            return not(failure);
         }
+        if data.copies.iter().any(|it| it.state == CopyState::Pending) {
+            save(ctx, facts).await?;
+        }
+
         let before = facts.clone();
         let (earlier, users) = Default::default();
         let repository = repository(facts);
@@ -162,25 +187,42 @@ impl Data<'_> {
             earlier,
             users,
         };
-        let (mut finished, mut is_damaged) = (vec![], false);
+        let mut steps = vec![];
+        let mut finished = vec![];
         for copy in data.copies.iter_mut().filter(|it| it.state == CopyState::Pending) {
-            is_damaged |= copier.advance(copy).await?;
+            steps.push(copier.advance(copy, turns).await?);
             finished.extend((copy.state != CopyState::Pending).then(|| copier.transfer(copy)));
         }
-        self.record(movers, facts, data.clone()).await?;
-        // The status has the results now. If this fails, the end of the Backup cleans up.
-        for transfer in finished {
-            let _ = cleanup::release(ctx, &transfer, true).await;
+        self.record(facts, data.clone());
+
+        let is_queued = steps.contains(&Advanced::Queued) && !steps.contains(&Advanced::Running);
+        match facts.backup.status.as_mut() {
+            Some(status) if is_queued => turn::mark_queued(status, Blocker::Movers, ctx.now()),
+            Some(status) => status.conditions.unset(ConditionType::Queued),
+            None => {}
         }
-        if is_damaged {
+        // The last Jobs keep their results until the Backup's final status has them.
+        if data.copies.iter().any(|it| matches!(it.state, CopyState::Pending | CopyState::Failed)) {
+            save(ctx, facts).await?;
+            // If this fails, the end of the Backup cleans up.
+            for transfer in finished {
+                let _ = cleanup::release(ctx, &transfer, true).await;
+            }
+        }
+        if steps.contains(&Advanced::FoundDamage) {
             request_verification(&ctx.client, &facts.backup.name_any()).await;
         }
-        if let Some(failure) = decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial())
-        {
+
+        if let Some(failure) = fatal(facts) {
             return not(failure);
         }
         if data.copies.iter().any(|it| it.state == CopyState::Pending) {
-            return not(decide::waiting(facts, ctx.now()));
+            let waiting = decide::waiting(facts, ctx.now());
+            return not(if is_queued {
+                Decision { next: turn::wait(facts), ..waiting }
+            } else {
+                waiting
+            });
         }
         match copier.catalogued(&data.copies, claims).await? {
             Ok(all) => Ok(Copied::All(all)),

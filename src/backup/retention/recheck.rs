@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::backup::snapshots::owner;
 use crate::cluster::{Context, Error, EventRecord, Result};
 use crate::data::report::Report;
-use crate::data::{Direction, Movers, Progress, Rank, Transfer, cleanup};
+use crate::data::{Direction, Movers, Progress, Rank, Transfer, Urgency, cleanup};
 use crate::kinds::{Backup, Reason};
 use crate::store::{Mark, Placement, Store};
 
@@ -47,7 +47,7 @@ pub async fn advance(
             repository,
             direction: Direction::Check,
             timeout_seconds: TIMEOUT_SECONDS,
-            rank: Rank { is_backup: true, ..Rank::default() },
+            rank: Rank { urgency: Urgency::Routine, ..Rank::default() },
         };
         match movers.poll(&transfer).await? {
             Progress::Queued if backup.is_verified() && is_its => state = Check::Started,
@@ -56,7 +56,7 @@ pub async fn advance(
                 .await?
             {
                 Ok(()) => state = Check::Started,
-                Err(_) => movers.withdraw(&transfer).await,
+                Err(_) => movers.withdraw(&transfer),
             },
             Progress::Queued | Progress::Running(_) => state = state.max(Check::Running),
             Progress::Ended(Report::Done) => passed.push(transfer.repository),
@@ -68,6 +68,7 @@ pub async fn advance(
     }
     // Delete the Jobs first, so that an old result can never remove a later mark.
     cleanup::after(ctx, &owner(backup)).await;
+    movers.forget_list().await;
     for repository in passed {
         store.unmark_generation(&repository, Mark::Damaged).await.map_err(failed)?;
         let note = format!("all data in {} was read and is intact", repository.directory());

@@ -19,8 +19,8 @@ use crate::kinds::{
 };
 use crate::snapshots::objects::error_of;
 
-/// Progress wakes a Backup. This check finds timeouts and missed events.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Progress wakes a Backup. A check finds timeouts and missed events, less often the longer it has waited.
+const CHECK_SECONDS: (i64, i64) = (10, 300);
 /// How long a snapshot is retried while its driver says that the disk does not exist.
 const LOST_DISK_SECONDS: i64 = 300;
 
@@ -193,7 +193,7 @@ fn described<'a>(snapshots: impl Iterator<Item = &'a SnapshotStatus>) -> String 
     listed(&all.into_iter().map(describe).collect::<Vec<_>>(), MAX_NAMED)
 }
 
-fn pending(facts: &Facts, reason: Reason, message: &str, now: Time) -> BackupStatus {
+pub fn pending(facts: &Facts, reason: Reason, message: &str, now: Time) -> BackupStatus {
     let mut status = pending_status(facts, reason, message, now);
     let (unknown, generation) = (ConditionStatus::Unknown, status.observed_generation);
     status.conditions.set(ConditionType::SnapshotsReady, unknown, reason, message, generation, now);
@@ -214,21 +214,16 @@ pub fn with_snapshots(facts: &Facts, snapshots: Vec<SnapshotStatus>, now: Time) 
 pub fn waiting(facts: &Facts, now: Time) -> Decision {
     // A hook may have locked a database, so do not rely on the snapshot controller's events then.
     let has_hooks = facts.backup.status.as_ref().is_some_and(|status| !status.hooks.is_empty());
-    let next = match has_hooks {
-        true => poll(snapshots(facts).iter().filter_map(|it| it.start_time).max(), now),
-        false => Next::Wait(CHECK_INTERVAL),
+    let is_pending = snapshots(facts).iter().any(|it| it.state == SnapshotState::Pending);
+    let started = snapshots(facts).iter().filter_map(|it| it.start_time).max();
+    let pause =
+        started.map_or(0, |it| now.seconds_since(it) / 4).clamp(CHECK_SECONDS.0, CHECK_SECONDS.1);
+    let next = match has_hooks && is_pending {
+        true => poll(started, now),
+        false => Next::Wait(Duration::from_secs(pause.unsigned_abs())),
     };
     let status = with_snapshots(facts, snapshots(facts).to_vec(), now);
     Decision { status, site_update: None, events: vec![], next }
-}
-
-pub fn queued(facts: &Facts, limit: usize, wait: Duration, now: Time) -> Decision {
-    let message = format!(
-        "waiting for other backups, because the operator's --max-snapshots allows {} in progress",
-        counted(limit, "snapshot")
-    );
-    let status = pending(facts, Reason::SnapshotLimitReached, &message, now);
-    Decision { status, site_update: None, events: vec![], next: Next::Wait(wait) }
 }
 
 /// Returns a decision if a snapshot is not taken yet, or if the Backup cannot continue without one.

@@ -8,20 +8,20 @@ pub mod lifetime;
 pub mod observe;
 pub mod plan;
 pub mod retake;
-mod slots;
 
-use kube::{Api, ResourceExt};
+use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use self::decide::{Act, Observed, are_temporary, is_planned};
 use self::plan::LiveClaim;
-pub use self::slots::Slots;
+use self::retake::Archive;
 use super::decision::Decision;
 use super::facts::Facts;
+use super::status::save;
 use crate::cluster::objects::disks::volumes::split_claim;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
-use crate::cluster::{Context, EventRecord, Result, write_status};
+use crate::cluster::{Context, EventRecord, Result};
 use crate::kinds::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
 use crate::snapshots::objects::{Owner, catalogued};
 use crate::store::CataloguedSnapshot;
@@ -34,9 +34,10 @@ fn status_of(facts: &Facts) -> BackupStatus {
     facts.backup.status.clone().unwrap_or_default()
 }
 
-pub fn need_plan(facts: &Facts) -> bool {
-    let copies_volumes = status_of(facts).data.is_some_and(|data| data.volumes);
-    (facts.takes_snapshots || copies_volumes) && !is_planned(facts)
+pub fn are_wanted(facts: &Facts) -> bool {
+    facts.takes_snapshots
+        || is_planned(facts)
+        || status_of(facts).data.is_some_and(|data| data.volumes)
 }
 
 /// Whether one of these PVCs can have a snapshot, but has none in the plan.
@@ -54,65 +55,75 @@ fn is_clonable(live: &LiveClaim, classes: Option<&[Value]>) -> bool {
         && plan::snapshot_of(live, classes).is_ok()
 }
 
-/// Plans the snapshots and waits for their turn. Returns `None` when the hooks may start.
-pub async fn prepare(ctx: &Context, slots: &Slots, facts: &mut Facts) -> Result<Option<Decision>> {
-    if need_plan(facts)
-        && let Some(refusal) = plan(ctx, facts).await?
-    {
-        return Ok(Some(refusal));
-    }
-    let status = status_of(facts);
-    let open = status.snapshots.iter().filter(|it| decide::is_open(it)).count();
-    let wait = slots.acquire(&owner(&facts.backup).uid, open, status.has_started());
-    Ok(wait.map(|wait| decide::queued(facts, slots.limit(), wait, ctx.now())))
-}
-
-/// Records a snapshot for every PVC that has none yet. Returns a decision if the Backup cannot continue.
+/// Adds a snapshot for every PVC that has none yet. Returns a decision if the Backup cannot continue.
 pub async fn plan(ctx: &Context, facts: &mut Facts) -> Result<Option<Decision>> {
-    let (mut claims, classes) = observe::claims(ctx, facts).await?;
-    // The plan of the copies decides what happens to the others.
-    if are_temporary(facts) {
-        claims.retain(|live| is_clonable(live, classes.as_deref()));
-    }
-    record(ctx, facts, plan::plan(&status_of(facts).snapshots, &claims, classes.as_deref()))
-        .await?;
-    Ok(decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial()))
+    let (claims, classes) = observe::claims(ctx, facts).await?;
+    Ok(plan_for(ctx, facts, &claims, classes.as_deref()))
 }
 
-async fn record(ctx: &Context, facts: &mut Facts, snapshots: Vec<SnapshotStatus>) -> Result<()> {
-    if is_planned(facts) && status_of(facts).snapshots == snapshots {
-        return Ok(());
+/// Like [`plan`], with PVCs that have just been read.
+pub fn plan_for(
+    ctx: &Context,
+    facts: &mut Facts,
+    claims: &[LiveClaim],
+    classes: Option<&[Value]>,
+) -> Option<Decision> {
+    // The plan of the copies decides what happens to the others.
+    let wanted = claims.iter().filter(|live| !are_temporary(facts) || is_clonable(live, classes));
+    let planned =
+        plan::plan(&status_of(facts).snapshots, &Vec::from_iter(wanted.cloned()), classes);
+
+    record(ctx, facts, planned);
+    decide::failure(facts, ctx.now()).filter(|_| !facts.may_be_partial())
+}
+
+fn record(ctx: &Context, facts: &mut Facts, snapshots: Vec<SnapshotStatus>) {
+    if !is_planned(facts) || status_of(facts).snapshots != snapshots {
+        facts.backup.status = Some(decide::with_snapshots(facts, snapshots, ctx.now()));
     }
-    let api: Api<Backup> = Api::all(ctx.client.clone());
-    let status = decide::with_snapshots(facts, snapshots, ctx.now());
-    if let Some(written) =
-        write_status(&api, &facts.backup, facts.backup.status.as_ref(), &status, true).await?
-    {
-        facts.backup = written;
+}
+
+/// The snapshots of a Backup, none of which is pending.
+pub struct Taken {
+    /// Their catalogue records, once all are ready or have failed.
+    pub ready: Option<Vec<CataloguedSnapshot>>,
+    /// The VolumeSnapshots of the ready ones, for [`delete_finished`].
+    pub finished: Vec<Value>,
+}
+
+/// Deletes VolumeSnapshots, after the status has the names of their contents.
+pub async fn delete_finished(ctx: &Context, facts: &mut Facts, finished: &[Value]) -> Result<()> {
+    for live in finished.iter().filter(|it| it["metadata"]["deletionTimestamp"].is_null()) {
+        save(ctx, facts).await?;
+        untyped::delete(&ctx.client, &untyped::in_any_version(live)).await?;
     }
     Ok(())
 }
 
-/// Advances the snapshots. Returns a decision until all of them are taken, and their catalogue
-/// records once all are ready or have failed.
+/// Advances the snapshots. Returns a decision until all of them are taken.
 pub async fn take(
     ctx: &Context,
     facts: &mut Facts,
-) -> Result<Result<Option<Vec<CataloguedSnapshot>>, Box<Decision>>> {
-    if !is_planned(facts) {
-        return Ok(Ok(Some(vec![])));
+    archive: Archive,
+) -> Result<Result<Taken, Box<Decision>>> {
+    if status_of(facts).snapshots.is_empty() {
+        return Ok(Ok(Taken { ready: Some(vec![]), finished: vec![] }));
     }
+    let has_waited = status_of(facts).has_started();
     if retake::has_discarded(facts) {
-        let snapshots = retake::reset(ctx, facts, status_of(facts).snapshots).await?;
-        record(ctx, facts, snapshots).await?;
+        let Some(snapshots) = retake::reset(ctx, facts, &owner(&facts.backup)).await? else {
+            return Ok(Err(Box::new(decide::waiting(facts, ctx.now()))));
+        };
+        record(ctx, facts, snapshots);
     }
-    // The PVCs may have changed while the Backup was waiting for its turn and its hooks.
     if status_of(facts).snapshots.iter().any(|it| it.start_time.is_none()) {
-        if let Some(refusal) = plan(ctx, facts).await? {
+        // The PVCs may have changed while the hooks ran.
+        if has_waited && let Some(refusal) = plan(ctx, facts).await? {
             return Ok(Err(Box::new(refusal)));
         }
         let users = observe::users(ctx, &status_of(facts).snapshots).await?;
-        record(ctx, facts, decide::started(status_of(facts).snapshots, &users, ctx.now())).await?;
+        record(ctx, facts, decide::started(status_of(facts).snapshots, &users, ctx.now()));
+        save(ctx, facts).await?;
     }
     let (old, owner) = (status_of(facts).snapshots, owner(&facts.backup));
     let mut observed = vec![];
@@ -150,24 +161,25 @@ pub async fn take(
         }
         new.push(snapshot);
     }
-    record(ctx, facts, new.clone()).await?;
-    // The status names the contents now, so their VolumeSnapshots are not needed to find them.
+    record(ctx, facts, new.clone());
     let finished = new.iter().zip(&observed).filter(|(it, _)| it.state == SnapshotState::Ready);
-    for live in finished.filter_map(|(_, observed)| observed.snapshot.as_ref()) {
-        if live["metadata"]["deletionTimestamp"].is_null() {
-            untyped::delete(&ctx.client, &untyped::in_any_version(live)).await?;
+    let finished = Vec::from_iter(finished.filter_map(|(_, observed)| observed.snapshot.clone()));
+
+    if decide::until_taken(facts, ctx.now()).is_none() {
+        if retake::begin(ctx, facts, &new, &observed, archive).await? {
+            return Ok(Err(Box::new(decide::waiting(facts, ctx.now()))));
         }
+        retake::fail_outdated(facts, &mut new, &observed, archive);
+        record(ctx, facts, new.clone());
     }
-    Ok(match decide::until_taken(facts, ctx.now()) {
-        Some(decision) => Err(Box::new(decision)),
-        None if retake::begin(ctx, facts, &new, &observed).await? => {
-            Err(Box::new(decide::waiting(facts, ctx.now())))
-        }
-        None => {
-            let unfailed = new.iter().filter(|it| it.state != SnapshotState::Failed);
-            Ok((ready.len() == unfailed.count()).then_some(ready))
-        }
-    })
+    if let Some(decision) = decide::until_taken(facts, ctx.now()) {
+        delete_finished(ctx, facts, &finished).await?;
+        return Ok(Err(Box::new(decision)));
+    }
+
+    new.retain(|it| it.state != SnapshotState::Failed);
+    ready.retain(|record| new.iter().any(|it| it.claim == record.claim));
+    Ok(Ok(Taken { ready: (ready.len() == new.len()).then_some(ready), finished }))
 }
 
 /// Returns the API server's refusal of a VolumeSnapshot, such as an exceeded ResourceQuota.

@@ -10,6 +10,7 @@ use crate::snapshots::objects::class_of;
 /// Maximum number of PVCs that a message names.
 pub const MAX_NAMED: usize = 3;
 
+#[derive(Clone)]
 pub struct LiveClaim {
     /// The PVC, as `namespace/name`.
     pub name: String,

@@ -75,15 +75,15 @@ pub struct Args {
     pub(super) concurrency: u16,
 
     /// The number of CSI snapshots that may be in progress, from 1 to 10000. Other backups wait. A
-    /// Site with more PVCs than this is backed up alone.
+    /// Site with more PVCs than this is backed up alone. Default: 32, and two more for a recovery, a
+    /// deletion or a check.
     #[arg(
         long,
         env = "REPRIEVE_MAX_SNAPSHOTS",
         value_name = "NUMBER",
-        default_value_t = 32,
         value_parser = clap::value_parser!(u16).range(1..=10_000)
     )]
-    pub(super) max_snapshots: u16,
+    pub(super) max_snapshots: Option<u16>,
 
     /// The image and resources of the Jobs that move volume data, as JSON. The Helm chart sets this
     /// with `data.enabled`. If unset, no data is copied to or from the store.

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use super::initial::{self, Initial};
 use super::{installation, keys_secret, ownership};
 use crate::cluster::{Context, Shutdown, spawn_all, watch_guard};
-use crate::data::{self, MoverSettings, Movers};
+use crate::data::{self, MoverSettings, Movers, Queue};
 use crate::fleet::Fleet;
 use crate::fleet::inventory::{self, Inventories};
 use crate::notify::{self, PageSettings};
@@ -27,7 +27,7 @@ pub struct Settings {
     pub pages: Option<PageSettings>,
     pub takeover_after: Duration,
     pub keys_secret: Option<String>,
-    pub max_snapshots: u16,
+    pub max_snapshots: Option<u16>,
     pub mover: Option<Box<MoverSettings>>,
     pub data_movers: u16,
     pub initial: Vec<Initial>,
@@ -35,9 +35,10 @@ pub struct Settings {
 
 /// Runs until shutdown. Dropping the future stops all tasks.
 pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutdown) {
-    let movers = settings
-        .mover
-        .map(|mover| Movers::new(ctx.clone(), store.clone(), *mover, settings.data_movers));
+    let queue = Queue::new(settings.max_snapshots);
+    let movers = settings.mover.map(|mover| {
+        Movers::new(ctx.clone(), store.clone(), *mover, queue.clone(), settings.data_movers)
+    });
     let mut owner = ownership::Controller::new(&ctx, &store, settings.takeover_after);
     let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
 
@@ -81,7 +82,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         deletion::scheduled::run(ctx(), store(), fleet(), down()).boxed(),
         deletion::etcd_rollback::run(ctx(), store(), down()).boxed(),
         // Backups.
-        backup::run(ctx(), store(), settings.max_snapshots, movers.clone(), down()).boxed(),
+        backup::run(ctx(), store(), queue, movers.clone(), down()).boxed(),
         backup::schedule::run(ctx(), down()).boxed(),
         backup::on_change::run(ctx(), store(), fleet(), inventories(), down()).boxed(),
         backup::retention::periodic::run(ctx(), store(), down()).boxed(),
@@ -94,6 +95,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         restore::health::publish::run(ctx(), store(), fleet(), down()).boxed(),
         hold::fence::orphans::run(ctx(), down()).boxed(),
         drill::run(ctx(), store(), down()).boxed(),
+        data::watch::run(movers.clone(), down()).boxed(),
         data::cleanup::run(movers, down()).boxed(),
         notify::run(ctx(), store(), settings.pages, down()).boxed(),
     ])

@@ -12,6 +12,7 @@ pub mod health;
 pub mod overview;
 pub mod plan;
 pub mod protections;
+pub mod queue;
 pub mod reader;
 pub mod reasons;
 pub mod recovery;

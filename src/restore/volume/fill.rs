@@ -154,7 +154,7 @@ impl Provider<'_> {
                 let Err(failure) = started else {
                     return Err(waiting(filling));
                 };
-                movers.withdraw(transfer).await;
+                movers.withdraw(transfer);
                 return Ok(Err(failure));
             }
             Progress::Ended(Report::Failed(failure)) => {

@@ -70,7 +70,7 @@ impl Provider<'_> {
 
         let result = match progress {
             Progress::Queued | Progress::Turn | Progress::Running(_) if is_out_of_reach => {
-                movers.withdraw(&transfer).await;
+                movers.withdraw(&transfer);
                 Some(MountTest::Impossible)
             }
             Progress::Queued => None,
@@ -113,6 +113,7 @@ impl Provider<'_> {
     pub(super) async fn end_mount_test(&self, facts: &Facts) {
         let transfer = self.mount_transfer(facts);
         if self.fills.contains(&transfer.subject) {
+            self.movers.iter().for_each(|movers| movers.withdraw(&transfer));
             self.fills.record(&transfer, work_of(0, 0), &Progress::Ended(Report::Done));
             let _ = cleanup::release(self.ctx, &transfer, true).await;
         }

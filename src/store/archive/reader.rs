@@ -140,6 +140,11 @@ impl ArchiveReader {
         &self.header
     }
 
+    /// Returns the location and the Backup of the referenced archive, while its objects are being read.
+    pub fn referred_backup(&self) -> Option<(String, String)> {
+        self.referred.as_ref().map(|(it, _)| (it.location.clone(), it.header.backup.clone()))
+    }
+
     fn damage(&self, damage: Damage) -> StoreError {
         StoreError::Archive { location: self.location.clone(), damage }
     }

@@ -97,6 +97,15 @@ impl Store {
         self.delete_marked_archive(archive).await
     }
 
+    /// Returns the size of each file in a directory, by location.
+    pub async fn file_sizes(
+        &self,
+        directory: &str,
+    ) -> Result<std::collections::BTreeMap<String, u64>, StoreError> {
+        let files = self.list_directory(directory).await?.objects;
+        Ok(files.into_iter().map(|it| (it.location.to_string(), it.size)).collect())
+    }
+
     pub async fn mark_expired(&self, archive: &str) -> Result<(), StoreError> {
         self.check_writable()?;
         let mark = expired_mark(archive);

@@ -9,6 +9,7 @@ mod erasure;
 mod lost_disks;
 mod new_cluster;
 mod no_harm;
+mod queue;
 mod repairs;
 mod sources;
 mod storage;
@@ -83,4 +84,11 @@ fn generation(backup: &Value) -> &str {
 
 fn first_copy(backup: &Value) -> &Value {
     &backup["status"]["data"]["copies"][0]
+}
+
+/// Returns the operator's requests among these records.
+fn by_operator(
+    records: Vec<reprieve::sandbox::AuditRecord>,
+) -> Vec<reprieve::sandbox::AuditRecord> {
+    records.into_iter().filter(|it| it.user.name == reprieve::kinds::names::OPERATOR_USER).collect()
 }
