@@ -13,6 +13,7 @@ mod meter;
 mod movers;
 #[path = "../../tests/e2e/support/s3/mod.rs"]
 mod s3;
+mod simulated;
 #[path = "../../tests/tools/mod.rs"]
 mod tools;
 mod velero;
@@ -56,6 +57,8 @@ struct Args {
     /// Draw the fleet's times beside Velero's in this SVG file.
     #[arg(long, value_name = "FILE", conflicts_with = "alone")]
     chart: Option<PathBuf>,
+    #[command(flatten)]
+    simulated: simulated::Args,
     /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
@@ -75,6 +78,8 @@ enum Part {
     Fleet,
     /// The nightly copy of 100 volumes of 1 MiB on the real node, compared with that of 10. Needs root.
     Volumes,
+    /// A mass restore on simulated nodes, whose movers take a fixed time. Needs Helm.
+    Simulated,
 }
 
 #[tokio::main]
@@ -92,6 +97,7 @@ async fn main() -> Result<()> {
             Part::Tenfold => movers::compare("10 GiB mixed", 1, |to| files::mixed(to, 10_240, 1))?,
             Part::Gateway => movers::gateway_memory()?,
             Part::Fleet => fleet::compare(&args).await?,
+            Part::Simulated => simulated::compare(&args.simulated, &args.operator).await?,
             Part::Volumes => fleet::many_volumes(&args).await?,
         }
     }

@@ -104,8 +104,9 @@ data:
   # Install the gateway and the namespace `reprieve-data`, so that backups can copy volume data to
   # the store. Each Site or its policy must still turn that on.
   enabled: false
-  # The number of volumes that are copied at the same time.
-  movers: 16
+  # The number of volumes that are copied at the same time. `auto` means two for each ready node, but
+  # at least 16, and at most 50 for each gateway.
+  movers: auto
   mover:
     # Resource requests and limits of each mover. A directory with millions of files needs more
     # memory.
@@ -126,8 +127,13 @@ data:
     # The PriorityClass of the movers.
     priorityClassName: ""
   gateway:
-    # The number of gateway Pods. All volume data passes through them.
-    replicaCount: 2
+    # The number of gateway Pods. All volume data passes through them. With `auto`, a
+    # HorizontalPodAutoscaler sets it, if the cluster has the metrics API.
+    replicaCount: auto
+    # The smallest number with `auto`. Give each zone one, so that traffic can stay in its zone.
+    minReplicas: 2
+    # The largest number with `auto`.
+    maxReplicas: 24
     # A Secret with the gateway's credentials for the store. It needs to list, read and write below
     # `data/`, and never deletes. If empty, `store.secretName` is used.
     secretName: ""

@@ -71,6 +71,7 @@ impl Wakeups {
             Need::Start { copies, .. } => copies as i64,
             Need::Mover => 1,
         });
+        metrics.limit.set(queue.movers.count as i64);
         metrics.waiting.set(volumes.sum());
         self.ctx
             .metrics

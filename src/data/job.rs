@@ -46,6 +46,12 @@ pub struct MoverSettings {
 }
 
 impl MoverSettings {
+    pub(super) fn node_selector(&self) -> Map<String, Value> {
+        let mut selector = self.node_selector.clone();
+        selector.insert("kubernetes.io/os".to_owned(), json!("linux"));
+        selector
+    }
+
     /// Makes restic collect its garbage before the container reaches its memory limit.
     fn heap_limit(&self) -> String {
         let limit = self.resources["limits"]["memory"].as_str().and_then(quantity);
@@ -166,8 +172,7 @@ impl Transfer {
             json!({ "labels": settings.pod_labels, "annotations": settings.pod_annotations });
         merge(&mut metadata["labels"], labels.clone());
         // The tenant's selector wins, because its Pod must be able to use the volume.
-        let mut node_selector = settings.node_selector.clone();
-        node_selector.insert("kubernetes.io/os".to_owned(), json!("linux"));
+        let mut node_selector = settings.node_selector();
         node_selector.extend(placement.node_selector.as_object().cloned().unwrap_or_default());
         let container = json!({
             "name": "mover", "image": settings.image, "imagePullPolicy": settings.image_pull_policy,

@@ -16,6 +16,8 @@ metrics! {
     pub struct DataMetrics {
         /// Movers that count towards the limit
         pub running: Gauge = "movers_running",
+        /// The number of movers that may run at a time
+        pub limit: Gauge = "movers_limit",
         /// Volumes and dumps that are waiting for a free mover
         pub waiting: Gauge = "movers_waiting",
         /// Age of the oldest Backup that is waiting for its turn at the snapshots or the movers
@@ -47,6 +49,7 @@ impl ControllerMetrics for DataMetrics {
 
     fn clear(&self) {
         self.running.set(0);
+        self.limit.set(0);
         self.waiting.set(0);
         self.longest_wait.set(0);
     }

@@ -4,6 +4,7 @@
 //! a [`ticket`] for it, and reaches the store only through the [`gateway`]. The program in its Pod is
 //! [`mover`]. The operator starts movers through [`Movers`], and [`cleanup`] removes what they leave.
 
+pub mod capacity;
 pub mod cleanup;
 pub mod disposal;
 pub mod dumps;

@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::job::{Direction, LiveMover, MoverSettings, Transfer};
 use super::metrics::DataMetrics;
 use super::mount_results::MountResults;
-use super::queue::{Limit, Need, Queue, Request};
+use super::queue::{Limit, MIN_MOVERS, Need, Queue, Request};
 use super::refusal;
 use super::report::{Cause, Failure, Report, hex};
 use super::roster::{Entry, Roster};
@@ -105,9 +105,9 @@ impl Movers {
         store: Store,
         settings: MoverSettings,
         queue: Queue,
-        limit: u16,
+        limit: Option<u16>,
     ) -> Self {
-        queue.lock().movers = Limit::new(Some(limit), 0);
+        queue.lock().movers = Limit::new(limit, MIN_MOVERS);
         Self {
             ctx,
             store,

@@ -131,6 +131,10 @@ spec:
       - {key: .metadata.deletionTimestamp, operator: DoesNotExist}
       - {key: .status.phase, operator: In, values: [Running]}
       - {key: '.metadata.ownerReferences.[].kind', operator: In, values: [Job]}
+  # This annotation, with a value such as 30s, lets a Pod run for that long.
+  delay:
+    durationMilliseconds: 0
+    durationFrom: {expressionFrom: '.metadata.annotations["sandbox.reprieve.dev/run-time"]'}
   next:
     statusTemplate: |
       {{ $now := Now }}

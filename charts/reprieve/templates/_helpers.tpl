@@ -44,7 +44,9 @@ REPRIEVE_KEYS_SECRET: {{ .Values.keys.secretName | quote }}
 {{- if (.Values.data).enabled }}
 {{- $mover := dict "image" (include "reprieve.image" .) "imagePullPolicy" .Values.image.pullPolicy "imagePullSecrets" .Values.imagePullSecrets }}
 REPRIEVE_MOVER_SETTINGS: {{ merge $mover .Values.data.mover | toJson | quote }}
+{{- if ne (toString .Values.data.movers) "auto" }}
 REPRIEVE_DATA_MOVERS: {{ .Values.data.movers | quote }}
+{{- end }}
 {{- end }}
 {{- with .Values.pages.url }}
 REPRIEVE_PAGES_URL: {{ . | quote }}

@@ -1,5 +1,8 @@
 {{- if and (.Values.data).enabled .Values.data.gateway }}
 {{- $gateway := .Values.data.gateway }}
+{{- $isAuto := eq (toString $gateway.replicaCount) "auto" }}
+{{- $minimum := $gateway.minReplicas | default 2 }}
+{{- $scales := and $isAuto (.Capabilities.APIVersions.Has "metrics.k8s.io/v1beta1") }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -20,7 +23,9 @@ metadata:
   labels:
     {{- include "reprieve.gateway.selector" . | nindent 4 }}
 spec:
-  replicas: {{ $gateway.replicaCount }}
+  {{- if not $scales }}
+  replicas: {{ ternary $minimum $gateway.replicaCount $isAuto }}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "reprieve.gateway.selector" . | nindent 6 }}
@@ -51,6 +56,16 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+      # A spread constraint would ignore every node that has no zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    {{- include "reprieve.gateway.selector" . | nindent 20 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -137,4 +152,23 @@ spec:
     - name: http
       port: 8080
       targetPort: http
+  # Clouds charge for traffic between zones. Kubernetes 1.35 has a new name for this value.
+  trafficDistribution: {{ ternary "PreferSameZone" "PreferClose" (semverCompare ">=1.35-0" .Capabilities.KubeVersion.Version) }}
+{{- if $scales }}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  name: reprieve-gateway
+  namespace: {{ .Release.Namespace }}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: reprieve-gateway}
+  minReplicas: {{ $minimum }}
+  maxReplicas: {{ max $minimum ($gateway.maxReplicas | default 24) }}
+  metrics:
+    - type: Resource
+      resource:
+        name: cpu
+        target: {type: AverageValue, averageValue: 250m}
+{{- end }}
 {{- end }}

@@ -11,6 +11,7 @@ use super::initial::{self, Initial};
 use crate::cluster::runtime::leader_election::LeaseConfig;
 use crate::cluster::{DEFAULT_CONCURRENCY, chain};
 use crate::data::MoverSettings;
+use crate::data::capacity::MoverCount;
 use crate::guard::Mode;
 use crate::notify::PageSettings;
 use crate::store::{PageFiles, StoreArgs, StoreError};
@@ -90,16 +91,10 @@ pub struct Args {
     #[arg(long, env = "REPRIEVE_MOVER_SETTINGS", value_name = "JSON", value_parser = MoverSettings::parse)]
     pub(super) mover_settings: Option<Box<MoverSettings>>,
 
-    /// The number of volumes that are copied at the same time, from 1 to 1000. Restores go first, and
-    /// then Sites with a higher priority.
-    #[arg(
-        long,
-        env = "REPRIEVE_DATA_MOVERS",
-        value_name = "NUMBER",
-        default_value_t = 16,
-        value_parser = clap::value_parser!(u16).range(1..=1000)
-    )]
-    pub(super) data_movers: u16,
+    /// The number of volumes that are copied at the same time, from 1 to 1000. `auto` means two for each
+    /// ready node, but at least 16, and at most 50 for each gateway.
+    #[arg(long, env = "REPRIEVE_DATA_MOVERS", value_name = "NUMBER", default_value = "auto", value_parser = MoverCount::parse)]
+    pub(super) data_movers: MoverCount,
 
     /// Has no effect, because only the movers run restic. It is accepted for compatibility.
     #[arg(long, env = "REPRIEVE_RESTIC", value_name = "PATH")]

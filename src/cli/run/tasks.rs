@@ -8,6 +8,7 @@ use futures::FutureExt;
 use super::initial::{self, Initial};
 use super::{installation, keys_secret, ownership};
 use crate::cluster::{Context, Shutdown, spawn_all, watch_guard};
+use crate::data::capacity::MoverCount;
 use crate::data::{self, MoverSettings, Movers, Queue};
 use crate::fleet::Fleet;
 use crate::fleet::inventory::{self, Inventories};
@@ -29,7 +30,7 @@ pub struct Settings {
     pub keys_secret: Option<String>,
     pub max_snapshots: Option<u16>,
     pub mover: Option<Box<MoverSettings>>,
-    pub data_movers: u16,
+    pub data_movers: MoverCount,
     pub initial: Vec<Initial>,
 }
 
@@ -37,7 +38,7 @@ pub struct Settings {
 pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutdown) {
     let queue = Queue::new(settings.max_snapshots);
     let movers = settings.mover.map(|mover| {
-        Movers::new(ctx.clone(), store.clone(), *mover, queue.clone(), settings.data_movers)
+        Movers::new(ctx.clone(), store.clone(), *mover, queue.clone(), settings.data_movers.0)
     });
     let mut owner = ownership::Controller::new(&ctx, &store, settings.takeover_after);
     let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
@@ -95,6 +96,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         restore::health::publish::run(ctx(), store(), fleet(), down()).boxed(),
         hold::fence::orphans::run(ctx(), down()).boxed(),
         drill::run(ctx(), store(), down()).boxed(),
+        data::capacity::run(movers.clone(), settings.data_movers, down()).boxed(),
         data::watch::run(movers.clone(), down()).boxed(),
         data::cleanup::run(movers, down()).boxed(),
         notify::run(ctx(), store(), settings.pages, down()).boxed(),

@@ -11,12 +11,14 @@ use parking_lot::{Mutex, MutexGuard};
 use self::order::Order;
 pub use self::order::{Blocker, Limit, MAX_START, Need, Rank, Request, Urgency, Usage};
 
+/// The default limit of a small cluster.
+pub const MIN_MOVERS: usize = 16;
 const DEFAULT_SNAPSHOTS: usize = 32;
 /// A routine snapshot or copy can take hours, and is never interrupted.
 const SPARE: usize = 2;
 
 impl Limit {
-    /// A limit that a user has set is never exceeded.
+    /// A limit that a user has set has no spare.
     pub fn new(setting: Option<u16>, default: usize) -> Self {
         match setting {
             Some(count) => Self { count: count.into(), spare: 0 },

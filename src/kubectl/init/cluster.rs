@@ -17,6 +17,7 @@ use super::credentials::Variables;
 use crate::cli::permissions::require;
 use crate::cluster::create_if_absent;
 use crate::cluster::objects::disks::class::IS_DEFAULT;
+use crate::cluster::objects::disks::nodes::ReadyNodes;
 use crate::kinds::format::{listed, quoted};
 use crate::kinds::names::OPERATOR_NAMESPACE;
 use crate::kubectl::session::{Session, with_advice, with_operation};
@@ -25,6 +26,8 @@ pub const KEYS_SECRET: &str = "reprieve-keys";
 /// The name of the Secret with the store's credentials, and of the PVC for a trial.
 pub const STORE: &str = "reprieve-store";
 const MIN_MINOR_VERSION: u32 = 33;
+/// The movers of this many nodes can fill a network link of 10 Gbit/s.
+const NODES_PER_GATEWAY: usize = 5;
 
 /// The entries of a Secret.
 pub type Entries = BTreeMap<String, Vec<u8>>;
@@ -50,6 +53,17 @@ pub async fn check(session: &Session) -> Result<()> {
         version.git_version
     );
     Ok(())
+}
+
+/// Returns the smallest number of gateways. Without the metrics API, they cannot scale beyond it.
+pub async fn gateways(session: &Session) -> Result<usize> {
+    let nodes = ReadyNodes::list(&session.client).await?;
+    let groups = with_operation(session.client.list_api_groups().await, "list the API groups")?;
+    let for_zones = nodes.zones().max(2);
+
+    let can_scale = groups.groups.iter().any(|group| group.name == "metrics.k8s.io");
+    let for_nodes = nodes.workers(&serde_json::Value::Null).div_ceil(NODES_PER_GATEWAY);
+    Ok(if can_scale { for_zones } else { for_zones.max(for_nodes) })
 }
 
 /// Fails unless the cluster has this StorageClass, or a default one.

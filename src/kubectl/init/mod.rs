@@ -120,6 +120,9 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
             survey = check_backups(&store, &keys).await?;
         }
 
+        if copies.has_movers {
+            values["data"]["gateway"] = json!({ "minReplicas": cluster::gateways(session).await? });
+        }
         access.add_workload_identity(url, args.workload_identity, &mut values);
         new_settings = access.is_new.then_some(access.operator);
     } else {

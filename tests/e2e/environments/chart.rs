@@ -178,3 +178,26 @@ fn the_released_chart_runs_the_released_image_on_linux_nodes() {
         assert_eq!(pod["spec"]["nodeSelector"]["kubernetes.io/os"], "linux");
     }
 }
+
+#[test]
+#[ignore = "cargo test-all tools"]
+fn gateways_scale_unless_their_number_is_set_or_metrics_are_missing() {
+    if HELM.is_none() {
+        return;
+    }
+    let metrics = "--api-versions=metrics.k8s.io/v1beta1";
+    for (flags, replicas) in [
+        (&[metrics][..], Value::Null),
+        (&[metrics, "--set=data.gateway.replicaCount=0"], json!(0)),
+        (&["--set=data.gateway.minReplicas=3"], json!(3)),
+    ] {
+        let rendered = Rendered::with(None, flags);
+        let scales = rendered.0.iter().any(|it| it["kind"] == "HorizontalPodAutoscaler");
+
+        assert_eq!(
+            rendered.get("Deployment", &json!("reprieve-gateway"))["spec"]["replicas"],
+            replicas
+        );
+        assert_eq!(scales, replicas.is_null(), "{flags:?}");
+    }
+}

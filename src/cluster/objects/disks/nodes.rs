@@ -15,6 +15,11 @@ use crate::cluster::client::list::Pages;
 const PAGE: u32 = 100;
 const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
+const CLOSED: [&str; 3] = [
+    "node.kubernetes.io/unschedulable",
+    "node-role.kubernetes.io/control-plane",
+    "CriticalAddonsOnly",
+];
 
 pub struct ReadyNodes(Vec<ReadyNode>);
 
@@ -64,6 +69,17 @@ impl ReadyNodes {
     pub fn satisfy(&self, required: &Value) -> bool {
         let terms = terms(required);
         terms.iter().any(Option::is_none) || self.0.iter().any(|node| node.satisfies(&terms))
+    }
+
+    /// Counts the nodes with these labels that accept tenants. A tenant may tolerate any other taint.
+    pub fn workers(&self, selector: &Value) -> usize {
+        let is_closed =
+            |node: &ReadyNode| node.taints.iter().any(|it| CLOSED.contains(&it.as_str()));
+        self.0.iter().filter(|node| node.has_labels(selector) && !is_closed(node)).count()
+    }
+
+    pub fn zones(&self) -> usize {
+        BTreeSet::from_iter(self.0.iter().filter_map(|node| node.attributes.get(ZONE))).len()
     }
 
     /// Names the nodes for a Pod with this node selector, required affinity and tolerations.
