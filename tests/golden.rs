@@ -183,6 +183,7 @@ fn storage() -> Storage {
     };
     let volumes = Volumes::Clear([("acme/data".into(), volume)].into());
     Storage {
+        bases: vec![],
         cluster: "uid-of-kube-system".into(),
         store: "sha256:0".into(),
         volumes,

@@ -559,6 +559,7 @@ fn only_a_removal_deletes_a_backup_or_a_part_of_one() {
     );
     assert_eq!(any(&[".delete_archive("]), ["backup/draft", act]);
     assert_eq!(any(&["delete_from_storage("]), [act, "snapshots/cleanup"]);
+    assert_eq!(any(&["delete_without_event("]), ["backup/snapshots/base", "snapshots/cleanup"]);
     assert_eq!(any(&[".delete_if_exists(", ".delete_stream("]), [""; 0]);
 }
 

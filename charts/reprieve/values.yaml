@@ -107,6 +107,9 @@ data:
   # The number of volumes that are copied at the same time. `auto` means two for each ready node, but
   # at least 16, and at most 50 for each gateway.
   movers: auto
+  # Keep the snapshot of each PVC's last copy, so that a cloud takes the next one incrementally.
+  # `kubectl reprieve init` turns this on.
+  keepLastSnapshot: false
   mover:
     # Resource requests and limits of each mover. A directory with millions of files needs more
     # memory.

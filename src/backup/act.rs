@@ -60,6 +60,7 @@ pub async fn publish(
     store: &Store,
     draft: Draft,
     mut snapshots: Vec<CataloguedSnapshot>,
+    bases: Vec<CataloguedSnapshot>,
     data: Vec<CataloguedData>,
     failed: Vec<String>,
 ) -> Result<BackupResult, Outcome> {
@@ -118,8 +119,13 @@ pub async fn publish(
     if !volumes.is_empty() || !snapshots.is_empty() || !result.stored_volumes.is_empty() {
         let cluster = ctx.cluster_id().await.map_err(discovery_failed)?;
         let volumes = Volumes::Clear(volumes);
-        entry.storage =
-            Some(Box::new(Storage { cluster, store: store.url_digest(), volumes, snapshots }));
+        entry.storage = Some(Box::new(Storage {
+            cluster,
+            store: store.url_digest(),
+            volumes,
+            snapshots,
+            bases,
+        }));
     }
     if entry.own_snapshots().next().is_some() {
         entry.format = catalogue::SNAPSHOT_FORMAT.to_owned();

@@ -30,6 +30,7 @@ pub fn facts(site_ref: Value, site: Option<Value>) -> Facts {
         attempt: "0f".to_owned(),
         api_time: Some(now()),
         saved_status: None,
+        keeps_base: false,
     }
 }
 

@@ -25,6 +25,8 @@ pub struct Facts {
     pub stores_data: bool,
     /// Whether only `copyVolumes` wants that, so that a PVC which cannot be copied is no failure.
     pub skips_unsupported: bool,
+    /// Whether the snapshot of a copy stays until the next one is ready.
+    pub keeps_base: bool,
     /// Whether the policy has `backupOnChange`.
     pub saves_changes: bool,
     pub keep_backups: KeepBackups,

@@ -28,7 +28,7 @@ pub mod retention;
 mod runner;
 mod saved_files;
 pub mod schedule;
-mod snapshots;
+pub(crate) mod snapshots;
 mod status;
 pub(crate) mod store_watch;
 mod turn;
@@ -121,8 +121,7 @@ async fn reconcile(
 
     // Wait for the batch first, so that the facts are fresh when the decision is made.
     let survey = batches.survey_for(ctx, &backup).await;
-    let Some(mut facts) =
-        observe::observe(ctx, &backup.name_any(), runner.movers.is_some()).await?
+    let Some(mut facts) = observe::observe(ctx, &backup.name_any(), runner.movers.as_ref()).await?
     else {
         runner.forget(&backup.uid().unwrap_or_default());
         return Ok(Action::await_change());
@@ -162,6 +161,9 @@ async fn finish(ctx: &Context, facts: &Facts, decision: Decision) -> Result<Acti
         && facts.backup.status.as_ref().is_some_and(|it| it.has_started())
     {
         cleanup::after(ctx, &snapshots::owner(&facts.backup)).await;
+        if let Some(site_uid) = snapshots::base_for(facts) {
+            snapshots::base::delete_replaced(ctx, &site_uid).await;
+        }
     }
     match decision.next {
         Next::Done => Ok(Action::await_change()),

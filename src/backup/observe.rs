@@ -9,14 +9,16 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::facts::Facts;
+use super::turn;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::owned_namespaces;
 use crate::cluster::{Context, During, Error, Result, get_cached};
+use crate::data::{Movers, Urgency};
 use crate::kinds::{App, Backup, Deletion, DeletionPolicy, KeepBackups, Site, names};
 
 /// Reads the Backup and its Site. Returns `None` if the Backup does not exist.
-pub async fn observe(ctx: &Context, name: &str, has_movers: bool) -> Result<Option<Facts>> {
+pub async fn observe(ctx: &Context, name: &str, movers: Option<&Movers>) -> Result<Option<Facts>> {
     let backups: Api<Backup> = Api::all(ctx.client.clone());
     let operation = format!("read Backup {name}");
     let Some(backup) = backups.get_opt(name).await.during(operation)? else {
@@ -48,7 +50,7 @@ pub async fn observe(ctx: &Context, name: &str, has_movers: bool) -> Result<Opti
         _ => (false, false),
     };
     let skips_unsupported = policy["spec"]["copyVolumes"] == true
-        && has_movers
+        && movers.is_some()
         && !stores_data
         && backup.safety_of().is_none();
     let api_time = match backup.has_ended() {
@@ -57,6 +59,9 @@ pub async fn observe(ctx: &Context, name: &str, has_movers: bool) -> Result<Opti
     };
     let (site_object, attempt) = (site_object.unwrap_or_default().into(), attempt()?);
     Ok(Some(Facts {
+        // No copy follows the backup of a deletion, a check or a replaced volume.
+        keeps_base: movers.is_some_and(Movers::keep_last_snapshot)
+            && turn::rank(&backup, site.as_ref()).urgency == Urgency::Routine,
         saved_status: backup.status.clone(),
         backup,
         site,

@@ -14,7 +14,7 @@ use crate::cluster::objects::disks::snapshot_lists::content_kind;
 use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, Loop, Result, Shutdown, repeat};
-use crate::kinds::names::LABEL_MOVER;
+use crate::kinds::names::{LABEL_BASE_FOR, LABEL_MOVER};
 use crate::snapshots::objects::Owner;
 use crate::snapshots::{self, cleanup::is_running};
 
@@ -80,7 +80,13 @@ async fn collect(movers: &Movers, is_full_scan: bool) -> Result<()> {
     let ctx = &movers.ctx;
     let mut all = objects(ctx, LABEL_MOVER).await?;
     all.extend(
-        snapshots::api::list(&ctx.client, content_kind(), LABEL_MOVER).await?.unwrap_or_default(),
+        snapshots::api::list(
+            &ctx.client,
+            content_kind(),
+            &format!("{LABEL_MOVER},!{LABEL_BASE_FOR}"),
+        )
+        .await?
+        .unwrap_or_default(),
     );
     let mut owners: Vec<Owner> =
         all.iter().filter_map(|it| Owner::in_label(it, LABEL_MOVER)).collect();

@@ -43,6 +43,8 @@ pub struct MoverSettings {
     #[serde(default)]
     tolerations: Vec<Value>,
     priority_class_name: Option<String>,
+    #[serde(default)]
+    pub keep_last_snapshot: bool,
 }
 
 impl MoverSettings {

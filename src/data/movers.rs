@@ -120,6 +120,10 @@ impl Movers {
         }
     }
 
+    pub fn keep_last_snapshot(&self) -> bool {
+        self.settings.keep_last_snapshot
+    }
+
     pub fn limit(&self) -> usize {
         self.queue.lock().movers.count
     }

@@ -45,6 +45,9 @@ pub const SNAPSHOT_PREFIX: &str = "reprieve-snapshot-";
 /// operator deletes them when that has ended. Only the operator may set it on a PersistentVolume or
 /// VolumeSnapshotContent.
 pub const LABEL_MOVER: &str = "reprieve.dev/mover";
+/// Label on the snapshot of a copy that is kept, so that the PVC's next snapshot is incremental: the UID
+/// of its Site.
+pub const LABEL_BASE_FOR: &str = "reprieve.dev/base-for";
 /// Label on a Backup that makes it copy volume data, whatever its Site says. Its value is `true`.
 pub const LABEL_DATA_ASKED: &str = "reprieve.dev/data-asked";
 

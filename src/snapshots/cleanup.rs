@@ -106,8 +106,13 @@ async fn collect(ctx: &Context, ending: Option<&Owner>) -> Result<()> {
     for snapshot in list(snapshot_kind(), &own).await? {
         result = result.and(delete_snapshot(ctx, &snapshot, ending).await);
     }
-    // A snapshot that was taken only to be copied expires with the end of its Backup.
-    let temporary = format!("{own},{},!{}", names::LABEL_MOVER, names::LABEL_EXPIRED);
+    // A snapshot that was taken only to be copied expires with the end of its Backup, unless it is a base.
+    let temporary = format!(
+        "{own},{},!{},!{}",
+        names::LABEL_MOVER,
+        names::LABEL_EXPIRED,
+        names::LABEL_BASE_FOR
+    );
     for content in list(content_kind(), &temporary).await? {
         if !is_needed(ctx, &content, ending).await? {
             result = result.and(mark_expired(ctx, &content, "").await.map(drop));
@@ -214,17 +219,24 @@ async fn expire_if_abandoned(ctx: &Context, content: &Value) -> Result<()> {
 }
 
 /// Deletes a content together with its snapshot in the storage system.
-pub async fn delete_from_storage(ctx: &Context, live: &Value) -> Result<()> {
-    let content = Content::of(live);
+pub async fn delete_without_event(ctx: &Context, live: &Value) -> Result<()> {
     let mut finalizers = live["metadata"]["finalizers"].as_array().cloned().unwrap_or_default();
     if !finalizers.contains(&json!(BOUND_PROTECTION)) {
         finalizers.push(json!(BOUND_PROTECTION));
     }
     let patch = json!({
-        "metadata": { "annotations": { (BEING_DELETED): "yes" }, "finalizers": finalizers },
+        "metadata": { "annotations": { (BEING_DELETED): "yes" },
+            "labels": { (names::LABEL_EXPIRED): "true" }, "finalizers": finalizers },
         "spec": { "deletionPolicy": "Delete" },
     });
-    untyped::delete(&ctx.client, &untyped::patch(&ctx.client, live, patch).await?).await?;
+    untyped::delete(&ctx.client, &untyped::patch(&ctx.client, live, patch).await?).await
+}
+
+/// Like [`delete_without_event`], and records the deletion.
+pub async fn delete_from_storage(ctx: &Context, live: &Value) -> Result<()> {
+    delete_without_event(ctx, live).await?;
+
+    let content = Content::of(live);
     let reference = ObjectReference {
         api_version: Some(API_VERSION.to_owned()),
         kind: Some(CONTENT.to_owned()),

@@ -103,6 +103,7 @@ impl Cluster {
             attempt: String::new(),
             api_time: None,
             saved_status: None,
+            keeps_base: false,
         }
     }
 
@@ -171,8 +172,13 @@ impl Cluster {
             snapshots.extend(claim.inherited_snapshot(&entry, &self.store.entries, self.awaited()));
         }
         let (cluster, volumes) = (self.id.clone(), Volumes::Clear(BTreeMap::new()));
-        entry.storage =
-            Some(Box::new(Storage { cluster, store: String::new(), volumes, snapshots }));
+        entry.storage = Some(Box::new(Storage {
+            cluster,
+            store: String::new(),
+            volumes,
+            snapshots,
+            bases: vec![],
+        }));
 
         let of_claim = |value: Option<&str>| {
             value.map(|it| (CLAIM.to_owned(), it.to_owned())).into_iter().collect()

@@ -43,6 +43,9 @@ REPRIEVE_KEYS_SECRET: {{ .Values.keys.secretName | quote }}
 {{- end }}
 {{- if (.Values.data).enabled }}
 {{- $mover := dict "image" (include "reprieve.image" .) "imagePullPolicy" .Values.image.pullPolicy "imagePullSecrets" .Values.imagePullSecrets }}
+{{- if .Values.data.keepLastSnapshot }}
+{{- $_ := set $mover "keepLastSnapshot" true }}
+{{- end }}
 REPRIEVE_MOVER_SETTINGS: {{ merge $mover .Values.data.mover | toJson | quote }}
 {{- if ne (toString .Values.data.movers) "auto" }}
 REPRIEVE_DATA_MOVERS: {{ .Values.data.movers | quote }}

@@ -104,7 +104,8 @@ pub fn decide(kept: &Kept, needs: &Needs, now: Time) -> Vec<Removal> {
     let apps = kept.newer_apps.iter().filter(|it| kept.archives.is_empty() || is_erased(it));
     all.extend(apps.cloned().map(Target::NewerApps));
     all.extend(verdict.leftovers.into_iter().map(Target::Archive));
-    for entry in verdict.expired {
+    for mut entry in verdict.expired {
+        forget_replaced_bases(&mut entry, &listing.entries);
         remaining.count(&entry, -1);
         let snapshots = entry
             .own_snapshots()
@@ -116,6 +117,14 @@ pub fn decide(kept: &Kept, needs: &Needs, now: Time) -> Vec<Removal> {
         all.push(Target::Backup { entry: Box::new(entry), snapshots, generations });
     }
     all.into_iter().map(Removal).collect()
+}
+
+/// A later backup of the same cluster has deleted the base snapshot that it replaced.
+fn forget_replaced_bases(entry: &mut CatalogueEntry, all: &[CatalogueEntry]) {
+    let Some(own) = &mut entry.storage else { return };
+    let later = all.iter().rev().filter(|it| it.time > entry.time).flat_map(|it| &it.storage);
+    let successors = later.filter(|it| it.cluster == own.cluster).flat_map(|it| &it.bases);
+    own.bases.retain(|base| successors.clone().all(|it| it.claim != base.claim));
 }
 
 /// Returns all archives but those of earlier owners of the ID.

@@ -54,7 +54,13 @@ pub async fn expire(
     entry: &CatalogueEntry,
     snapshots: &[CataloguedSnapshot],
 ) -> Result<()> {
-    for snapshot in snapshots {
+    // Only the cluster that took a base snapshot replaces it, so a lost cluster leaves its last ones.
+    let bases = match entry.storage.as_ref().filter(|it| !it.bases.is_empty()) {
+        Some(storage) if storage.cluster != ctx.cluster_id().await? => &storage.bases[..],
+        _ => &[],
+    };
+
+    for snapshot in snapshots.iter().chain(bases) {
         let owner = owner_of(entry, snapshot);
         let marks = json!({
             "labels": { (names::LABEL_SNAPSHOT_FOR): owner.uid, (names::LABEL_EXPIRED): "true" },

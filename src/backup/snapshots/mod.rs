@@ -3,6 +3,7 @@
 //! Every snapshot is in the Backup's status before it is requested, and its name derives from the
 //! Backup's UID. A restarted operator therefore finds each one again.
 
+pub mod base;
 pub mod decide;
 pub mod lifetime;
 pub mod observe;
@@ -32,6 +33,11 @@ pub fn owner(backup: &Backup) -> Owner {
 
 fn status_of(facts: &Facts) -> BackupStatus {
     facts.backup.status.clone().unwrap_or_default()
+}
+
+/// Returns the UID of the Site if the Backup's snapshots stay as the bases of the next ones.
+pub fn base_for(facts: &Facts) -> Option<String> {
+    facts.site.as_ref()?.uid().filter(|_| facts.keeps_base && are_temporary(facts))
 }
 
 pub fn are_wanted(facts: &Facts) -> bool {
@@ -210,6 +216,9 @@ async fn perform(
             metadata["labels"][names::LABEL_KEPT] = json!(facts.backup.spec.site_ref.name);
             if are_temporary(facts) {
                 metadata["labels"][names::LABEL_MOVER] = json!(owner.uid);
+            }
+            if let Some(site_uid) = base_for(facts) {
+                metadata["labels"][names::LABEL_BASE_FOR] = json!(site_uid);
             }
             let patch = json!({ "metadata": metadata, "spec": { "deletionPolicy": RETAIN } });
             untyped::patch(&ctx.client, &untyped::in_any_version(content), patch)

@@ -40,6 +40,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
     let movers = settings.mover.map(|mover| {
         Movers::new(ctx.clone(), store.clone(), *mover, queue.clone(), settings.data_movers.0)
     });
+    let keeps_bases = movers.as_ref().is_some_and(Movers::keep_last_snapshot);
     let mut owner = ownership::Controller::new(&ctx, &store, settings.takeover_after);
     let pause = owner.reconcile(FIRST_CHECK_TIMEOUT).await;
 
@@ -84,6 +85,7 @@ pub async fn run_all(ctx: Context, store: Store, settings: Settings, down: Shutd
         deletion::etcd_rollback::run(ctx(), store(), down()).boxed(),
         // Backups.
         backup::run(ctx(), store(), queue, movers.clone(), down()).boxed(),
+        backup::snapshots::base::run(ctx(), fleet(), keeps_bases, down()).boxed(),
         backup::schedule::run(ctx(), down()).boxed(),
         backup::on_change::run(ctx(), store(), fleet(), inventories(), down()).boxed(),
         backup::retention::periodic::run(ctx(), store(), down()).boxed(),

@@ -1,6 +1,7 @@
 //! The `check` command: lets the operator test undo and restores on each StorageClass in use.
 
 mod alert;
+mod fees;
 mod first_drill;
 mod scratch;
 mod survival;
@@ -128,6 +129,9 @@ pub async fn check(session: &Session, args: &Args) -> Result<Exit> {
     say!("\n{}", alert::describe(session, &cluster.policy(names::DEFAULT_POLICY)).await?);
     if let Some(estimate) = survival::bucket_size(&cluster, &volumes) {
         say!("{estimate}");
+    }
+    for warning in fees::warnings(&volumes, &cluster.storage.snapshot_classes) {
+        eprintln!("warning: {warning}");
     }
     show!("{}", findings.describe(&volumes, &session.reader));
 

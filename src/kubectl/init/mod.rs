@@ -20,6 +20,7 @@ use super::Exit;
 use super::session::Session;
 use crate::cli::files::yaml;
 use crate::cli::text::printable;
+use crate::data::MoverSettings;
 use crate::kinds::format::counted;
 use crate::kinds::names::{DEFAULT_POLICY, GATEWAY, OPERATOR_NAMESPACE};
 use crate::kinds::{DeletionPolicy, RestoreDrill};
@@ -64,13 +65,14 @@ struct VolumeCopies {
     has_movers: bool,
     is_on: bool,
     is_drilled: bool,
+    keeps_last_snapshot: bool,
 }
 
 impl VolumeCopies {
     fn new(args: &Args) -> Self {
         let has_movers = args.store.is_some();
         let is_on = !args.no_volume_copies;
-        Self { has_movers, is_on, is_drilled: has_movers && is_on }
+        Self { has_movers, is_on, is_drilled: has_movers && is_on, keeps_last_snapshot: has_movers }
     }
 
     /// An installation keeps its settings.
@@ -80,7 +82,12 @@ impl VolumeCopies {
         let drills = session.list(|it: &RestoreDrill| it.name_any() == "monthly").await?;
         let is_on = policies.iter().any(|it| it.spec.copy_volumes);
         let is_drilled = has_movers && drills.first().map_or(is_on, |it| it.spec.data);
-        Ok(Self { has_movers, is_on, is_drilled })
+
+        let environment = cluster::operator_environment(session).await?;
+        let movers =
+            environment.get("REPRIEVE_MOVER_SETTINGS").and_then(|it| MoverSettings::parse(it).ok());
+        let keeps_last_snapshot = movers.is_some_and(|it| it.keep_last_snapshot);
+        Ok(Self { has_movers, is_on, is_drilled, keeps_last_snapshot })
     }
 }
 
@@ -244,7 +251,7 @@ fn values(args: &Args, keys: &KeyFiles, copies: VolumeCopies) -> Result<Value> {
             "REPRIEVE_AGE_IDENTITY_FILES": format!("{KEYS_MOUNT}/{IDENTITY}"),
             "REPRIEVE_SIGNING_KEY_FILE": format!("{KEYS_MOUNT}/{SIGNING_KEY}"),
         },
-        "data": { "enabled": copies.has_movers },
+        "data": { "enabled": copies.has_movers, "keepLastSnapshot": copies.keeps_last_snapshot },
         "policy": { "create": true, "spec": { "copyVolumes": copies.is_on } },
         "drill": { "enabled": !args.read_only, "data": copies.is_drilled },
     }))

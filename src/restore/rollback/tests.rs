@@ -192,6 +192,7 @@ impl World {
         };
         let (volumes, snapshots) = (Volumes::Clear(BTreeMap::new()), CLAIMS.map(snapshot).into());
         entry.storage = Some(Box::new(Storage {
+            bases: vec![],
             cluster: String::new(),
             store: String::new(),
             volumes,

@@ -19,6 +19,9 @@ pub struct Storage {
     /// At most one for each PVC. They are never encrypted, because expiry has no private key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub snapshots: Vec<CataloguedSnapshot>,
+    /// The snapshots that were kept only until the next ones. If their cluster is lost, nothing else names them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bases: Vec<CataloguedSnapshot>,
 }
 
 /// The PersistentVolumes, by the `namespace/name` of their PVCs. They are encrypted whenever archives

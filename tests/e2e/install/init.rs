@@ -89,6 +89,10 @@ async fn init_never_replaces_a_key_and_recognizes_backups() {
     let mode = fs::metadata(home.join("reprieve-keys/identity.txt")).unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0);
     assert_eq!(values["policy"]["create"], true);
+    assert_eq!(
+        values["data"],
+        json!({"enabled": true, "keepLastSnapshot": true, "gateway": {"minReplicas": 2}})
+    );
     let declined = laptop.init(&format!("{STORE} --no-volume-copies"), 0, &["do not copy"]);
     for (values, copies) in [(&values, true), (&declined, false)] {
         assert_eq!(values["policy"]["spec"]["copyVolumes"], copies);

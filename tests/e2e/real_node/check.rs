@@ -52,7 +52,7 @@ pub fn expect_no_leftovers(stage: &Stage, volumes: &BTreeSet<String>) {
         .admin
         .wait_until(kinds, "no scratch object", |all| !all.to_string().contains("reprieve-check"));
     eventually("the scratch disks to go", || stage.stored("volumes") == *volumes);
-    eventually("the snapshots to go", || stage.stored("snapshots").is_empty());
+    eventually("the snapshots to go", || stage.stored("snapshots") == stage.bases());
 
     let mut find = Command::new("find");
     find.current_dir(stage.sandbox.storage_dir().unwrap().join("s3"));

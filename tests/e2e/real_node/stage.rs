@@ -235,6 +235,18 @@ impl Stage {
         entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
     }
 
+    /// Returns the handle of one base snapshot for each volume that has any.
+    pub fn bases(&self) -> BTreeSet<String> {
+        let all = self.admin.get("volumesnapshotcontents -l reprieve.dev/base-for");
+        let pairs = elements(&all["items"]).iter().map(|it| {
+            (
+                text(&it["spec"]["source"]["volumeHandle"]),
+                text(&it["status"]["snapshotHandle"]).to_owned(),
+            )
+        });
+        std::collections::BTreeMap::from_iter(pairs).into_values().collect()
+    }
+
     /// Waits until the storage system has exactly these snapshots, each with one content and without a
     /// VolumeSnapshot.
     #[track_caller]

@@ -1,6 +1,7 @@
 //! Volume data and dumps in the backup store. `tests/e2e/demo.rs` covers the loss of a whole cluster.
 
 mod bad_input;
+mod bases;
 mod crashes;
 mod damage;
 mod deletion;
@@ -25,6 +26,9 @@ use super::stage::{Stage, eventually};
 use crate::support::checks::{elements, text};
 
 pub const WITH_DATA: [&str; 2] = ["--set", "data.enabled=true"];
+
+/// The values of a new installation.
+pub const WITH_BASES: [&str; 2] = ["--set", "data.enabled=true,data.keepLastSnapshot=true"];
 
 /// The spec of a Site that copies its data and keeps no snapshots.
 fn store_only() -> Value {

@@ -11,7 +11,7 @@ mod sync;
 use parking_lot::RwLock;
 use serde_json::json;
 
-use crate::real_node::data::WITH_DATA;
+use crate::real_node::data::WITH_BASES;
 use crate::real_node::stage::Stage;
 use actions::{Action, Sequence};
 use site::{Setup, Site};
@@ -20,7 +20,7 @@ const STEPS: usize = 10;
 
 /// Runs one sequence for each entry. The seed chooses the actions if there are none.
 async fn run(sequences: Vec<(u64, Setup, &[Action])>) {
-    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let Some(stage) = Stage::start(None, &WITH_BASES).await else { return };
     let policy = json!({"spec": {"backup": {"storeData": true, "dataBeforePurge": true}}});
     stage.patch("deletionpolicy/default", &policy.to_string());
     crate::support::user::grant(&stage.sandbox, bin::OWNER, "reprieve-policy-admin");
@@ -48,6 +48,11 @@ async fn run(sequences: Vec<(u64, Setup, &[Action])>) {
     });
     assert!(failed.is_empty(), "the sequences {failed:?} failed; see above");
     stage.expect_only_tenant_volumes(&Default::default());
+    stage.admin.wait_until(
+        "volumesnapshotcontents -l reprieve.dev/base-for",
+        "one for each volume",
+        |list| crate::support::checks::elements(&list["items"]).len() == stage.bases().len(),
+    );
     crate::support::checks::now(stage.sandbox.dir());
 }
 
