@@ -1,6 +1,7 @@
 //! Collects a Site's objects, writes them to the backup store and verifies the archive.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -29,10 +30,11 @@ pub async fn write_draft(
     store: &Store,
     job: Job,
     survey: Option<Arc<SharedMetadata>>,
+    max_age: Duration,
 ) -> Result<Draft, Outcome> {
     // Check the store first, so that an outage costs only one small request.
     check_store(store).await?;
-    let view = View::now(ctx, survey).await.map_err(discovery_failed)?;
+    let view = View::now(ctx, survey, max_age).await.map_err(discovery_failed)?;
     let unchanged_backup = unchanged::find(ctx, store, &job, &view).await;
     let same_as = unchanged_backup
         .as_ref()

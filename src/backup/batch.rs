@@ -17,7 +17,7 @@ use crate::cluster::objects::discovery::Kinds;
 use crate::cluster::objects::pages::Lists;
 use crate::cluster::objects::site_objects::SharedMetadata;
 use crate::cluster::{Context, Error, Result, count};
-use crate::kinds::{Backup, BackupPurpose};
+use crate::kinds::{Backup, BackupPurpose, Time};
 
 /// Minimum number of pending Backups for a batch. Fewer Backups each read their own Site.
 pub const MIN_BATCH_SIZE: usize = 8;
@@ -35,6 +35,8 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(120);
 const SURVEY_MAX_AGE: Duration = Duration::from_secs(300);
 /// How long the members of a batch share discovery results, including which kinds have no objects.
 const SHARED_MAX_AGE: Duration = Duration::from_secs(1);
+/// The same for Backups with snapshots, which become ready one after the other.
+const MAX_SHARED_SECONDS: i64 = 5;
 
 pub struct Batches {
     open: Store<DeserializeGuard<Backup>>,
@@ -128,6 +130,18 @@ async fn survey(ctx: &Context, backups: usize) -> Result<SharedMetadata> {
     Ok(survey)
 }
 
+/// Returns how old the discovery results for a Backup with snapshots may be. They must be from after the
+/// request for its snapshots, and hooks can create objects later than that.
+pub fn age_of_snapshots(backup: &Backup, now: Time) -> Duration {
+    let status = backup.status.iter().filter(|it| {
+        it.after_snapshot_hooks.is_empty() && backup.spec.purpose != BackupPurpose::BeforeDeletion
+    });
+    let requested = status.flat_map(|it| &it.snapshots).filter_map(|it| it.start_time).max();
+    // Both times are rounded down to a second.
+    let seconds = requested.map_or(0, |time| now.seconds_since(time) - 1);
+    Duration::from_secs(seconds.clamp(0, MAX_SHARED_SECONDS).unsigned_abs())
+}
+
 /// The cluster state that one backup works from.
 pub struct View {
     pub kinds: Arc<Kinds>,
@@ -136,11 +150,15 @@ pub struct View {
 }
 
 impl View {
-    pub async fn now(ctx: &Context, survey: Option<Arc<SharedMetadata>>) -> Result<Self> {
+    /// Without a shared list, the results of discovery may have this `max_age`.
+    pub async fn now(
+        ctx: &Context,
+        survey: Option<Arc<SharedMetadata>>,
+        max_age: Duration,
+    ) -> Result<Self> {
         let now = Instant::now();
-        let age = survey
-            .as_ref()
-            .map_or(Duration::ZERO, |survey| (now - survey.ended).min(SHARED_MAX_AGE));
+        let age =
+            survey.as_ref().map_or(max_age, |survey| (now - survey.ended).min(SHARED_MAX_AGE));
         Ok(Self { kinds: ctx.kinds(age).await?, lists: ctx.lists.since(now - age), survey })
     }
 

@@ -121,7 +121,13 @@ async fn reconcile(
 
     // Wait for the batch first, so that the facts are fresh when the decision is made.
     let survey = batches.survey_for(ctx, &backup).await;
-    let Some(mut facts) = observe::observe(ctx, &backup.name_any(), runner.movers.as_ref()).await?
+    let Some(mut facts) = observe::observe(
+        ctx,
+        &backup.name_any(),
+        runner.movers.as_ref(),
+        runner.settled_facts(&backup),
+    )
+    .await?
     else {
         runner.forget(&backup.uid().unwrap_or_default());
         return Ok(Action::await_change());

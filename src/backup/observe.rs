@@ -17,14 +17,34 @@ use crate::cluster::{Context, During, Error, Result, get_cached};
 use crate::data::{Movers, Urgency};
 use crate::kinds::{App, Backup, Deletion, DeletionPolicy, KeepBackups, Site, names};
 
-/// Reads the Backup and its Site. Returns `None` if the Backup does not exist.
-pub async fn observe(ctx: &Context, name: &str, movers: Option<&Movers>) -> Result<Option<Facts>> {
+/// Reads the Backup and its Site. Returns `None` if the Backup does not exist. The other facts
+/// come from an `earlier` reconcile, if that has written the archive.
+pub async fn observe(
+    ctx: &Context,
+    name: &str,
+    movers: Option<&Movers>,
+    earlier: Option<Facts>,
+) -> Result<Option<Facts>> {
     let backups: Api<Backup> = Api::all(ctx.client.clone());
     let operation = format!("read Backup {name}");
     let Some(backup) = backups.get_opt(name).await.during(operation)? else {
         return Ok(None);
     };
     let (site, site_object) = read_site(ctx, &backup.spec.site_ref.name).await?.unzip();
+    let site_uid = site.as_ref().and_then(ResourceExt::uid);
+    let is_same = |it: &Facts| {
+        it.backup.uid() == backup.uid() && it.site.as_ref().and_then(ResourceExt::uid) == site_uid
+    };
+    if let Some(earlier) = earlier.filter(is_same) {
+        return Ok(Some(Facts {
+            saved_status: backup.status.clone(),
+            backup,
+            site,
+            api_time: None,
+            ..earlier
+        }));
+    }
+
     let hooked = site.as_ref().filter(|site| site.hooks().run_in_backups());
     let (follows, held_apps) = match hooked {
         Some(site) => (has_earlier_backup(&backups, &backup).await?, apps_held(ctx, site).await?),

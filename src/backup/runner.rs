@@ -17,11 +17,11 @@ use super::facts::{Facts, Outcome};
 use super::snapshots::retake::Archive;
 use super::snapshots::{self, Taken};
 use super::status::save;
-use super::{act, decide, hooks, observe, turn};
+use super::{act, batch, decide, hooks, observe, turn};
 use crate::cluster::objects::site_objects::SharedMetadata;
 use crate::cluster::{Context, Result};
 use crate::data::{Movers, Queue};
-use crate::kinds::{BackupStatus, ConditionType, Conditions, Time};
+use crate::kinds::{Backup, BackupStatus, ConditionType, Conditions, Time};
 use crate::store::{CataloguedData, CataloguedSnapshot, Store};
 
 /// How long a backup runs before its status reports `Progressing`.
@@ -48,11 +48,20 @@ struct Run {
     /// The temporary snapshots, once all are ready. Staging checks each of them again.
     ready: Option<Vec<CataloguedSnapshot>>,
     turns: Turns,
+    /// The last facts, once the archive is written.
+    facts: Option<Box<Facts>>,
 }
 
 impl Run {
     fn new(since: Time) -> Self {
-        Self { since, is_interrupted: false, draft: None, ready: None, turns: Turns::new() }
+        Self {
+            since,
+            is_interrupted: false,
+            draft: None,
+            ready: None,
+            turns: Turns::new(),
+            facts: None,
+        }
     }
 }
 
@@ -69,6 +78,11 @@ impl Runner {
     pub fn forget(&self, uid: &str) {
         self.runs.lock().remove(uid);
         self.queue.lock().leave_all(uid);
+    }
+
+    /// Returns the facts that the archive of a Backup was written with.
+    pub fn settled_facts(&self, backup: &Backup) -> Option<Facts> {
+        self.runs.lock().get_mut(&backup.uid()?)?.facts.take().map(|it| *it)
     }
 
     fn data(&self) -> Data<'_> {
@@ -91,6 +105,7 @@ impl Runner {
             None => queue.leave(&uid),
         }
         if !has_ended && (has_started(facts) || run.draft.is_some()) {
+            run.facts = run.draft.is_some().then(|| Box::new(facts.clone()));
             self.runs.lock().insert(uid, run);
         }
         result
@@ -226,7 +241,11 @@ impl Runner {
             none => {
                 // The shared list is older than the hooks and the snapshots.
                 let survey = survey.filter(|_| !has_started(facts));
-                match self.with_progress(facts, act::write_draft(ctx, store, job, survey)).await {
+                let max_age = batch::age_of_snapshots(&facts.backup, ctx.now());
+                match self
+                    .with_progress(facts, act::write_draft(ctx, store, job, survey, max_age))
+                    .await
+                {
                     Ok(draft) => none.insert(Box::new(draft)),
                     Err(outcome) => {
                         run.is_interrupted = true;

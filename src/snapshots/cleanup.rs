@@ -12,7 +12,7 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::api;
-use super::objects::{Owner, is_deletable};
+use super::objects::{BEING_DELETED, BOUND_PROTECTION, Owner, is_deletable};
 use crate::cluster::objects::disks::snapshot_lists::{content_kind, not_ours, snapshot_kind};
 use crate::cluster::objects::disks::snapshots::{API_VERSION, CONTENT, Content, is_reserved_name};
 use crate::cluster::objects::hold_record::RETAIN;
@@ -20,11 +20,6 @@ use crate::cluster::objects::untyped;
 use crate::cluster::{Context, During, EventRecord, Result};
 use crate::kinds::{Backup, Reason, Restore, names};
 
-/// The sidecar acts on a deleted content only if it has this annotation.
-const BEING_DELETED: &str = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted";
-/// This finalizer keeps a content until the sidecar has deleted its snapshot.
-const BOUND_PROTECTION: &str =
-    "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection";
 /// Other controllers also write to these objects, so conflicts are likely.
 const ATTEMPTS: usize = 5;
 
@@ -199,6 +194,12 @@ async fn delete_staged(ctx: &Context, content: &Value, ending: Option<&Owner>) -
 
 /// Deletes a content and leaves its snapshot in the storage system.
 async fn delete_content_only(ctx: &Context, content: &Value) -> Result<()> {
+    if content["spec"]["deletionPolicy"] == RETAIN
+        && content["metadata"]["annotations"][BEING_DELETED].is_string()
+    {
+        return untyped::delete(&ctx.client, content).await;
+    }
+
     let patch = json!({
         "metadata": { "annotations": { (BEING_DELETED): "yes" } }, "spec": { "deletionPolicy": RETAIN },
     });

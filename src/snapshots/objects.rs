@@ -13,6 +13,14 @@ use crate::store::CataloguedSnapshot;
 
 /// The annotation that names the [`Owner`], as `Backup/NAME` or `Restore/NAME`.
 pub const OWNER: &str = "reprieve.dev/snapshot-owner";
+/// The sidecar acts on a deleted content only if it has this annotation.
+pub const BEING_DELETED: &str = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted";
+/// This finalizer keeps a content until the sidecar has deleted its snapshot.
+pub const BOUND_PROTECTION: &str =
+    "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection";
+/// This finalizer keeps a VolumeSnapshot while a volume is provisioned from it.
+const SOURCE_PROTECTION: &str =
+    "snapshot.storage.kubernetes.io/volumesnapshot-as-source-protection";
 /// The prefix of the annotations that name the driver's Secret.
 const SECRET_ANNOTATIONS: &str = "snapshot.storage.kubernetes.io/deletion-secret-";
 /// The label by which the sidecar of a node-local driver finds its contents.
@@ -81,6 +89,7 @@ impl Owner {
         let mut metadata = self.metadata(claim);
         metadata["name"] = json!(self.snapshot_name(claim));
         metadata["namespace"] = json!(split_claim(claim).0);
+        add_finalizer_for_mover(&mut metadata, claim, SOURCE_PROTECTION);
         json!({ "apiVersion": API_VERSION, "kind": SNAPSHOT, "metadata": metadata, "spec": spec })
     }
 
@@ -89,6 +98,7 @@ impl Owner {
         let CataloguedSnapshot { claim, driver, handle, class_name, volume_mode, .. } = snapshot;
         let mut metadata = self.metadata(claim);
         metadata["name"] = json!(name);
+        add_finalizer_for_mover(&mut metadata, claim, BOUND_PROTECTION);
         for (key, value) in &snapshot.annotations {
             metadata["annotations"][key] = json!(value);
         }
@@ -103,6 +113,14 @@ impl Owner {
                 "volumeSnapshotRef": { "namespace": split_claim(claim).0, "name": self.snapshot_name(claim) },
             },
         })
+    }
+}
+
+/// Saves the snapshot controller a request, of which it sends only five a second by default. Outside the
+/// movers' namespace, the finalizer could block a tenant if no controller runs.
+fn add_finalizer_for_mover(metadata: &mut Value, claim: &str, finalizer: &str) {
+    if split_claim(claim).0 == names::DATA_NAMESPACE {
+        metadata["finalizers"] = json!([finalizer]);
     }
 }
 

@@ -10,7 +10,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::api;
-use super::objects::{Owner, error_of, is_missing_in_storage};
+use super::objects::{BEING_DELETED, Owner, error_of, is_missing_in_storage};
 use crate::cluster::Result;
 use crate::cluster::objects::disks::snapshot_lists::{content_kind, snapshot_kind};
 use crate::cluster::objects::disks::snapshots::API_VERSION;
@@ -65,8 +65,10 @@ pub async fn look_up(
     snapshot: &CataloguedSnapshot,
 ) -> Result<Availability> {
     let name = owner.snapshot_name(&snapshot.claim);
+    // The annotation has no effect before the deletion, where it saves two writes.
+    let metadata = json!({ "annotations": { (BEING_DELETED): "yes" } });
     if api::content(client, &name).await?.is_none()
-        && let Some(why) = import(client, owner, &name, snapshot, &Value::Null).await?
+        && let Some(why) = import(client, owner, &name, snapshot, &metadata).await?
     {
         return Ok(Availability::Missing(why));
     }

@@ -24,7 +24,7 @@ use crate::cluster::objects::hold_record::RETAIN;
 use crate::cluster::objects::untyped;
 use crate::cluster::{Context, EventRecord, Result};
 use crate::kinds::{Backup, BackupStatus, Reason, SnapshotState, SnapshotStatus, names};
-use crate::snapshots::objects::{Owner, catalogued};
+use crate::snapshots::objects::{BEING_DELETED, Owner, catalogued};
 use crate::store::CataloguedSnapshot;
 
 pub fn owner(backup: &Backup) -> Owner {
@@ -216,6 +216,10 @@ async fn perform(
             metadata["labels"][names::LABEL_KEPT] = json!(facts.backup.spec.site_ref.name);
             if are_temporary(facts) {
                 metadata["labels"][names::LABEL_MOVER] = json!(owner.uid);
+            }
+            // Its VolumeSnapshot is deleted next, and the snapshot controller need not note that.
+            if snapshot.state == SnapshotState::Ready {
+                metadata["annotations"][BEING_DELETED] = json!("yes");
             }
             if let Some(site_uid) = base_for(facts) {
                 metadata["labels"][names::LABEL_BASE_FOR] = json!(site_uid);

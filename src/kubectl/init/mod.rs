@@ -117,14 +117,32 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     if let Some((url, provider)) = args.store.as_deref().zip(provider) {
         let wanted =
             Wanted { workload_identity: args.workload_identity, read_only: args.read_only };
-        let access = StoreAccess::find(session, wanted, provider, has_credentials).await?;
+        let mut access = StoreAccess::find(session, wanted, provider, has_credentials).await?;
         if args.skip_store_check {
             eprintln!(
                 "warning: the store was not checked. If it has backups, they need their old keys."
             );
         } else {
-            let store = open_store(url, &access, &keys, args.read_only).await?;
+            let settings = Vec::from_iter(access.for_check()?);
+            let options = || Options {
+                settings: settings.clone(),
+                reads_environment: false,
+                ..Options::new(url)
+            };
+            let with_keys =
+                Options { keys: keys.signing()?, encryption: keys.encryption()?, ..options() };
+            let store = open_store(with_keys, args.read_only).await?;
             survey = check_backups(&store, &keys).await?;
+
+            // A workload identity may have other rules for uploads than the user's login.
+            if access.is_new
+                && !args.read_only
+                && !args.workload_identity
+                && let Some(settings) = store.cheaper_checksum(options()).await
+            {
+                eprintln!("The store verifies CRC-64 checksums, so uploads use those.");
+                access.operator.extend(settings);
+            }
         }
 
         if copies.has_movers {
@@ -164,19 +182,7 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
 }
 
 /// Opens the store as the operator would, and tests its requests.
-async fn open_store(
-    url: &str,
-    access: &StoreAccess,
-    keys: &KeyFiles,
-    is_read_only: bool,
-) -> Result<Store> {
-    let options = Options {
-        settings: access.for_check()?.into_iter().collect(),
-        reads_environment: false,
-        keys: keys.signing()?,
-        encryption: keys.encryption()?,
-        ..Options::new(url)
-    };
+async fn open_store(options: Options, is_read_only: bool) -> Result<Store> {
     let with_advice = |error: StoreError| {
         anyhow!(
             "{}. If only the cluster can reach the store, add --skip-store-check. Read-only credentials need --read-only",
@@ -184,7 +190,7 @@ async fn open_store(
         )
     };
 
-    eprintln!("Checking the store {url}");
+    eprintln!("Checking the store {}", options.url);
     if is_read_only {
         return Store::open_read_only(options).await.map_err(with_advice);
     }

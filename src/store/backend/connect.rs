@@ -4,6 +4,7 @@ use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::{HeaderMap, HeaderName, HeaderValue};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
@@ -35,6 +36,25 @@ pub fn setting_key(variable: &str) -> Option<String> {
 
 /// Builds the client. It sends no request.
 pub fn connect(options: &Options) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    connect_with(options, with_checksum)
+}
+
+/// Builds a client that sends this CRC-64 with every upload to S3, whatever its content.
+pub(super) fn with_fixed_crc(
+    options: &Options,
+    crc: &'static str,
+) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    let header =
+        (HeaderName::from_static("x-amz-checksum-crc64nvme"), HeaderValue::from_static(crc));
+    let client =
+        client_options("AWS_", options).with_default_headers(HeaderMap::from_iter([header]));
+    connect_with(options, |builder| builder.with_client_options(client).with_unsigned_payload(true))
+}
+
+fn connect_with(
+    options: &Options,
+    s3_defaults: impl FnOnce(AmazonS3Builder) -> AmazonS3Builder,
+) -> Result<Arc<dyn ObjectStore>, StoreError> {
     let url = &parse(&options.url)?;
     let text = url.as_str();
     let unusable = |error: object_store::Error| bad(text, error_hints::describe(&error, text));
@@ -59,7 +79,7 @@ pub fn connect(options: &Options) -> Result<Arc<dyn ObjectStore>, StoreError> {
                 false => <$builder>::new(),
             };
             let client = client_options($prefix, options);
-            let mut builder = $defaults(builder).with_client_options(client).with_retry(retry);
+            let mut builder = $defaults(builder.with_client_options(client)).with_retry(retry);
             for (key, value) in &options.settings {
                 let parsed = key.to_ascii_lowercase().parse();
                 let Ok(key) = parsed else {
@@ -77,7 +97,7 @@ pub fn connect(options: &Options) -> Result<Arc<dyn ObjectStore>, StoreError> {
     }
     match scheme {
         ObjectStoreScheme::Local => local(url),
-        ObjectStoreScheme::AmazonS3 => cloud!(AmazonS3Builder, "AWS_", with_checksum),
+        ObjectStoreScheme::AmazonS3 => cloud!(AmazonS3Builder, "AWS_", s3_defaults),
         ObjectStoreScheme::GoogleCloudStorage => {
             cloud!(GoogleCloudStorageBuilder, "GOOGLE_", identity)
         }

@@ -1,6 +1,7 @@
 //! Opens and checks the object store, and reads and writes small files in it.
 
 pub mod access;
+mod checksum;
 pub mod connect;
 mod directory;
 pub mod options;

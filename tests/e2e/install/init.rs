@@ -147,6 +147,17 @@ async fn checks_what_the_operator_gets(laptop: &Laptop<'_>, admin: &User) {
     assert_eq!(values["store"]["region"], "us-east-1");
     laptop.init(STORE, 1, &["has no credentials", delete]);
 
+    // Only a store that refuses a wrong CRC gets that checksum.
+    assert!(
+        secret()["AWS_CHECKSUM_ALGORITHM"].is_string()
+            && secret()["AWS_UNSIGNED_PAYLOAD"].is_string()
+    );
+    start_again();
+    laptop.at(Habit::IgnoresCrc).await.init(STORE, 0, &[]);
+    assert!(
+        secret()["AWS_CHECKSUM_ALGORITHM"].is_null() && secret()["AWS_UNSIGNED_PAYLOAD"].is_null()
+    );
+
     start_again();
     let r2 = laptop.at(Habit::RefusesSha256OnParts).await;
     r2.init(STORE, 1, &["multipart", "Not on this server", "AWS_CHECKSUM_ALGORITHM=crc64nvme"]);

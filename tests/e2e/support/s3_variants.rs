@@ -17,6 +17,7 @@ pub enum Habit {
     RefusesConditions,
     /// Cloudflare R2 is reported to do this.
     RefusesSha256OnParts,
+    IgnoresCrc,
     RefusesDeletes,
     RefusesWrites,
 }
@@ -52,7 +53,7 @@ fn refusal(habit: Habit, request: &Request) -> Option<(StatusCode, &'static str)
     let unknown = (StatusCode::NOT_IMPLEMENTED, "NotImplemented");
     let denied = (StatusCode::FORBIDDEN, "AccessDenied");
     match habit {
-        Habit::IgnoresConditions => None,
+        Habit::IgnoresConditions | Habit::IgnoresCrc => None,
         Habit::RefusesConditions => has("if-none-match").then_some(unknown),
         Habit::RefusesSha256OnParts => {
             (query.contains("partNumber") && has("x-amz-checksum-sha256")).then_some(unknown)
@@ -76,6 +77,9 @@ impl Upstream {
         let (mut head, body) = request.into_parts();
         let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
         head.uri = format!("http://{}{}", self.address, head.uri).parse().unwrap();
+        if habit == Habit::IgnoresCrc {
+            head.headers.remove("x-amz-checksum-crc64nvme");
+        }
         if habit == Habit::IgnoresConditions {
             head.headers.remove(header::IF_NONE_MATCH);
         }

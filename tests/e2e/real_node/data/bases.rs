@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{WITH_BASES, store_only};
+use super::{WITH_BASES, by_operator, store_only};
 use crate::plugin::PluginUser;
 use crate::real_node::clusters::QUICK_TAKEOVER;
 use crate::real_node::stage::{Stage, eventually};
@@ -74,4 +74,31 @@ async fn one_base_stays_until_its_successor_or_the_purge() {
     stage.approve("erase");
     stage.admin.wait_for_state("erase", "Completed");
     eventually("the deletion of all snapshots", || stage.stored("snapshots").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn a_nightly_volume_needs_twenty_writes() {
+    let Some(stage) = Stage::start(None, &WITH_BASES).await else { return };
+    stage.create_site("acme", &store_only());
+    create_files(&stage, "acme", "standard", "first");
+    let back_up = |name: &str| {
+        let mut audit = stage.sandbox.audit_from_now().expect("the audit log");
+        stage.back_up("acme", name);
+        stage.expect_only_tenant_volumes(&BTreeSet::new());
+        stage
+            .admin
+            .wait_until("volumesnapshotcontents", "only the base", |it| it["items"][1].is_null());
+
+        let mut writes = by_operator(audit.read().expect("the audit log"));
+        writes.retain(|it| it.is_write() && it.is_carried_out() && it.resource != "leases");
+        Vec::from_iter(writes.iter().map(|it| format!("{} {}", it.verb, it.resource)))
+    };
+    back_up("first");
+
+    // The operator's other loops write too, and so does a step that is slow on a busy machine.
+    let fewest =
+        ["a", "b", "c"].map(back_up).into_iter().min_by_key(Vec::len).expect("three nights");
+    eprintln!("{} writes: {fewest:?}", fewest.len());
+    assert!(fewest.len() <= 20);
 }

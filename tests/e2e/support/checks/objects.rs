@@ -180,8 +180,11 @@ impl RestoredSite {
                 && owners
                     .first()
                     .is_some_and(|it| it.is("batch", "Job") && it.name.starts_with("hook-"));
+            // A backup's own VolumeSnapshot exists only until its snapshot is ready.
+            let is_of_backup = derived && key.name.starts_with("reprieve-snapshot-");
             if !self.is_requested(key, &owners, derived)
                 || is_of_hook
+                || is_of_backup
                 || live.get(key)?.is_some()
                 || self.is_reported(key, derived)
                 || self.app_is_reported_missing(key, &owners, live)?
