@@ -17,7 +17,7 @@ pub(crate) use client::id_lookup::{
     FEW_IDS, escape_selector_value, find_by_id, list_entities, lookup,
 };
 pub(crate) use client::last_written::LastWritten;
-pub(crate) use client::list::{Pages, by_name, count, get_cached, list_where};
+pub(crate) use client::list::{Pages, by_name, count, get_cached, list_filter_map, list_where};
 pub use client::object_version::ObjectVersion;
 pub(crate) use client::owned::owned_namespaces;
 pub use client::write::{create_if_absent, delete_if_unchanged, patch_if_unchanged};

@@ -111,11 +111,23 @@ pub async fn list_where<K>(
 where
     K: Clone + DeserializeOwned + Debug,
 {
+    list_filter_map(api, operation, move |object: K| wanted(&object).then_some(object)).await
+}
+
+/// Collects the results of `keep`, with one page of whole objects in memory at a time.
+pub async fn list_filter_map<K, T>(
+    api: &Api<K>,
+    operation: &str,
+    keep: impl Fn(K) -> Option<T>,
+) -> Result<Vec<T>>
+where
+    K: Clone + DeserializeOwned + Debug,
+{
     let (mut pages, mut all) = (Pages::of(PAGE), vec![]);
     while let Some(params) = pages.next() {
         let page = api.list(params).await.during(operation)?;
         pages.advance(&page.metadata);
-        all.extend(page.items.into_iter().filter(|object| wanted(object)));
+        all.extend(page.items.into_iter().filter_map(&keep));
     }
     Ok(all)
 }

@@ -33,20 +33,20 @@ pub struct Judged {
 }
 
 /// Returns the Sites whose journal may have an accident, so that the others need not be read.
-pub fn suspicious(ctx: &Context, sites: &[Site], surveys: &Surveys) -> Vec<Site> {
+pub fn suspicious<'a>(ctx: &Context, sites: &[&'a Site], surveys: &Surveys) -> Vec<&'a Site> {
     let flagged = ctx.journal.flagged_sites();
     let is_suspicious = |site: &&Site| {
         let name = site.name_any();
         flagged.contains_key(&name) || surveys.get(&name).is_some_and(|it| has_symptom(site, it))
     };
-    sites.iter().filter(is_suspicious).cloned().collect()
+    sites.iter().copied().filter(is_suspicious).collect()
 }
 
 /// `undo` is unset if the journal cannot be read. With `checks_all`, the gate is asked about every entry.
 pub async fn judge(
     ctx: &Context,
     undo: Option<&Undo<'_>>,
-    (sites, surveys): (&[Site], &Surveys),
+    (sites, surveys): (&[&Site], &Surveys),
     entries: &[Entry],
     checks_all: bool,
 ) -> Judged {
@@ -77,7 +77,7 @@ pub async fn judge(
             now: ctx.now(),
         }
     };
-    let (read, plain): (Vec<_>, Vec<_>) = sites.iter().partition(|site| {
+    let (read, plain): (Vec<_>, Vec<_>) = sites.iter().copied().partition(|site| {
         let facts = facts_of(site);
         let may_be_refused = facts.parts.iter().flat_map(|it| &it.1.events).any(may_harm);
         facts.needs_tenant() || checks_all && may_be_refused

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt;
+use kube::core::DeserializeGuard;
 use serde_json::{Value, json};
 
 use super::observe::{judge, suspicious};
@@ -76,7 +78,8 @@ impl Loop for Publisher {
             }
         }
 
-        let due = self.due(is_full);
+        let sites = self.fleet.sites();
+        let due = self.due(&sites, is_full);
         if !due.is_empty()
             && let Err(error) = Box::pin(self.check(&due, started)).await
         {
@@ -122,8 +125,7 @@ impl Publisher {
     }
 
     /// Also forgets the Sites that are gone.
-    fn due(&mut self, is_full: bool) -> Vec<Site> {
-        let all = self.fleet.sites();
+    fn due<'a>(&mut self, all: &'a [Arc<DeserializeGuard<Site>>], is_full: bool) -> Vec<&'a Site> {
         let sites: HashMap<_, _> = (all.iter().flat_map(|it| &it.0))
             .filter(|it| !is_scratch(it))
             .map(|it| (it.name_any(), it))
@@ -139,10 +141,10 @@ impl Publisher {
                 || flagged.get(name).is_some_and(|it| Some(*it + FLUSH_DELAY) > self.last_pass)
                 || site.namespace_names().iter().any(|it| disturbed.contains(it))
         };
-        sites.into_iter().filter(is_due).map(|(_, site)| site.clone()).collect()
+        sites.into_iter().filter(is_due).map(|(_, site)| site).collect()
     }
 
-    async fn check(&mut self, sites: &[Site], started: Instant) -> Result<()> {
+    async fn check(&mut self, sites: &[&Site], started: Instant) -> Result<()> {
         let ctx = &self.ctx;
         let surveys = survey(ctx, sites).await?;
         let suspects = suspicious(ctx, sites, &surveys);

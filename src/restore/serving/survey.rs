@@ -16,7 +16,7 @@ const OUTAGE_SECONDS: i64 = 7 * 86_400;
 const START_SECONDS: i64 = 120;
 
 /// Lists each kind once, and returns the result by the name of the Site.
-pub async fn survey(ctx: &Context, sites: &[Site]) -> Result<BTreeMap<String, Survey>> {
+pub async fn survey(ctx: &Context, sites: &[&Site]) -> Result<BTreeMap<String, Survey>> {
     let mut owners = HashMap::new();
     for site in sites.iter().filter(|site| site.status.iter().all(|it| it.deletion.is_none())) {
         let namespaces = site.status.iter().flat_map(|it| &it.namespaces);

@@ -36,6 +36,7 @@ pub async fn entries_since(
     let request = Request::for_timeline(None);
     let undo = Undo::for_timeline(ctx, store, &request).await?;
     let sites = find_sites(ctx, None).await?;
+    let sites = Vec::from_iter(&sites);
     Ok(read(&undo, &sites, Some(since), Purpose::List { until: ctx.now() }).await?.entries)
 }
 
@@ -47,6 +48,7 @@ pub async fn report(
 ) -> Result<(UndoReport, Choice), SourceError> {
     let only_outages = source.timeline == Some(TimelineScope::Outages);
     let sites = find_sites(ctx, source.ids.as_deref()).await?;
+    let sites = Vec::from_iter(&sites);
     let request = Request::for_timeline(source.ids.clone().filter(|_| !only_outages));
     let until = source.until_time.unwrap_or(ctx.now().plus_seconds(86_400));
     if let Some(since) = source.since_time {
@@ -135,17 +137,17 @@ pub async fn report(
 
 async fn list<'a>(
     undo: Undo<'a>,
-    sites: &[Site],
+    sites: &[&Site],
     since: Option<Time>,
     until: Time,
 ) -> Result<(Undo<'a>, Found, Choice), SourceError> {
     let found = read(&undo, sites, since, Purpose::List { until }).await?;
 
     let mut choice = undo.limits(sites);
-    choice
-        .failures
-        .extend(sites.iter().filter(|it| !undo.has_bin(it)).map(super::undo::failures::bin_off));
-    let without = sites.iter().filter(|it| undo.has_bin(it) && !undo.records_changes(it));
+    choice.failures.extend(
+        sites.iter().copied().filter(|it| !undo.has_bin(it)).map(super::undo::failures::bin_off),
+    );
+    let without = sites.iter().copied().filter(|it| undo.has_bin(it) && !undo.records_changes(it));
     choice
         .notices
         .extend(notices::unlisted_changes(&Vec::from_iter(without.map(ResourceExt::name_any))));

@@ -74,7 +74,7 @@ impl Gaps {
 /// Without `since`, it reads the whole window of each Site's recycle bin.
 pub async fn read(
     undo: &Undo<'_>,
-    sites: &[Site],
+    sites: &[&Site],
     since: Option<Time>,
     purpose: Purpose,
 ) -> Result<Found, SourceError> {
@@ -87,13 +87,13 @@ pub async fn read(
     let files =
         (LISTED_FILES / sites.len().max(1)).clamp(LISTED_FILES_OF_SITE.0, LISTED_FILES_OF_SITE.1);
     let reads = stream::iter(0..sites.len())
-        .map(|at| Box::pin(read_site(undo, &sites[at], start_of(&sites[at]), purpose, files)));
+        .map(|at| Box::pin(read_site(undo, sites[at], start_of(sites[at]), purpose, files)));
     let mut reads = reads.buffered(MAX_IN_FLIGHT);
 
     let mut gaps = Gaps::default();
     let mut all = vec![];
     let mut count = 0;
-    for site in sites {
+    for &site in sites {
         if count > MAX_EVENTS {
             let cause = format!(
                 "only about {MAX_EVENTS} events are read at once; name a Site or choose a later sinceTime"
@@ -111,7 +111,8 @@ pub async fn read(
 
     let last_position =
         all.iter().flat_map(|(_, events)| events).map(|it| it.position).max().unwrap_or(0);
-    Ok(Found { entries: group(all), gaps, since: sites.iter().map(start_of).min(), last_position })
+    let earliest = sites.iter().copied().map(start_of).min();
+    Ok(Found { entries: group(all), gaps, since: earliest, last_position })
 }
 
 async fn read_site(

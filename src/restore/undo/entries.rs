@@ -104,11 +104,12 @@ impl Search<'_> {
         start: Time,
         mut end: Time,
     ) -> Result<Found, SourceError> {
+        let sites = Vec::from_iter(sites);
         loop {
             let until = end.plus_seconds(MAX_PAUSE_SECONDS);
             let purpose = Purpose::Resolve { until, last_position: self.confirmed_position };
             let is_last = until >= self.undo.ctx.now();
-            let found = read(self.undo, sites, Some(start), purpose).await?;
+            let found = read(self.undo, &sites, Some(start), purpose).await?;
             if is_last
                 || ids.iter().filter_map(|id| find(&found.entries, *id)).all(|it| it.end() <= end)
             {

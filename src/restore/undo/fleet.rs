@@ -11,7 +11,7 @@ use super::request::Request;
 use super::{failures, notices};
 use crate::cluster::objects::gaps::Coverage;
 use crate::cluster::objects::key::ObjectKey;
-use crate::cluster::{Context, During, Error, find_by_id, list_where};
+use crate::cluster::{Context, During, Error, find_by_id, list_filter_map, list_where};
 use crate::hold::operated::{Described, list_described};
 use crate::journal::facts::Version;
 use crate::journal::read::{Events, Journal, STALLED, settle};
@@ -59,9 +59,14 @@ pub async fn find_sites(ctx: &Context, ids: Option<&[String]>) -> Result<Vec<Sit
     let api = Api::<Site>::all(ctx.client.clone());
     let Some([id]) = ids else {
         let ids: Option<HashSet<_>> = ids.map(HashSet::from_iter);
-        let is_wanted =
-            |site: &Site| ids.as_ref().map_or(!is_scratch(site), |ids| ids.contains(&site.spec.id));
-        return list_where(&api, "list Sites", is_wanted).await.map_err(unavailable);
+        let keep = |mut site: Site| {
+            let is_wanted =
+                ids.as_ref().map_or(!is_scratch(&site), |ids| ids.contains(&site.spec.id));
+            // The managed fields take more memory than the rest of a Site.
+            site.metadata.managed_fields = None;
+            is_wanted.then_some(site)
+        };
+        return list_filter_map(&api, "list Sites", keep).await.map_err(unavailable);
     };
 
     let mut sites = vec![];
@@ -165,7 +170,7 @@ impl<'a> Undo<'a> {
     }
 
     /// Names the unknown IDs, and the kinds that the journal leaves out.
-    pub fn limits(&self, sites: &[Site]) -> Choice {
+    pub fn limits(&self, sites: &[&Site]) -> Choice {
         let mut choice = Choice::default();
         let known: HashSet<_> = sites.iter().map(|it| &it.spec.id).collect();
         for id in self.source.ids.iter().flatten().filter(|id| !known.contains(id)) {
@@ -193,7 +198,7 @@ impl<'a> Undo<'a> {
                 sites.extract_if(.., |it| !self.has_bin(it) && self.claims_of(it).is_empty());
             choice.failures.extend(unrecorded.map(|it| failures::bin_off(&it)));
         }
-        let limits = self.limits(&sites);
+        let limits = self.limits(&Vec::from_iter(&sites));
         choice.failures.extend(limits.failures);
         choice.notices.extend(limits.notices);
         let newer = sites
