@@ -10,7 +10,7 @@ use super::claims::{self, Located};
 use super::contents::{Inventory, record_bindings};
 use super::decide::replaced_namespace;
 use super::decision::{Job, SiteUpdate};
-use super::draft::{CollectedSite, Draft};
+use super::draft::{CollectedSite, Draft, KINDS_MAX_AGE};
 use super::facts::{BackupResult, Facts, Outcome};
 use super::loss::{self, Tally};
 use super::retention;
@@ -50,7 +50,12 @@ pub async fn write_draft(
     Ok(Draft { job, entry, written, read, same_as, is_published: false })
 }
 
-pub async fn check_store(store: &Store) -> Result<(), Outcome> {
+pub async fn check_store_and_discovery(ctx: &Context, store: &Store) -> Result<(), Outcome> {
+    check_store(store).await?;
+    ctx.kinds(KINDS_MAX_AGE).await.map(drop).map_err(discovery_failed)
+}
+
+async fn check_store(store: &Store) -> Result<(), Outcome> {
     store.check_writable().map_err(unavailable)?;
     store.check_available().await.map_err(unavailable)
 }

@@ -16,7 +16,7 @@ use crate::store::{
     CatalogueEntry, Contents, Expected, Store, StoreError, Written, catalogue, layout,
 };
 
-const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
+pub const KINDS_MAX_AGE: Duration = Duration::from_secs(60);
 
 /// An archive that is written, but not yet verified or in the catalogue.
 pub struct Draft {

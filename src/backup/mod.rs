@@ -82,14 +82,13 @@ pub async fn run(
     down: Shutdown,
 ) {
     ctx.concurrency = ctx.concurrency.min(MAX_CONCURRENT_BACKUPS);
+    let runner = Arc::new(Runner::new(ctx.clone(), store, queue.clone(), movers));
     let (reconciles, woken) = futures::channel::mpsc::unbounded();
-    let controller = watch::start(&ctx, queue.clone()).reconcile_on(woken);
-    let wakeups =
-        Wakeups { ctx: ctx.clone(), queue: queue.clone(), open: controller.store(), reconciles };
+    let controller = watch::start(&ctx, runner.clone()).reconcile_on(woken);
+    let wakeups = Wakeups { ctx: ctx.clone(), queue, open: controller.store(), reconciles };
     let wakeups = wakeups.run(down.clone());
 
     let batches = Arc::new(Batches::of(controller.store()));
-    let runner = Arc::new(Runner::new(ctx.clone(), store, queue, movers));
     let backups = drive("backup", controller, ctx, TIMEOUT, down, move |backup| {
         reconcile(runner.clone(), batches.clone(), backup)
     });
@@ -129,7 +128,6 @@ async fn reconcile(
     )
     .await?
     else {
-        runner.forget(&backup.uid().unwrap_or_default());
         return Ok(Action::await_change());
     };
     if facts.backup.has_ended() {

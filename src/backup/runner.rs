@@ -32,7 +32,7 @@ type Survey = Option<Arc<SharedMetadata>>;
 pub struct Runner {
     pub ctx: Context,
     pub store: Store,
-    queue: Queue,
+    pub queue: Queue,
     pub movers: Option<Movers>,
     /// By the UID of the Backup.
     runs: Mutex<HashMap<String, Run>>,
@@ -74,7 +74,7 @@ impl Runner {
         Self { ctx, store, queue, movers, runs: Mutex::default() }
     }
 
-    /// Forgets a Backup that was deleted.
+    /// Forgets a Backup that has ended or was deleted.
     pub fn forget(&self, uid: &str) {
         self.runs.lock().remove(uid);
         self.queue.lock().leave_all(uid);
@@ -165,7 +165,7 @@ impl Runner {
         let ctx = &self.ctx;
         // Hooks and snapshots run only once, so do not start them while the backup cannot be written.
         if (hooks::are_ahead(facts) || snapshots::are_wanted(facts))
-            && let Err(outcome) = act::check_store(&self.store).await
+            && let Err(outcome) = act::check_store_and_discovery(ctx, &self.store).await
         {
             return Ok(Some(decide::report(facts, &outcome, ctx.now())));
         }
@@ -193,6 +193,35 @@ impl Runner {
         self.data().open_generation(facts).await.map(|()| None)
     }
 
+    /// Snapshots are taken again after an interruption, but only twice. A trial archive therefore shows
+    /// first that the cause is gone.
+    async fn end_interruption(&self, facts: &Facts, run: &mut Run, job: &Job) -> Option<Decision> {
+        let Self { ctx, store, .. } = self;
+        let mut planned = facts.backup.status.iter().flat_map(|it| &it.snapshots);
+        let has_archive = facts.backup.status.iter().any(|it| it.resource_versions.is_some());
+
+        let mut decision = None;
+        if !has_archive && planned.any(|it| it.handle.is_some()) {
+            match Box::pin(act::write_draft(ctx, store, job.clone(), None, Duration::ZERO)).await {
+                Ok(trial) => trial.discard(store).await,
+                Err(outcome) => return Some(decide::report(facts, &outcome, ctx.now())),
+            }
+            // The next attempt has another location.
+            decision = Some(self.continue_soon(facts));
+        }
+
+        run.is_interrupted = false;
+        run.since = ctx.now();
+        decision
+    }
+
+    fn continue_soon(&self, facts: &Facts) -> Decision {
+        Decision {
+            next: Next::Wait(Duration::from_secs(1)),
+            ..snapshots::decide::waiting(facts, self.ctx.now())
+        }
+    }
+
     async fn back_up(
         &self,
         facts: &mut Facts,
@@ -201,12 +230,10 @@ impl Runner {
         survey: Survey,
     ) -> Result<Decision> {
         let Self { ctx, store, .. } = self;
-        if run.is_interrupted {
-            if let Err(outcome) = act::check_store(store).await {
-                return Ok(decide::report(facts, &outcome, ctx.now()));
-            }
-            run.is_interrupted = false;
-            run.since = ctx.now();
+        if run.is_interrupted
+            && let Some(decision) = self.end_interruption(facts, run, &job).await
+        {
+            return Ok(decision);
         }
         turn::forget_plan(facts);
         if let Some(decision) = self.data().prepare(facts) {
@@ -333,10 +360,7 @@ impl Runner {
             draft.discard(&self.store).await;
         }
         let refusal = snapshots::plan(&self.ctx, facts).await?;
-        Ok(refusal.unwrap_or_else(|| Decision {
-            next: Next::Wait(Duration::from_secs(1)),
-            ..snapshots::decide::waiting(facts, self.ctx.now())
-        }))
+        Ok(refusal.unwrap_or_else(|| self.continue_soon(facts)))
     }
 
     /// Awaits work on the archive, and reports `Progressing` if it is slow.

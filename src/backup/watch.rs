@@ -4,6 +4,7 @@
 //! changes them, so only a small summary of each is cached.
 
 use std::future::ready;
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures::TryStreamExt;
@@ -14,15 +15,15 @@ use kube::runtime::{Controller, WatchStreamExt, reflector};
 use kube::{Api, ResourceExt};
 
 use super::retention::is_pending;
+use super::runner::Runner;
 use super::turn;
 use crate::cluster::{Context, events};
-use crate::data::Queue;
 use crate::kinds::Backup;
 
 type Watched = DeserializeGuard<Backup>;
 
 /// Returns the controller for unfinished Backups. Its watch also fills [`Context::backups`].
-pub fn start(ctx: &Context, queue: Queue) -> Controller<Watched> {
+pub fn start(ctx: &Context, runner: Arc<Runner>) -> Controller<Watched> {
     let (open, mut writer) = reflector::store();
     let index = ctx.backups.clone();
     let cache = open.clone();
@@ -30,7 +31,7 @@ pub fn start(ctx: &Context, queue: Queue) -> Controller<Watched> {
     let changed = events(Api::all(ctx.client.clone()), None).try_filter_map(move |event| {
         index.lock().apply(&event);
         let Some(event) = without_finished(event) else { return ready(Ok(None)) };
-        update_queue(&queue, &event);
+        update_queue(&runner, &event);
 
         let is_own_write = is_own_write(&cache, &event);
         writer.apply_watcher_event(&event);
@@ -40,14 +41,14 @@ pub fn start(ctx: &Context, queue: Queue) -> Controller<Watched> {
 }
 
 /// Counts the snapshots from before a restart, before any other Backup can ask for its turn.
-fn update_queue(queue: &Queue, event: &Event<Watched>) {
+fn update_queue(runner: &Runner, event: &Event<Watched>) {
     match event {
         Event::InitApply(DeserializeGuard(Ok(backup))) => {
             if let Some(request) = turn::occupied(backup, None) {
-                queue.lock().hold(request, Instant::now());
+                runner.queue.lock().hold(request, Instant::now());
             }
         }
-        Event::Delete(backup) => queue.lock().leave_all(&backup.uid().unwrap_or_default()),
+        Event::Delete(backup) => runner.forget(&backup.uid().unwrap_or_default()),
         _ => {}
     }
 }

@@ -224,7 +224,13 @@ impl Data<'_> {
                 waiting
             });
         }
-        match copier.catalogued(&data.copies, claims).await? {
+
+        let catalogued = copier.catalogued(&data.copies, claims).await;
+        // The Pods with the results may not outlast an outage of the store.
+        if catalogued.is_err() {
+            save(ctx, facts).await?;
+        }
+        match catalogued? {
             Ok(all) => Ok(Copied::All(all)),
             Err(why) => not(decide::failed(facts, Reason::DataIncomplete, &why, ctx.now())),
         }

@@ -120,23 +120,18 @@ pub async fn begin(
     Ok(true)
 }
 
+fn is_overdue(facts: &Facts, since: Option<Time>, now: Time) -> bool {
+    let data = facts.site.as_ref().and_then(|site| site.spec.data.clone()).unwrap_or_default();
+    since.is_some_and(|it| now.seconds_since(it) >= data.snapshot_timeout())
+}
+
 /// Returns all snapshots of each Pod that has a late one.
 async fn late_sets<'a>(
     ctx: &Context,
     facts: &Facts,
     taken: Vec<Taken<'a>>,
 ) -> Result<Vec<Taken<'a>>> {
-    let timeout = facts
-        .site
-        .as_ref()
-        .and_then(|site| site.spec.data.clone())
-        .unwrap_or_default()
-        .snapshot_timeout();
-    let is_overdue = taken
-        .iter()
-        .filter_map(|it| it.0.start_time)
-        .any(|it| ctx.now().seconds_since(it) >= timeout);
-    if is_overdue || !is_late(&taken) {
+    if taken.iter().any(|it| is_overdue(facts, it.0.start_time, ctx.now())) || !is_late(&taken) {
         return Ok(vec![]);
     }
 
@@ -188,6 +183,14 @@ pub async fn reset(
             live.content.filter(|it| it["metadata"]["labels"][names::LABEL_EXPIRED].is_null())
         {
             cleanup::mark_expired(ctx, &untyped::in_any_version(&content), &owner.uid).await?;
+        }
+
+        let deleted = live.snapshot.as_ref().map(|it| it["metadata"]["deletionTimestamp"].clone());
+        let deleted = deleted.and_then(|it| serde_json::from_value(it).ok());
+        if snapshot.state == SnapshotState::Failed || is_overdue(facts, deleted, ctx.now()) {
+            snapshot.state = SnapshotState::Failed;
+            snapshot.message = Some("its VolumeSnapshot is stuck in deletion; check that the snapshot controller is running".to_owned());
+            continue;
         }
 
         are_gone &= live.snapshot.is_none();

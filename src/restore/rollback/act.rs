@@ -34,7 +34,8 @@ async fn stop_backups(context: &RestoreContext, facts: &Facts) -> Result<()> {
         let Some(backup) = api.get_opt(&name).await.during(format!("read Backup {name}"))? else {
             continue;
         };
-        let mut snapshots = backup.status.iter().flat_map(|it| &it.snapshots);
+        let mut snapshots =
+            backup.status.iter().flat_map(|it| &it.snapshots).filter(|it| it.start_time.is_some());
         let is_in_the_way = snapshots
             .any(|it| it.state != SnapshotState::Ready && facts.claims.contains_key(&it.claim));
 

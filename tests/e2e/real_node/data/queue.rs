@@ -158,3 +158,38 @@ async fn a_restart_keeps_objects_and_files_from_one_moment() {
     }
     stage.expect_no_leak();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn an_outage_before_the_archive_costs_one_more_snapshot() {
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
+    let admin = &stage.admin;
+    stage.create_site("acme", &store_only());
+    create_files(&stage, "acme", "standard", "old");
+    let quota = stage.fault("refuse-snapshots", "quota");
+    stage.start_backup("acme", "late");
+    admin.wait_until("bkp late", "the error", |it| {
+        condition(it, "SnapshotsReady").contains("quota")
+    });
+
+    // A file in the place of the Site's directory refuses the archive, while the store seems available.
+    let directory = stage.bucket().join("sites/site-acme");
+    let _ = std::fs::remove_dir_all(&directory);
+    std::fs::create_dir_all(stage.bucket().join("sites")).expect("create its parent");
+    std::fs::write(&directory, "").expect("block the directory");
+    std::fs::remove_file(quota).expect("end the fault");
+    admin.wait_until("bkp late", "the outage", |it| {
+        condition(it, "Succeeded").contains("StoreUnavailable")
+    });
+    set_version(&stage, "acme", "new");
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    assert_eq!(stage.stored("snapshots").len(), 1);
+
+    std::fs::remove_file(directory).expect("end the outage");
+    expect_condition(&stage.ended_backup("late"), "Verified", &["True"]);
+    stage.lose_namespaces(&["acme"]);
+    stage.restorer.expect_line("restore backup late --from=store", 0, &[]);
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), "new");
+    assert_eq!(admin.get("configmap app -n acme")["data"]["version"], "new");
+    stage.expect_no_leak();
+}
