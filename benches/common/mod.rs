@@ -27,6 +27,13 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 pub const MAX_IN_FLIGHT: usize = 64;
 /// Timeout for a single step.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The flags of Velero's server in every tuned run. Its single default worker mostly sleeps.
+pub const TUNED_VELERO: [&str; 4] = [
+    "--client-qps=2000",
+    "--client-burst=4000",
+    "--disable-informer-cache",
+    "--item-block-worker-count=4",
+];
 
 pub fn api_server_cpu(sandbox: &Sandbox) -> Duration {
     let server = sandbox.processes().find(|process| process.name() == Program::ApiServer.name());

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use reprieve::kinds::Backup;
+use reprieve::kinds::names::OPERATOR_USER;
 use reprieve::sandbox::{Options, RealNode, Sandbox};
 use serde_json::{Value, json};
 
@@ -18,6 +19,13 @@ use crate::{Args, chart, files, meter, velero};
 /// The jobs that each tool runs, in this order.
 const JOBS: [&str; 3] = ["First copy", "Nightly copy", "Restore"];
 
+/// The settings that `init` chooses for the node's S3 server.
+fn values_of_init() -> Value {
+    let checksum = json!({"name": "AWS_CHECKSUM_ALGORITHM", "value": "crc64nvme"});
+    let unsigned = json!({"name": "AWS_UNSIGNED_PAYLOAD", "value": "true"});
+    json!({"data": {"keepLastSnapshot": true}, "extraEnv": [checksum, unsigned]})
+}
+
 pub struct Fleet {
     pub sandbox: Sandbox,
     pub namespaces: Vec<String>,
@@ -27,16 +35,23 @@ pub struct Fleet {
 
 impl Fleet {
     /// Installs Reprieve on a real node, and creates Sites that each have a Pod with an empty volume.
-    async fn start(args: &Args, sites: usize) -> Result<Self> {
+    async fn start(args: &Args, sites: usize, previous: Option<&PathBuf>) -> Result<Self> {
         if let Some(reason) = RealNode::default().unavailable() {
             bail!("{reason}");
         }
         args.cpu.as_ref().map(fs::create_dir_all).transpose()?;
 
-        let options = Options::new(&args.operator);
-        let sandbox = Sandbox::start_with_real_node(options, RealNode::default()).await?;
+        let mut node = RealNode::default();
+        node.operator = Some(previous.unwrap_or(&args.operator).clone());
+        let sandbox =
+            Sandbox::start_with_real_node(Options::new(env!("CARGO_BIN_EXE_reprieve")), node)
+                .await?;
         let more = args.set.as_ref().map(|values| format!(",{values}")).unwrap_or_default();
-        sandbox.install_chart(&[&format!("--set=data.enabled=true{more}")]).await?;
+        let values = match previous {
+            Some(_) => "--set=data.movers=16".to_owned(),
+            None => format!("--set-json={}", values_of_init()),
+        };
+        sandbox.install_chart(&[&values, &format!("--set=data.enabled=true{more}")]).await?;
 
         let ended_backups = Count::start(&sandbox.admin(), Backup::has_ended);
         let fleet = Self {
@@ -77,7 +92,18 @@ impl Fleet {
     /// Measures a job, once the clones of the previous one are deleted.
     async fn measure(&self, name: &str, job: impl Future<Output = Result<()>>) -> Result<f64> {
         self.until_volumes(self.namespaces.len()).await?;
-        meter::measure(name, self.profiles.as_deref(), job).await
+        let mut audit = self.sandbox.audit_from_now()?;
+        let seconds = meter::measure(name, self.profiles.as_deref(), job).await?;
+
+        // The requests include the cleanup, but not the renewals of the Leases.
+        self.until_volumes(self.namespaces.len()).await?;
+        let mut own = audit.read()?;
+        own.retain(|it| it.user.name == OPERATOR_USER && it.resource != "leases" && !it.dry_run);
+        let writes = own.iter().filter(|it| it.is_write()).count();
+        if writes > 0 {
+            println!("    The operator's requests: {writes} writes, {} reads", own.len() - writes);
+        }
+        Ok(seconds)
     }
 
     async fn until_volumes(&self, at_most: usize) -> Result<()> {
@@ -249,9 +275,15 @@ impl Fleet {
 
 pub async fn compare(args: &Args) -> Result<()> {
     let programs = (!args.alone).then(velero::build).transpose()?;
-    let fleet = Fleet::start(args, args.sites).await?;
-
     println!("{} Sites of 100 MiB:", args.sites);
+    if let Some(previous) = &args.previous {
+        let fleet = Fleet::start(args, args.sites, Some(previous)).await?;
+        let back_up = async |round: &str| fleet.back_up(&fleet.namespaces, round).await;
+        fleet.run_jobs("Previous", back_up, (!args.no_restore).then(|| fleet.restore())).await?;
+        fleet.sandbox.stop()?;
+    }
+
+    let fleet = Fleet::start(args, args.sites, None).await?;
     let idle = fleet.operator_mebibytes()?;
     let back_up = async |round: &str| fleet.back_up(&fleet.namespaces, round).await;
     let own =
@@ -277,7 +309,7 @@ pub async fn compare(args: &Args) -> Result<()> {
 }
 
 pub async fn many_volumes(args: &Args) -> Result<()> {
-    let fleet = Fleet::start(args, 100).await?;
+    let fleet = Fleet::start(args, 100, None).await?;
     println!("100 Sites of 1 MiB:");
     fleet.write_new_files(1).await?;
     // The node has room for 110 Pods, which the movers need.

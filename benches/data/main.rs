@@ -42,6 +42,9 @@ struct Args {
     /// The binary that runs as the fleet's operator, gateway and movers.
     #[arg(long, default_value = env!("CARGO_BIN_EXE_reprieve"))]
     operator: PathBuf,
+    /// The binary of release 0.6.0. The fleet runs with it and its defaults first, for comparison.
+    #[arg(long, value_name = "PATH")]
+    previous: Option<PathBuf>,
     /// More chart values for the fleet, separated by commas.
     #[arg(long, value_name = "NAME=VALUE")]
     set: Option<String>,

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Error, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::common::{post, status_when};
+use crate::common::{TUNED_VELERO, post, status_when};
 use crate::fleet::Fleet;
 use crate::tools::{go_program, run_checked};
 
@@ -52,6 +52,11 @@ async fn install(fleet: &Fleet, [velero, plugin]: &[PathBuf; 2]) -> Result<()> {
         (pod["initContainers"], pod["securityContext"]) = (Value::Null, json!({"runAsUser": 0}));
         // The node cannot enforce memory limits.
         pod["containers"][0]["resources"] = Value::Null;
+        if let Some(args) =
+            pod["containers"][0]["args"].as_array_mut().filter(|it| it[0] == "server")
+        {
+            args.extend(TUNED_VELERO.map(Value::from));
+        }
         for name in ["velero", "plugins"] {
             let mut replace = |list: &str, item: Value| {
                 let list = pod.pointer_mut(list).and_then(Value::as_array_mut).expect("a list");

@@ -25,12 +25,7 @@ pub const SETTINGS: [Settings; 2] = [
     Settings { name: "defaults", flags: &[], excluded: &[] },
     Settings {
         name: "tuned",
-        flags: &[
-            "--client-qps=2000",
-            "--client-burst=4000",
-            "--disable-informer-cache",
-            "--item-block-worker-count=4",
-        ],
+        flags: &crate::common::TUNED_VELERO,
         excluded: &[
             "events",
             "events.events.k8s.io",
