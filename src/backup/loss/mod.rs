@@ -303,8 +303,10 @@ async fn predecessor(store: &Store, job: &Job) -> Result<Option<CatalogueEntry>,
         return Ok(Some(entry));
     }
     // An earlier attempt of this Backup may have reached the catalogue just before a crash.
+    // A later Backup can overtake one that waits for its copies, and what it has gained is no loss.
     let is_other = |it: &CatalogueEntry| {
-        it.safety != Some(Safety::Volumes)
+        it.time <= job.header.time
+            && it.safety != Some(Safety::Volumes)
             && layout::backup_of(&it.location) != layout::backup_of(&job.entry.location)
     };
     store.site_catalogue(id).await?.newest(is_other).await

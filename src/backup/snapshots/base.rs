@@ -23,6 +23,7 @@ const MAX_AGE_SECONDS: i64 = 35 * 86_400;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 /// How often the cache is checked for a Site that was purged.
 const TICK: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 const PAGE: u32 = 200;
 
 #[derive(Clone, Debug)]
@@ -42,7 +43,7 @@ impl Base {
             site_uid: live.labels().get(LABEL_BASE_FOR)?.clone(),
             volume_handle: object["spec"]["source"]["volumeHandle"].as_str()?.to_owned(),
             created: live.metadata.creation_timestamp.as_ref()?.into(),
-            is_ready: Content::of(&object).ready,
+            is_ready: Content::of(&object).ready && !live.labels().contains_key(LABEL_EXPIRED),
         })
     }
 }
@@ -59,7 +60,7 @@ fn unneeded(all: &[Base], has_future: impl Fn(&Base) -> bool) -> Vec<&Base> {
 /// Only the operator can set the mover's label, so no user can pass a backup's snapshot off as a base.
 async fn list(ctx: &Context, selector: &str) -> Result<Vec<Base>> {
     let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), &content_kind().resource);
-    let mut pages = Pages::of(PAGE).labels(&format!("{selector},{LABEL_MOVER},!{LABEL_EXPIRED}"));
+    let mut pages = Pages::of(PAGE).labels(&format!("{selector},{LABEL_MOVER}"));
     let mut all = vec![];
 
     while let Some(params) = pages.next() {
@@ -68,39 +69,43 @@ async fn list(ctx: &Context, selector: &str) -> Result<Vec<Base>> {
             page => page.during("list the base snapshots")?,
         };
         pages.advance(&page.metadata);
-        all.extend(page.iter().filter_map(Base::of));
+        all.extend(
+            page.iter().filter(|it| it.metadata.deletion_timestamp.is_none()).filter_map(Base::of),
+        );
     }
     Ok(all)
 }
 
-/// A failure for one snapshot does not stop the others.
-async fn delete(ctx: &Context, bases: Vec<&Base>) -> Result<()> {
+/// Returns whether all are deleted or pinned. A failure for one does not stop the others.
+async fn delete(ctx: &Context, bases: Vec<&Base>) -> Result<bool> {
     if bases.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
 
     let others = cleanup::other_contents(ctx).await?;
     let mut result = Ok(());
+    let mut is_done = true;
     for base in bases {
-        if let Some(live) = api::content(&ctx.client, &base.content).await?
-            && is_deletable(&live, &others)
-            && let Some(owner) = Owner::of(&live)
-            && !cleanup::is_running(ctx, owner).await?
-        {
-            result = result.and(cleanup::delete_without_event(ctx, &live).await);
+        let Some(live) = api::content(&ctx.client, &base.content).await? else { continue };
+        let Some(owner) = Owner::of(&live).filter(|_| is_deletable(&live, &[])) else { continue };
+
+        match is_deletable(&live, &others) && !cleanup::is_running(ctx, owner).await? {
+            true => result = result.and(cleanup::delete_without_event(ctx, &live).await),
+            false => is_done = false,
         }
     }
-    result
+    result.map(|()| is_done)
 }
 
-/// Deletes the bases of a Site that have a successor. A failure is only logged, because [`run`] tries again.
+/// Deletes the bases of a Site that have a successor. Whatever remains is left to [`run`].
 pub async fn delete_replaced(ctx: &Context, site_uid: &str) {
     let deleted = async {
         let all = list(ctx, &format!("{LABEL_BASE_FOR}={site_uid}")).await?;
         delete(ctx, unneeded(&all, |_| true)).await
     };
-    if let Err(error) = deleted.await {
-        tracing::info!("cannot delete a replaced base snapshot yet: {error}");
+    let log = |error: &_| tracing::info!("cannot delete a replaced base snapshot yet: {error}");
+    if !deleted.await.inspect_err(log).unwrap_or(false) {
+        ctx.base_left.notify_one();
     }
 }
 
@@ -134,6 +139,11 @@ impl Loop for Sweep {
         self.sites = sites;
         Ok(if self.are_kept { TICK } else { SWEEP_INTERVAL })
     }
+
+    async fn woken(&mut self) {
+        self.ctx.base_left.notified().await;
+        self.due = self.due.min(Instant::now() + RETRY_DELAY);
+    }
 }
 
 impl Sweep {
@@ -157,7 +167,7 @@ impl Sweep {
                 && bound.contains(&base.volume_handle)
                 && self.ctx.now().seconds_since(base.created) < MAX_AGE_SECONDS
         };
-        delete(&self.ctx, unneeded(&all, has_future)).await
+        delete(&self.ctx, unneeded(&all, has_future)).await.map(drop)
     }
 }
 

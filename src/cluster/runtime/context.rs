@@ -58,6 +58,8 @@ pub struct Context {
     pub guard_mode: Mode,
     /// Wakes the housekeeping when the backups of a purged Site are to be erased.
     pub erase_ordered: Arc<Notify>,
+    /// Signals that a Backup has left a base snapshot that it should have deleted.
+    pub base_left: Arc<Notify>,
     /// Wakes the loop that lifts the fences of ended operations.
     pub fence_written: Arc<Notify>,
     pub endpoints: Arc<parking_lot::Mutex<EndpointHistory>>,
@@ -103,6 +105,7 @@ impl Context {
             guard: Arc::default(),
             guard_mode: Mode::default(),
             erase_ordered: Arc::default(),
+            base_left: Arc::default(),
             fence_written: Arc::default(),
             endpoints: Arc::default(),
             backups: Arc::default(),

@@ -193,3 +193,28 @@ async fn an_outage_before_the_archive_costs_one_more_snapshot() {
     assert_eq!(admin.get("configmap app -n acme")["data"]["version"], "new");
     stage.expect_no_leak();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn a_backup_that_is_overtaken_reports_no_loss() {
+    let Some(stage) = Stage::start(None, &WITH_DATA).await else { return };
+    let admin = &stage.admin;
+    stage.create_site("acme", &store_only());
+    create_files(&stage, "acme", "standard", "first");
+    let slow = stage.fault("snapshots-not-ready", "");
+    stage.start_backup("acme", "earlier");
+    admin.wait_until("bkp earlier", "its snapshot", |it| {
+        it["status"]["snapshots"][0]["state"] == "Taken"
+    });
+
+    for index in 0..30 {
+        admin.kubectl(&format!("create secret generic new-{index} -n acme")).expect_ok();
+    }
+    stage.patch_site("acme", &json!({"data": {"store": false}}));
+    stage.back_up("acme", "later");
+    std::fs::remove_file(slow).expect("end the fault");
+
+    let earlier = stage.ended_backup("earlier");
+    expect_condition(&earlier, "Verified", &["True"]);
+    assert_eq!(condition(&earlier, "LossDetected"), "absent");
+}
