@@ -7,6 +7,7 @@ mod damage;
 mod deletion;
 mod drills;
 mod erasure;
+mod fleet;
 mod lost_disks;
 mod new_cluster;
 mod no_harm;
