@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use reprieve::sandbox::WAIT_TIMEOUT;
 use serde_json::json;
 
 use super::user::http;
@@ -18,6 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const HELD_INTERVALS: usize = 200;
 
 pub struct Scraper {
+    address: SocketAddr,
     stop: Sender<()>,
     scrapes: JoinHandle<Vec<String>>,
 }
@@ -34,7 +36,25 @@ impl Scraper {
             all.push(scrape());
             all
         });
-        Self { stop, scrapes }
+        Self { address, stop, scrapes }
+    }
+
+    /// Waits until each failed attempt has been repeated with success. Call this after an outage, because
+    /// [`Self::fired`] takes a failure whose retry is not due yet for one that lasts.
+    pub fn wait_for_retries(&self) {
+        let start = Instant::now();
+        loop {
+            let metrics = http(self.address, "/metrics").expect("the metrics").1;
+            let gauges =
+                metrics.lines().filter(|it| it.starts_with("reprieve_backing_off_objects"));
+            let failing = Vec::from_iter(gauges.filter(|it| !it.ends_with(" 0")));
+            if failing.is_empty() {
+                return;
+            }
+
+            assert!(start.elapsed() < WAIT_TIMEOUT, "these keep failing: {failing:?}");
+            std::thread::sleep(Duration::from_secs(1));
+        }
     }
 
     /// Returns promtool's description of the alerts that have fired, or would fire if nothing changed.

@@ -118,6 +118,7 @@ async fn the_printed_command_reverses_the_accident_and_nothing_else() {
     in_parallel(&office, |it| all[&it.1].routine[..2].iter().for_each(|work| work(it)));
     let backups = office.run("oncall", "backup --all", 0, &[]);
     assert!(!backups.contains("Warning"), "{backups}");
+    alerts.wait_for_retries();
     assert_eq!(alerts.fired(), None);
     step("ordinary work");
 
