@@ -350,9 +350,11 @@ impl Runner {
         }
     }
 
-    /// Handles a PVC that was bound in the meantime: takes its snapshot, then writes the archive again.
+    /// Handles a PVC that was bound in the meantime: takes the snapshots and writes the archive again.
     async fn include_new_claims(&self, facts: &mut Facts, run: &mut Run) -> Result<Decision> {
         run.ready = None;
+        // The earlier snapshots do not fit the next archive.
+        run.since = self.ctx.now();
         if let Some(status) = &mut facts.backup.status {
             status.resource_versions = None;
         }

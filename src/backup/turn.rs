@@ -30,7 +30,8 @@ pub fn wait(facts: &Facts) -> Next {
 
 pub fn rank(backup: &Backup, site: Option<&Site>) -> Rank {
     let priority = Reverse(site.map_or(0, |site| site.spec.priority));
-    if backup.is_safety() {
+    // A recovery waits for the backup of what it replaces, but not for the one after its repair.
+    if backup.safety_of().is_some() {
         return Rank { urgency: Urgency::Recovery, priority, ..Rank::default() };
     }
 
@@ -118,5 +119,25 @@ pub fn forget_plan(facts: &mut Facts) {
         status.snapshots.clear();
         status.conditions.unset(ConditionType::SnapshotsReady);
         status.conditions.unset(ConditionType::DataStored);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::kinds::names::{ANNOTATION_SAFETY_OF, LABEL_SAFETY};
+
+    #[test]
+    fn only_a_backup_that_a_recovery_awaits_has_its_urgency() {
+        let urgency = |annotations: Value| {
+            let metadata = json!({"labels": {(LABEL_SAFETY): "true"}, "annotations": annotations});
+            let backup = json!({"metadata": metadata, "spec": {"siteRef": {"name": "acme"}}});
+            rank(&serde_json::from_value(backup).unwrap(), None).urgency
+        };
+
+        assert_eq!(urgency(json!({(ANNOTATION_SAFETY_OF): "acme/files"})), Urgency::Recovery);
+        assert_eq!(urgency(json!({})), Urgency::Routine);
     }
 }

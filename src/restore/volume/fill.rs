@@ -242,10 +242,16 @@ impl Provider<'_> {
         }
 
         let nodes = self.index.nodes(client).await?;
-        let wanted = std::mem::replace(placement, fill.copy.placement.clone());
-        let all = nodes.suitable(&wanted.node_selector, &wanted.node_affinity, &wanted.tolerations);
-        let position = (hash(&fill.transfer.name()) as usize).checked_rem(all.len());
-        Ok(position.map(|it| all[it].to_owned()))
+        let Placement { node_selector, node_affinity, tolerations, .. } = placement;
+        let all = nodes.suitable(node_selector, node_affinity, tolerations);
+        // The mover then keeps all constraints, so that it cannot fill a volume in the wrong zone.
+        if all.is_empty() {
+            return Ok(None);
+        }
+
+        let node = all[hash(&fill.transfer.name()) as usize % all.len()].to_owned();
+        *placement = fill.copy.placement.clone();
+        Ok(Some(node))
     }
 
     async fn provide_volume(

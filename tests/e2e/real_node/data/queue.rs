@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{WITH_DATA, by_operator, store_only};
 use crate::real_node::stage::{Stage, eventually};
-use crate::real_node::tenant::{create_files, in_files};
+use crate::real_node::tenant::{claim, create_files, in_files, mount};
 use crate::support::user::{condition, expect_condition, steps};
 
 /// Makes an admission policy refuse new objects in the movers' namespace, unless the expression holds.
@@ -191,6 +191,31 @@ async fn an_outage_before_the_archive_costs_one_more_snapshot() {
     stage.restorer.expect_line("restore backup late --from=store", 0, &[]);
     assert_eq!(in_files(&stage, "acme", "cat /files/text"), "new");
     assert_eq!(admin.get("configmap app -n acme")["data"]["version"], "new");
+    stage.expect_no_leak();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn a_new_pvc_during_a_slow_snapshot_keeps_objects_and_files_from_one_moment() {
+    let Some(stage) = Stage::without_bin(None, &WITH_DATA).await else { return };
+    let admin = &stage.admin;
+    stage.create_site("acme", &store_only());
+    create_files(&stage, "acme", "standard", "old");
+    set_version(&stage, "acme", "old");
+    let slow = stage.fault("snapshots-not-ready", "");
+    stage.start_backup("acme", "slow");
+    admin.wait_until("bkp slow", "its archive", |it| !it["status"]["resourceVersions"].is_null());
+
+    set_version(&stage, "acme", "new");
+    admin.create(&claim("acme", "more", "standard")).expect_ok();
+    mount(&stage, "acme", "more");
+    std::fs::remove_file(slow).expect("end the fault");
+    expect_condition(&stage.ended_backup("slow"), "Verified", &["True"]);
+
+    stage.lose_namespaces(&["acme"]);
+    stage.restorer.expect_line("restore backup slow --from=store", 0, &[]);
+    let version = admin.get("configmap app -n acme")["data"]["version"].take();
+    assert_eq!(in_files(&stage, "acme", "cat /files/text"), version);
     stage.expect_no_leak();
 }
 
