@@ -1,5 +1,5 @@
 # A product inside the Site from site.yaml. You can delete and restore it separately from the Site.
-# See docs/sites-and-apps.md.
+# See docs/adopt.md.
 apiVersion: reprieve.dev/v1alpha1
 kind: App
 metadata:

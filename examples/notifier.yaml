@@ -1,5 +1,5 @@
 # E-mails tenants about the deletion and restore of their site, at the addresses
-# in the Site's spec.tenant.contacts. See docs/notifications.md.
+# in the Site's spec.tenant.contacts. See docs/operating.md#notifications.
 #
 # Create the Secret first:
 #   kubectl create secret generic smtp -n reprieve-system --type=reprieve.dev/notifier \

@@ -1,5 +1,5 @@
 # Restores the Site from site.yaml, or whatever it is missing, from its newest verified backup. If
-# nothing is missing, the Restore fails with SiteLives and changes nothing. See docs/restore.md.
+# nothing is missing, the Restore fails with SiteLives and changes nothing. See docs/recover.md#restore-from-a-backup.
 apiVersion: reprieve.dev/v1alpha1
 kind: Restore
 metadata:

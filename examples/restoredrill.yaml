@@ -1,5 +1,5 @@
 # Restores five Sites into temporary namespaces every Sunday and compares them with their backups.
-# To run it now: kubectl reprieve drill weekly. See docs/drills.md.
+# To run it now: kubectl reprieve drill weekly. See docs/backups.md#restore-drills.
 apiVersion: reprieve.dev/v1alpha1
 kind: RestoreDrill
 metadata:

@@ -1,5 +1,5 @@
 # A tenant with one namespace and a nightly backup. Apply this example first, and wait until the
-# Site is Ready. See docs/sites-and-apps.md.
+# Site is Ready. See docs/adopt.md.
 apiVersion: reprieve.dev/v1alpha1
 kind: Site
 metadata:

@@ -5,7 +5,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use reprieve::cli::generate::generated_files;
+use reprieve::cli::files::Generated;
+
+fn generated_files() -> Vec<Generated> {
+    reprieve::cli::generate::generated_files(&reprieve::kubectl::commands())
+}
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -29,8 +33,14 @@ fn generated_files_are_up_to_date() {
 fn generated_directories_have_no_other_files() {
     let generated: BTreeSet<PathBuf> = generated_files().into_iter().map(|f| f.path).collect();
     let dirs = ["crds", "deploy/admission", "deploy/flow", "deploy/rbac", "deploy/monitoring"];
+    // The reference also has pages that people write.
+    let is_written = |path: &PathBuf| {
+        let text = fs::read_to_string(root().join(path)).unwrap();
+        path.starts_with("docs") && !text.starts_with("<!-- Generated")
+    };
     for dir in dirs.into_iter().chain(["docs/reference"]) {
-        let seen = files_below(Path::new(dir));
+        let mut seen = files_below(Path::new(dir));
+        seen.retain(|path| !is_written(path));
         assert!(!seen.is_empty(), "{dir} is empty");
         for path in seen {
             assert!(generated.contains(&path), "{} is not a generated file", path.display());

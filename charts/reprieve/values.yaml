@@ -88,7 +88,7 @@ guard:
   # DeletionRequest can purge.
   enabled: true
   # `Enforce` or `Warn`. With `Warn`, you can delete a Site's namespace and undo that, one
-  # administrator can release a Site, and no DeletionRequest can purge. See `docs/warn-mode.md`.
+  # administrator can release a Site, and no DeletionRequest can purge. See `docs/deletion.md#the-mode-warn`.
   mode: Enforce
 
 rbac:
@@ -131,7 +131,8 @@ data:
     priorityClassName: ""
   gateway:
     # The number of gateway Pods. All volume data passes through them. With `auto`, a
-    # HorizontalPodAutoscaler sets it, if the cluster has the metrics API.
+    # HorizontalPodAutoscaler sets it, if the cluster has the metrics API. To go back from that to a
+    # number, pass `--force-conflicts` to Helm 4.
     replicaCount: auto
     # The smallest number with `auto`. Give each zone one, so that traffic can stay in its zone.
     minReplicas: 2

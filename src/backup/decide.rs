@@ -445,7 +445,7 @@ fn record_result(status: &mut BackupStatus, facts: &Facts, result: &BackupResult
     let (encrypted, reason, message) = match result.recipients {
         0 => {
             let hint = "Secrets are stored unencrypted in the backup store; start the operator with \
-                 --age-recipient (docs/archive-format.md)";
+                 --age-recipient (docs/reference/store.md)";
             (false, Reason::NotEncrypted, hint.to_owned())
         }
         n => {

@@ -118,7 +118,7 @@ fn main() -> ExitCode {
         Command::Move(args) => Ok(mover::main(&args)),
         Command::CheckFiles(args) => files::main(&args),
         Command::Probe(args) => probe::main(&args),
-        Command::Generate(args) => generate::main(&args),
+        Command::Generate(args) => generate::main(&args, &reprieve::kubectl::commands()),
         #[cfg(feature = "sandbox")]
         Command::Sandbox(args) => sandbox::cli::main(&args),
         #[cfg(feature = "sandbox")]

@@ -34,15 +34,15 @@ const FIX_SITE: &str = "Run `kubectl reprieve doctor`, and check that no admissi
 const FIX_WRITE: &str = "Check that the class can provision a volume of the size in --size, and that \
                          a Pod without root may write to it";
 const FIX_RETAIN: &str = "Turn on the recycle bin in the DeletionPolicy, remove the class from its \
-                          excludeStorageClasses, and allow the reclaim policy Retain. See docs/recycle-bin.md";
+                          excludeStorageClasses, and allow the reclaim policy Retain. See docs/reference/retention.md#recycle-bin";
 const FIX_UNDO: &str = "Run `kubectl reprieve doctor`. If the disk is gone, this class needs copies \
-                        of its data. See docs/volume-data.md";
+                        of its data. See docs/backups.md#volume-data";
 const FIX_LOST: &str = "If the files or the disk are gone, this class ignores the reclaim policy \
-                        Retain. Use another class, or copy its data to the store. See docs/volume-data.md";
+                        Retain. Use another class, or copy its data to the store. See docs/backups.md#volume-data";
 const FIX_SNAPSHOT: &str = "Provide a working VolumeSnapshotClass for the driver, or turn snapshots \
-                            off for these PVCs. See docs/snapshots.md";
+                            off for these PVCs. See docs/reference/volumes.md#snapshots";
 const FIX_COPY: &str =
-    "Check the chart value data.enabled and the Site's spec.data. See docs/volume-data.md";
+    "Check the chart value data.enabled and the Site's spec.data. See docs/backups.md#volume-data";
 
 /// Runs the test that the scratch Site asks for. Returns what it has proved.
 pub async fn perform(run: &Run<'_>) -> Result<String, Stop> {
@@ -107,7 +107,7 @@ async fn check_class(run: &Run<'_>, name: &str) -> Result<(), Stop> {
         }
         (Some(class), None) => class.shares(Sharing::SameNamespaceAndName),
     };
-    let fix = "Test an undo yourself, with a tenant that you can lose. See docs/undo.md";
+    let fix = "Test an undo yourself, with a tenant that you can lose. See docs/recover.md#undo-an-accident";
     risk.map_or(Ok(()), |why| Err(Stop { outcome: Outcome::Skipped, ..Stop::failed(why, fix) }))
 }
 

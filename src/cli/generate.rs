@@ -23,7 +23,8 @@ pub struct Args {
     root: PathBuf,
 }
 
-pub fn generated_files() -> Vec<Generated> {
+/// The caller passes the commands of the plugin, because this module cannot import it.
+pub fn generated_files(plugin: &clap::Command) -> Vec<Generated> {
     let crds = kinds::CRD_FILES
         .into_iter()
         .zip(kinds::crds())
@@ -44,7 +45,7 @@ pub fn generated_files() -> Vec<Generated> {
         "deploy/admission/static/admission-configuration.yaml",
         &[guard::admission_configuration()],
     );
-    let guide = Generated { path: "docs/guard.md".into(), content: guard::docs_page() };
+    let guide = Generated { path: "docs/reference/guard.md".into(), content: guard::docs_page() };
     let operator = generated("deploy/rbac/operator.yaml", &guard::operator_rbac());
     let flow = generated("deploy/flow/operator.yaml", &guard::operator_flow());
     let people = generated("deploy/rbac/people.yaml", &guard::user_roles());
@@ -62,13 +63,13 @@ pub fn generated_files() -> Vec<Generated> {
         .chain([configuration, guide, operator, people, flow, drill])
         .chain([plain, prometheus_rule, runbooks])
         .chain(install::files())
-        .chain(reference::pages())
+        .chain(reference::pages(plugin))
         .collect()
 }
 
-pub fn main(args: &Args) -> Result<ExitCode> {
+pub fn main(args: &Args, plugin: &clap::Command) -> Result<ExitCode> {
     let mut stale = false;
-    for Generated { path, content } in generated_files() {
+    for Generated { path, content } in generated_files(plugin) {
         let full = args.root.join(&path);
         if fs::read_to_string(&full).is_ok_and(|old| old == content) {
             continue;

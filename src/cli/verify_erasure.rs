@@ -67,7 +67,7 @@ async fn verify(args: &Args) -> Result<Erasure> {
     let files = site.files + store.data_files(&site).await?;
     if files > 0 {
         bail!(
-            "the data of {id} is not erased: the backup store has {} in {}. See docs/erasure.md",
+            "the data of {id} is not erased: the backup store has {} in {}. See docs/compliance.md#erase-a-tenant",
             counted(site.backups, "backup"),
             counted(files, "file")
         );

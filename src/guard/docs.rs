@@ -1,4 +1,4 @@
-//! Generates `docs/guard.md` from `docs.md` and the policy definitions.
+//! Generates `docs/reference/guard.md` from `docs.md` and the policy definitions.
 
 use std::fmt::Write as _;
 

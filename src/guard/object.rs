@@ -94,7 +94,7 @@ pub struct GuardPolicy {
     pub rules: Vec<GuardRule>,
 }
 
-/// One rule of a policy, as a row of the table in `docs/guard.md`.
+/// One rule of a policy, as a row of the table in `docs/reference/guard.md`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GuardRule {
     pub request: String,

@@ -266,7 +266,7 @@ reasons! {
     /// The Site is under a legal hold.
     LegalHold: Some(
         "Request the deletion again after the hold is lifted. A purge that has started resumes by \
-         itself. See docs/legal-hold.md."
+         itself. See docs/compliance.md#legal-holds."
     ),
     /// The legal hold of the Site was lifted.
     LegalHoldLifted: None,
@@ -420,7 +420,7 @@ reasons! {
     // Gate 7, alerts.
     /// No Alertmanager is configured.
     NotConfigured: Some(
-        "Set `spec.alerts` on the DeletionPolicy that the message names. See docs/alertmanager.md."
+        "Set `spec.alerts` on the DeletionPolicy that the message names. See docs/deletion.md#connect-alertmanager."
     ),
     /// No unexpected alert is firing, and Alertmanager is healthy.
     AlertsClear: None,
@@ -657,7 +657,7 @@ reasons! {
     /// A DeletionRequest purged the entity, so the Restore skipped it.
     PurgedOnPurpose: Some(
         "No action is needed if it should stay deleted. To restore it, use \
-         `source.deletionRequestRef`. If its ID is in use again, see docs/restore.md#reused-ids."
+         `source.deletionRequestRef`. If its ID is in use again, see docs/reference/recovery.md#reused-ids."
     ),
     /// The entity was restored.
     Restored: None,
@@ -674,7 +674,7 @@ reasons! {
     /// The Site already exists and was not overwritten.
     SiteLives: Some(
         "No action is needed if the Site is in the state that you want. To see what has changed, run \
-         `kubectl reprieve diff ID`. To revert an object, see docs/repair.md."
+         `kubectl reprieve diff ID`. To revert an object, see docs/recover.md#revert-an-object."
     ),
     /// An existing object was overwritten with its version in the backup or in the journal.
     Reverted: None,
@@ -798,7 +798,7 @@ reasons! {
     /// The data cannot be copied, because of its volume or the installation.
     DataUnsupported: Some(
         "Follow the message, or list the PVC in the Site's `spec.data.exclude`. See \
-         docs/volume-data.md."
+         docs/backups.md#volume-data."
     ),
     /// A PVC or dump could not be copied to the backup store.
     DataIncomplete: Some(
@@ -838,10 +838,10 @@ reasons! {
     /// A PVC cannot have a CSI snapshot, because of its volume or the cluster's setup.
     SnapshotUnsupported: Some(
         "Follow the message, or list the PVC in the Site's `spec.data.exclude`. See \
-         docs/snapshots.md."
+         docs/reference/volumes.md#snapshots."
     ),
     /// A CSI snapshot timed out or was deleted.
-    SnapshotFailed: Some("Fix the cause in the message, then create a new Backup. See docs/snapshots.md."),
+    SnapshotFailed: Some("Fix the cause in the message, then create a new Backup. See docs/reference/volumes.md#snapshots."),
     /// A CSI snapshot was deleted, because its backup has expired or failed, or has copied it.
     SnapshotDeleted: None,
     /// The plan of a rollback is waiting for its confirmation.
@@ -903,7 +903,7 @@ reasons! {
     /// A Pod was writing to several PVCs while they were saved, so their data is not from one instant.
     SavedSeparately: Some(
         "If a database spans these PVCs, it may not recover from this backup. Quiesce it with \
-         `beforeBackup` and `afterSnapshot` hooks, or dump it. See docs/hooks.md."
+         `beforeBackup` and `afterSnapshot` hooks, or dump it. See docs/databases.md#hooks."
     ),
     /// A restored PVC has a volume that may have been written after the backup, so its data can be
     /// newer than the restored objects.
@@ -932,7 +932,7 @@ reasons! {
     /// A name was deleted more than once in the period of an undo, which has chosen its first version.
     SeveralVersions: Some("If that version is a leaked key or revoked access, delete it and run the command in the message."),
     /// An undo has left changed objects as they are. The message says why.
-    ChangesNotUndone: Some("Check these objects. See docs/undo-changes.md."),
+    ChangesNotUndone: Some("Check these objects. See docs/reference/recovery.md#changed-objects."),
     /// An undo has saved and deleted an object that the undone events had added.
     Removed: None,
     /// Helm or a GitOps tool manages objects whose changes an undo reverses.
@@ -973,7 +973,7 @@ reasons! {
     /// An adoption rule of a DeletionPolicy has added the namespace to a Site.
     Adopted: None,
     /// The guard is in the mode `Warn`, in which nothing is purged or erased.
-    GuardInWarnMode: Some("Cancel the request, or set the chart value guard.mode to Enforce. See docs/warn-mode.md."),
+    GuardInWarnMode: Some("Cancel the request, or set the chart value guard.mode to Enforce. See docs/deletion.md#the-mode-warn."),
     /// All namespaces of the Site were deleted, and the window of its recycle bin has not ended.
     NamespacesDeleted: Some("If that was a mistake, run `kubectl reprieve timeline`, and then the command of its entry. Otherwise, do nothing."),
     /// The window of the recycle bin has ended, so the operator releases the Site through a DeletionRequest.
@@ -995,7 +995,7 @@ reasons! {
     /// An object that grants access was deleted or changed after the backup, and is restored as it was.
     RevokedAccessRestored: Some("Revoke the access again."),
     /// An undo takes a workload off a volume that it has written to since the accident.
-    DataLeftBehind: Some("Copy what you need from the PVC or the volume in the message. See docs/undo.md."),
+    DataLeftBehind: Some("Copy what you need from the PVC or the volume in the message. See docs/recover.md#undo-an-accident."),
     /// A workload or PVC was added after the Site's last backup, and was lost with the cluster.
     AddedAfterBackup: Some("Deploy the tenant again. Then release its held backup."),
 }

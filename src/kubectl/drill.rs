@@ -77,7 +77,7 @@ pub async fn drill(session: &Session, args: &Args) -> Result<Exit> {
 
 pub fn print_untested_files(run: &DrillRun) {
     if let Some(files) = crate::drill::outcome::untested_files(run) {
-        say!("The drill {files}. See docs/drills.md#test-the-data");
+        say!("The drill {files}. See docs/backups.md#restore-drills");
     }
 }
 
@@ -94,7 +94,9 @@ pub async fn start(session: &Session, existing: Option<String>) -> Result<(Strin
         session
             .create(&serde_json::from_value::<RestoreDrill>(change)?, "create a RestoreDrill")
             .await?;
-        say!("restoredrill/{name} created. It has no schedule; to add one, see docs/drills.md");
+        say!(
+            "restoredrill/{name} created. It has no schedule; to add one, see docs/backups.md#restore-drills"
+        );
     }
     Ok((name.to_owned(), now))
 }

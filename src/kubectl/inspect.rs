@@ -77,8 +77,9 @@ pub async fn inspect(session: &Session, args: &Args) -> Result<Exit> {
             say!("namespace/{}", namespace.name);
         }
         say!(
-            "The workloads are scaled to zero. Scale up the ones that you need.\nThe copy is deleted \
-             at {until}. To delete it now: kubectl delete drill {name}"
+            "The workloads are scaled to zero. Their isolation has not been tested, so a Pod that you start \
+             may reach\nproduction. First check that your network plugin enforces NetworkPolicies.\n\
+             The copy is deleted at {until}. To delete it now: kubectl delete drill {name}"
         );
     }
     Ok(if run.outcome == Some(DrillOutcome::Succeeded) {

@@ -148,8 +148,8 @@ enum Command {
     Drill(drill::Args),
     /// Restore an earlier state of a Site beside it, with its volume data, for inspection.
     ///
-    /// The copy is in scratch namespaces that a NetworkPolicy isolates. Its workloads are scaled to
-    /// zero. The Site itself is not changed.
+    /// The copy is in scratch namespaces, and its workloads are scaled to zero. It has a NetworkPolicy,
+    /// but Reprieve does not test whether your network plugin enforces that.
     Inspect(inspect::Args),
     /// Prepare an installation: create the keys and Secrets, and print the chart's values.
     ///
@@ -195,8 +195,13 @@ enum Exit {
 #[error("interrupted")]
 struct Interrupted;
 
+/// Returns every command with its flags, for the reference.
+pub fn commands() -> clap::Command {
+    Cli::command().mut_subcommands(output::with_flag)
+}
+
 fn command() -> clap::Command {
-    help::short(Cli::command()).mut_subcommands(output::with_flag)
+    help::short(commands())
 }
 
 /// Parses the arguments. Where a command expects a kind, `site/acme` stands for `site site/acme`.

@@ -35,7 +35,7 @@ const NEED_EVENTS: [&str; 10] = [
 #[command(group = clap::ArgGroup::new("writes").args(["entries", "changes"]).multiple(true))]
 pub struct Args {
     /// IDs of entries from `kubectl reprieve timeline`.
-    #[arg(value_name = "ID", conflicts_with_all = ["until", "repairs"])]
+    #[arg(value_name = "ENTRY", conflicts_with_all = ["until", "repairs"])]
     entries: Vec<EntryId>,
     /// Save and delete the objects that were added. PVCs and anything else that can hold data stay.
     #[arg(long, requires = "writes")]

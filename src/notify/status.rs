@@ -39,7 +39,9 @@ pub fn status(notifier: &Notifier, delivery: &DeliveryStatus, now: Time) -> Noti
     } else {
         let message = match delivery.last.or(old.last_delivery_time) {
             Some(_) => "messages are being delivered",
-            None => "no messages sent yet; to send a test message, see docs/notifications.md",
+            None => {
+                "no messages sent yet; to send a test message, see docs/operating.md#notifications"
+            }
         };
         (Reason::Ready, message.to_owned())
     };

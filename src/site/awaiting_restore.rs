@@ -82,7 +82,7 @@ impl StoreLookup {
                     request.as_ref().map(|it| format!(", which DeletionRequest {it} purged"));
                 let message = format!(
                     "the Site is not set up because the backups of ID {:?} belong to an earlier Site{}. \
-                     If that Site should come back, see docs/restore.md#reused-ids. To {start_empty}",
+                     If that Site should come back, see docs/reference/recovery.md#reused-ids. To {start_empty}",
                     site.spec.id,
                     purged.unwrap_or_default()
                 );

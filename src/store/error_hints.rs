@@ -66,7 +66,7 @@ pub fn describe(error: &Error, url: &str) -> String {
     }
     if has(&METADATA_SERVERS) || cloud && has(&["credential", "Credential"]) && !has(&["<Code>"]) {
         return "no credentials were found; provide them through environment variables or workload \
-             identity (see docs/archive-format.md)"
+             identity (see docs/reference/store.md)"
             .to_owned();
     }
     if has(&NO_BUCKET) {

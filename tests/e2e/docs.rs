@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::process::Command;
 
 use reprieve::sandbox::{binaries, process};
 use serde_json::json;
@@ -14,37 +15,32 @@ use crate::support::user::{REPRIEVE, request};
 const PLUGIN: &str = env!("CARGO_BIN_EXE_kubectl-reprieve");
 
 /// The pages that start their own cluster.
-const STANDALONE: [&str; 2] = ["docs/getting-started.md", "docs/internals/sandbox.md"];
+const STANDALONE: [&str; 2] = ["docs/trial.md", "docs/internals/sandbox.md"];
 
 /// The pages that create their own request. They run before the shared request exists.
-const EARLY: [&str; 2] = ["docs/kubectl.md", "docs/deletion.md"];
+const EARLY: [&str; 1] = ["docs/deletion.md"];
 
 /// The pages that share a cluster, in order. The last ones end open requests and remove the guard.
 const SHARED: &[&str] = &[
-    "docs/install-manually.md",
-    "docs/sites-and-apps.md",
+    "docs/reference/install-manually.md",
+    "docs/adopt.md",
     "docs/backups.md",
-    "docs/snapshots.md",
-    "docs/restore.md",
-    "docs/internals/restore.md",
-    "docs/drills.md",
     "docs/disaster-recovery.md",
-    "docs/hooks.md",
-    "docs/internals/operator.md",
-    "docs/compared-with-velero.md",
-    "docs/threat-model.md",
+    "docs/databases.md",
+    "docs/reference/hooks.md",
+    "docs/reference/compared-with-velero.md",
+    "docs/reference/threat-model.md",
     "docs/troubleshooting.md",
-    "docs/restore-problems.md",
-    "docs/internals/deletion.md",
-    "docs/digest.md",
-    "docs/guard.md",
+    "docs/reference/deletion.md",
+    "docs/reference/digest.md",
+    "docs/reference/guard.md",
     "docs/operating.md",
-    "docs/alertmanager.md",
-    "docs/archive-format.md",
+    "docs/reference/alertmanager.md",
+    "docs/reference/store.md",
     "docs/internals/file-formats.md",
     "docs/security.md",
-    "docs/erasure.md",
-    "docs/notifications.md",
+    "docs/compliance.md",
+    "docs/reference/notifications.md",
     "docs/runbooks/messages-failing.md",
     "docs/runbooks/alert-source-down.md",
     "docs/runbooks/backups-failing.md",
@@ -66,6 +62,7 @@ const SHARED: &[&str] = &[
     "docs/runbooks/unexpected-delete.md",
 ];
 
+const ON_A_NODE: &str = "tests/e2e/real_node/first_pages.rs runs it";
 const BY_ROLE: &str = "tests/e2e/everyday runs it as a user who has only the documented role";
 
 /// The blocks that do not run here: the page, the start of the block, and the reason.
@@ -74,42 +71,38 @@ const SKIPPED: &[(&str, &str, &str)] = &[
     ("README.md", "cargo demo", "tests/e2e/demo.rs runs the demo"),
     ("docs/install.md", "cargo install ", "needs a registry; tests/image checks the image"),
     ("docs/install.md", "helm ", "tests/e2e/install runs it"),
-    ("docs/install.md", "kubectl reprieve ", "needs a new cluster; see tests/e2e/install/init.rs"),
-    ("docs/install-manually.md", "age-keygen ", "needs age; the tests have their own identity"),
+    ("docs/install.md", "kubectl reprieve ", ON_A_NODE),
+    ("docs/reference/install-manually.md", "age-keygen ", "needs age; the tests have an identity"),
     (
-        "docs/install-manually.md",
+        "docs/reference/install-manually.md",
         "kubectl apply --server-side -f deploy/samples/policy.yaml",
         "the sandbox has its own default policy, whose environment is immutable",
     ),
-    ("docs/kubectl.md", "cargo install ", "needs a registry; the plugin is already on the PATH"),
+    ("docs/reference/plugin.md", "cargo install ", "needs a registry; the plugin is on the PATH"),
     ("docs/internals/kubectl.md", "reprieve krew ", "tests/image/krew.rs runs it"),
-    (
-        "docs/production-checklist.md",
-        "kubectl reprieve doctor",
-        "fails without keys; see plugin.rs",
-    ),
-    ("docs/disaster-recovery.md", "kubectl reprieve init ", "needs a new cluster and Helm"),
-    ("docs/archive-format.md", "ARCHIVE=", "needs age; tests/golden.rs reads archives"),
-    ("docs/repair.md", "kubectl reprieve rollback ", "needs volumes; see tests/e2e/real_node"),
-    ("docs/volume-data.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
-    ("docs/recycle-bin.md", "", "needs volumes; see tests/e2e/real_node/bin"),
+    ("docs/disaster-recovery.md", "kubectl reprieve init ", ON_A_NODE),
+    ("docs/reference/store.md", "ARCHIVE=", "needs age; tests/golden.rs reads archives"),
+    ("docs/reference/volumes.md", "ID=", "tests/e2e/real_node/data/deletion.rs runs it"),
     ("docs/runbooks/store-emptied.md", "", "needs the AWS CLI"),
-    ("docs/check.md", "", "needs volumes; see tests/e2e/real_node/check.rs"),
-    ("docs/trial.md", "", "tests/e2e/real_node/first_pages.rs runs it"),
+    ("docs/trial.md", "cargo install ", "needs a registry; the programs are on the PATH"),
+    ("docs/trial.md", "kubectl reprieve init ", ON_A_NODE),
+    ("docs/trial.md", "docker build ", "needs Docker; first_pages.rs runs the script"),
+    ("docs/trial.md", "mkdir ", ON_A_NODE),
+    ("docs/trial.md", "kubectl create namespace ", ON_A_NODE),
+    ("docs/recover.md", "kubectl reprieve bin ", ON_A_NODE),
+    ("docs/recover.md", "kubectl reprieve rollback ", ON_A_NODE),
+    ("docs/recover.md", "kubectl reprieve restore-volume ", ON_A_NODE),
+    ("docs/recover.md", "kubectl reprieve ", BY_ROLE),
+    ("docs/reference/recovery.md", "kubectl create -f ", BY_ROLE),
     ("docs/break-glass.md", "kubectl get namespaces ", BY_ROLE),
-    ("docs/adopt.md", "", BY_ROLE),
-    ("docs/repair.md", "", BY_ROLE),
-    ("docs/timeline.md", "", BY_ROLE),
-    ("docs/undo.md", "", BY_ROLE),
-    ("docs/undo-changes.md", "", BY_ROLE),
-    ("docs/breaker.md", "", BY_ROLE),
-    ("docs/legal-hold.md", "", BY_ROLE),
-    ("docs/erasure.md", "kubectl reprieve erase ", BY_ROLE),
-    ("docs/erasure.md", "reprieve verify-erasure ", BY_ROLE),
+    ("docs/adopt.md", "kubectl reprieve ", BY_ROLE),
+    ("docs/operating.md", "kubectl reprieve unfreeze ", BY_ROLE),
+    ("docs/compliance.md", "kubectl reprieve ", BY_ROLE),
+    ("docs/compliance.md", "reprieve ", BY_ROLE),
     ("docs/gitops.md", "", "tests/e2e/gitops uses the libraries of Argo CD and Flux"),
     ("docs/internals/model.md", "cargo test ", "takes hours; `cargo test` runs the small scopes"),
     ("docs/uninstall.md", "", "tests/e2e/guard/uninstall.rs runs it"),
-    ("docs/notifications.md", "kubectl annotate ntf", "needs receivers; see tests/e2e/notify"),
+    ("docs/operating.md", "kubectl apply -f notifier", "needs receivers; see tests/e2e/notify"),
     ("docs/runbooks/operator-down.md", "for pod ", "simulated Pods do not respond"),
     ("docs/runbooks/unexpected-delete.md", "kubectl wait --for=delete", "see guard_bypass.rs"),
 ];
@@ -151,14 +144,25 @@ fn every_command_is_run_or_skipped_with_a_reason() {
     }
 }
 
+/// Whether a file exists, with the heading that the fragment names.
+fn resolves(file: &Path, fragment: &str) -> bool {
+    let anchor = |heading: &str| -> String {
+        let kept = heading.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-");
+        kept.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+    };
+    let text = read(file);
+    let is_named = text.contains(&format!("id=\"{fragment}\""))
+        || text.lines().any(|line| line.starts_with('#') && anchor(line) == fragment);
+    file.exists() && (fragment.is_empty() || is_named)
+}
+
+fn read(file: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(file).unwrap_or_default()
+}
+
 /// Checks relative links and their anchors.
 #[test]
 fn every_link_resolves() {
-    let read = |page: &str| std::fs::read_to_string(page).unwrap_or_default();
-    let anchor = |heading: &str| -> String {
-        let kept = heading.to_lowercase().replace(' ', "-");
-        kept.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
-    };
     let mut broken = vec![];
     let others = ["CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "charts/reprieve/README.md"];
     for page in &[pages(), others.map(str::to_owned).to_vec()].concat() {
@@ -166,25 +170,32 @@ fn every_link_resolves() {
         // Ignore code spans.
         let text: String = read(page).split('`').step_by(2).collect();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            if link.starts_with("http") {
-                continue;
-            }
             let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
             let target =
                 if file.is_empty() { Path::new(page).into() } else { directory.join(file) };
-            let text = read(&target.display().to_string());
-            let named = |line: &str| {
-                line.starts_with('#') && anchor(line.trim_start_matches(['#', ' '])) == fragment
-            };
-            let found = fragment.is_empty()
-                || text.contains(&format!("id=\"{fragment}\""))
-                || text.lines().any(named);
-            if !target.exists() || !found {
+            if !link.starts_with("http") && !resolves(&target, fragment) {
                 broken.push(format!("{page}: {link}"));
             }
         }
     }
     assert_eq!(broken, Vec::<String>::new());
+}
+
+/// Messages, alerts and examples name a page by its path in the repository.
+#[test]
+fn every_page_that_the_product_names_exists() {
+    let mut grep = Command::new("grep");
+    grep.args(["-rhoE", r"docs/[a-zA-Z/-]+\.md(#[a-z0-9-]+)?"]);
+    let found = grep.args(["src", "charts", "crds", "deploy", "examples"]).output().expect("grep");
+    let found = String::from_utf8(found.stdout).expect("text");
+
+    let mut links = BTreeSet::from_iter(found.lines());
+    assert!(links.len() > 40, "{links:?}");
+    links.retain(|link| {
+        let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
+        !resolves(Path::new(file), fragment)
+    });
+    assert_eq!(links, BTreeSet::new());
 }
 
 /// Wraps a program so that its failure is recorded, even on the left side of a pipe.
@@ -234,11 +245,12 @@ impl Drop for Cluster<'_> {
 async fn commands_run_in_a_shared_cluster() {
     let Some(cluster) = TestCluster::start().await else { return };
     let TestCluster { sandbox, operator, admin, alice, .. } = &cluster;
-    // The pages assume this Site and App. The later ones also assume a Backup and a request.
+    // The pages assume this Site, App and drill. The later ones also assume a Backup and a request.
     admin.apply(include_str!("../../deploy/samples/site.yaml")).expect_ok();
     admin.kubectl("wait --for=condition=Ready site/acme").expect_ok();
     admin.apply(include_str!("../../deploy/samples/app.yaml")).expect_ok();
     admin.kubectl("wait --for=condition=Ready app/shop -n acme").expect_ok();
+    admin.apply(include_str!("../../deploy/drills/monthly.yaml")).expect_ok();
 
     let directory = tempfile::tempdir().expect("a temporary directory");
     // Simulated Pods have no logs, so return the log of the operator's process.

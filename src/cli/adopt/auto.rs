@@ -123,7 +123,7 @@ async fn policy(client: &Client, name: &str) -> Result<DeletionPolicy> {
         if name != names::DEFAULT_POLICY || started.elapsed() > OPERATOR_TIMEOUT {
             bail!(
                 "DeletionPolicy {name} does not exist, and --auto saves its rule there. See \
-                 docs/install-manually.md#create-the-default-policy"
+                 docs/reference/install-manually.md#create-the-default-policy"
             );
         }
         tokio::time::sleep(POLL).await;

@@ -163,7 +163,7 @@ fn collect_rules(all: &mut Vec<String>, path: &str, schema: &JSONSchemaProps) {
 fn messages() -> String {
     let mut text = concat!(
         "# Messages\n\n",
-        "These are the events that a [Notifier](../notifications.md) sends. Each field is \
+        "These are the events that a [Notifier](notifications.md) sends. Each field is \
          available in templates\n",
         "and in the `data` of a webhook event. A field is empty if its value is unknown.\n\
          Templates also get the [contact and provider details](../internals/notifications.md#templates).\n\n",
@@ -188,12 +188,12 @@ fn reasons() -> String {
         "| Reason | Meaning | What to do | Kinds |\n|---|---|---|---|\n",
     )
     .to_owned();
-    let page = Regex::new(r"docs/([a-z/-]+)\.md").expect("the pattern is valid");
+    let page = Regex::new(r"docs/([a-z/-]+)\.md(#[a-z0-9-]+)?").expect("the pattern is valid");
     let mut all: Vec<&Reason> = Reason::ALL.iter().collect();
     all.sort_by_key(|reason| reason.as_str());
     for reason in all {
         let (name, remedy) = (reason.as_str(), reason.remedy().unwrap_or_default());
-        let remedy = page.replace_all(remedy, "[$1](../$1.md)");
+        let remedy = page.replace_all(remedy, "[$1](../$1.md$2)");
         let has = |kind: &str| {
             let kind = CONDITIONS.iter().find(|(of, _)| *of == kind);
             kind.is_some_and(|(_, all)| all.iter().any(|(_, reasons)| reasons.contains(reason)))

@@ -86,7 +86,7 @@ pub fn chain(error: &dyn std::error::Error) -> String {
 /// Returns the fix to append to this error message, if it reports an untrusted server certificate.
 pub fn certificate_advice(message: &str) -> &'static str {
     if message.contains("UnknownIssuer") {
-        "; the server's CA is not trusted. Add it as docs/environments.md#private-ca describes"
+        "; the server's CA is not trusted. Add it as docs/reference/environments.md#private-ca describes"
     } else if message.contains("CaUsedAsEndEntity") {
         "; the server uses a CA certificate as its own. Give it a certificate with CA:FALSE"
     } else {

@@ -1,6 +1,6 @@
 //! Identifies what is not site data: kinds that are never backed up, and objects that controllers
 //! derive from other objects. Backups store derived objects but mark them as such.
-//! `docs/archive-format.md` has the same table for users.
+//! `docs/reference/store.md` has the same table for users.
 
 use serde_json::Value;
 

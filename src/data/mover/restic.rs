@@ -77,7 +77,7 @@ const CAUSES: [(&[&str], Cause, &str); 10] = [
         ],
         Cause::IndexDamage,
         "an index of the repository is damaged or missing, so its files may all be intact; rebuild it with \
-         `restic repair index` (docs/volume-data.md#damaged-copies)",
+         `restic repair index` (docs/reference/volumes.md#damaged-copies)",
     ),
     (
         &[

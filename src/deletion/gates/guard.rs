@@ -21,7 +21,7 @@ pub(super) fn guard_in_place(input: &GateInput<'_>) -> Verdict {
     if guard.mode == Mode::Warn && input.facts.request.spec.action() != RequestAction::Release {
         return Verdict::closed(
             Reason::GuardInWarnMode,
-            "the guard is in the mode Warn, in which nothing is purged or erased; see docs/warn-mode.md",
+            "the guard is in the mode Warn, in which nothing is purged or erased; see docs/deletion.md#the-mode-warn",
         );
     }
     if guard.fingerprint != input.head.guard {

@@ -1,7 +1,7 @@
 //! Computes the plan digest that approvals refer to. Pure.
 //!
 //! The form is canonical, so that a script can recompute the digest from `status.plan`.
-//! `docs/digest.md` has the format and such a script. Volatile values, such as timestamps and
+//! `docs/reference/digest.md` has the format and such a script. Volatile values, such as timestamps and
 //! inventory counts, are excluded.
 
 use serde_json::{Value, json};

@@ -16,7 +16,7 @@ fn sha(text: &str) -> String {
     Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Builds the canonical form from `docs/digest.md` independently, as a script would.
+/// Builds the canonical form from `docs/reference/digest.md` independently, as a script would.
 #[test]
 fn matches_the_documented_canonical_form() {
     let (mut head, entities) = planned(&["b", "a"]);

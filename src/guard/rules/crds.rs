@@ -18,7 +18,7 @@ pub(super) fn delete_crds() -> GuardPolicy {
         variables: &[HOW_TO_KEEP, IS_CONFIRMED],
         checks: &[Check {
             what: "DELETE of a CustomResourceDefinition in `reprieve.dev`",
-            who: "nobody; see [Uninstall](uninstall.md)",
+            who: "nobody; see [Uninstall](../uninstall.md)",
             allow: "oldObject.spec.group != '$GROUP'",
             message: "CustomResourceDefinitions in reprieve.dev cannot be deleted, because that would \
                  delete all their objects. To uninstall, follow docs/uninstall.md",

@@ -68,7 +68,7 @@ pub(super) fn freeze() -> GuardPolicy {
             ),
         ],
         checks: &[Check {
-            what: "DELETE of a lasting object in a site namespace, during a [freeze](breaker.md#freeze)",
+            what: "DELETE of a lasting object in a site namespace, during a [freeze](circuit-breaker.md#freeze)",
             who: "Reprieve, the garbage collector, the namespace controller and `breaker.exemptUsers`",
             allow: "variables.isChurn || variables.isController || !variables.isFrozen || variables.isTemporary
                  || variables.isCleanUp && !variables.isProbe || variables.isRevocation || variables.isExempt",

@@ -73,7 +73,7 @@ pub(super) fn delete_namespaces(mode: Mode) -> GuardPolicy {
         checks: &[
             Check {
                 what: "DELETE of the namespace `reprieve-system`",
-                who: "nobody; see [Uninstall](uninstall.md)",
+                who: "nobody; see [Uninstall](../uninstall.md)",
                 allow: "oldObject.metadata.name != '$OPERATOR_NAMESPACE'",
                 message: "the operator's namespace cannot be deleted. To uninstall, follow \
                      docs/uninstall.md",
@@ -225,7 +225,7 @@ pub(super) fn marks() -> GuardPolicy {
                 what: "Setting, changing or removing the label `reprieve.dev/fenced` or an annotation \
                        `fence.reprieve.dev/*` on a namespace",
                 who: "the operator; users with `weaken` on DeletionPolicies can \
-                      [lift a fence](break-glass.md#lift-a-fence)",
+                      [lift a fence](../break-glass.md#lift-a-fence)",
                 allow: "variables.isOperator
                     || [variables.annotationsBefore, variables.annotations].all(side, side.all(key,
                         !key.startsWith('$FENCE_PREFIX')

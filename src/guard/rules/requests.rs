@@ -114,7 +114,7 @@ pub(super) fn approvals(mode: Mode) -> GuardPolicy {
             },
             Check {
                 what: "An approval by the requester",
-                who: "nobody, except for a release in the [mode `Warn`](warn-mode.md)",
+                who: "nobody, except for a release in the [mode `Warn`](../deletion.md#the-mode-warn)",
                 allow: match mode {
                     Mode::Enforce => "variables.approvals.size() == 0 || variables.requestedBy != variables.user",
                     Mode::Warn => "variables.approvals.size() == 0 || variables.requestedBy != variables.user

@@ -13,7 +13,7 @@ use crate::kinds::{
 use crate::kubectl::session::Session;
 
 const FIX: &str = "Create a Notifier for Operators, or set the chart values serviceMonitor.enabled and \
-                   prometheusRule.enabled. See docs/notifications.md";
+                   prometheusRule.enabled. See docs/operating.md#notifications";
 
 fn delivers(notifier: &Notifier) -> bool {
     let spec = &notifier.spec;
@@ -25,7 +25,7 @@ fn delivers(notifier: &Notifier) -> bool {
 
 pub async fn describe(session: &Session, default: &DeletionPolicySpec) -> Result<String> {
     if default.breaker().is_none() {
-        return Ok("The circuit breaker is off. See docs/breaker.md".to_owned());
+        return Ok("The circuit breaker is off. See docs/operating.md#circuit-breaker".to_owned());
     }
 
     let notifiers: Vec<_> = session.list(delivers).await?.iter().map(Notifier::name_any).collect();

@@ -17,7 +17,7 @@ pub fn warnings(volumes: &[Protected<'_>], classes: &[Value]) -> Vec<String> {
         let name = class_of(driver, classes).ok()?;
         let class = classes.iter().find(|it| it["metadata"]["name"] == *name)?;
         let fee = fee(driver, &class["parameters"])?;
-        Some(format!("VolumeSnapshotClass {name} {fee}. See docs/volume-data.md#costs"))
+        Some(format!("VolumeSnapshotClass {name} {fee}. See docs/reference/volumes.md#costs"))
     };
     drivers.into_iter().filter_map(warning).collect()
 }

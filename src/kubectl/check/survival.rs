@@ -73,7 +73,7 @@ fn remarks(setup: &Setup) -> Vec<String> {
     let copies = match setup.copies {
         Copies::On => None,
         Copies::Off => Some(format!(
-            "Volume copies are off. Set spec.copyVolumes in DeletionPolicy {policy}; see docs/volume-data.md"
+            "Volume copies are off. Set spec.copyVolumes in DeletionPolicy {policy}; see docs/backups.md#volume-data"
         )),
         Copies::NoMovers => {
             Some("Volume copies need a bucket, and the chart value data.enabled".to_owned())

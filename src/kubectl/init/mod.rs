@@ -174,7 +174,7 @@ pub async fn init(session: &Session, args: &Args) -> Result<Exit> {
     match is_on && copies.has_movers {
         true => eprintln!("Backups copy the files of every PVC that can have a CSI snapshot."),
         false => eprintln!(
-            "warning: backups do not copy the files of PVCs by default. See docs/volume-data.md"
+            "warning: backups do not copy the files of PVCs by default. See docs/backups.md#volume-data"
         ),
     }
     print_next_steps(args, &survey, is_installed);
@@ -210,7 +210,7 @@ async fn check_backups(store: &Store, keys: &KeyFiles) -> Result<Survey> {
         Some(Sample::Readable) => eprintln!("Note: {is_used}, and your keys read a recent backup."),
         Some(Sample::Unsigned) => eprintln!(
             "warning: {is_used}. They are unsigned, and cannot be restored until you sign them. \
-             See docs/security.md#sign-existing-archives"
+             See docs/reference/store.md#sign-existing-archives"
         ),
         _ if keys.is_generated => bail!("{is_used}, which new keys could not read. {fix}"),
         Some(Sample::OtherKeys(error)) => {
@@ -271,7 +271,7 @@ fn print_next_steps(args: &Args, survey: &Survey, is_installed: bool) {
     if args.workload_identity {
         eprintln!(
             "Add serviceAccount.annotations and data.gateway.serviceAccountAnnotations to the values. \
-             See docs/environments.md#workload-identity"
+             See docs/reference/environments.md#workload-identity"
         );
     }
     if let Some(policy) = &survey.policy {

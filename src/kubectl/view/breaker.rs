@@ -14,7 +14,8 @@ pub fn findings(policies: &[DeletionPolicy]) -> Vec<Finding> {
     let finding = |health, summary: &str| Finding {
         health,
         summary: summary.to_owned(),
-        remedy: (health != Health::Good).then(|| "See docs/breaker.md".to_owned()),
+        remedy: (health != Health::Good)
+            .then(|| "See docs/operating.md#circuit-breaker".to_owned()),
     };
     let state = match condition(ConditionType::Tripped) {
         None => finding(

@@ -221,7 +221,7 @@ fn guard(facts: &Facts) -> Finding {
     if missing.is_empty() && facts.guard_mode == Some(Mode::Warn) {
         return warning(
             "the guard is in the mode Warn, so the namespaces of Sites can be deleted, and nothing is purged",
-            "To require approvals, set the chart value guard.mode to Enforce. See docs/warn-mode.md",
+            "To require approvals, set the chart value guard.mode to Enforce. See docs/deletion.md#the-mode-warn",
         );
     }
     if missing.is_empty() {
@@ -328,7 +328,7 @@ fn signatures(facts: &Facts) -> Finding {
             "backups are not signed, so anyone who can write to the backup store can change what \
              a restore creates",
             "Configure a signing key for the operator, and sign the existing archives with \
-             `reprieve sign`. See docs/archive-format.md",
+             `reprieve sign`. See docs/reference/store.md",
         ),
     }
 }
@@ -399,7 +399,7 @@ fn policy_readiness(facts: &Facts) -> Vec<Finding> {
         match status.conditions.get(ConditionType::Ready) {
             Some(ready) if ready.reason == Reason::NotConfigured.as_str() => warning(
                 format!("DeletionPolicy {name}: {}", ready.message),
-                "Backups and undo work without it. See docs/alertmanager.md",
+                "Backups and undo work without it. See docs/deletion.md#connect-alertmanager",
             ),
             Some(ready) if status.conditions.is_true(ConditionType::Ready) => {
                 good(format!("DeletionPolicy {name}: {}", ready.message))
@@ -407,7 +407,7 @@ fn policy_readiness(facts: &Facts) -> Vec<Finding> {
             Some(ready) => bad(
                 format!("DeletionPolicy {name}: {}", ready.message),
                 "Nothing under this policy can be purged until this is fixed. See \
-                 docs/alertmanager.md",
+                 docs/deletion.md#connect-alertmanager",
             ),
             None => Finding {
                 health: Health::Unknown,
@@ -425,7 +425,7 @@ fn policy_readiness(facts: &Facts) -> Vec<Finding> {
     {
         findings.push(bad(
             "Sites use the built-in policy, which has no Alertmanager, so they cannot be deleted",
-            "Create a DeletionPolicy named default with spec.alerts. See docs/alertmanager.md",
+            "Create a DeletionPolicy named default with spec.alerts. See docs/deletion.md#connect-alertmanager",
         ));
     }
     findings

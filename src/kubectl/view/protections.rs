@@ -60,7 +60,7 @@ fn recycle_bin(facts: &Facts, failures: Option<&[Summary]>) -> Finding {
         "the recycle bin is off in DeletionPolicy {}, so deleting a PVC may destroy its disk",
         listed(&Vec::from_iter(off), MAX_LISTED)
     );
-    let remedy = "Set spec.recycleBin in each policy. See docs/recycle-bin.md";
+    let remedy = "Set spec.recycleBin in each policy. See docs/reference/retention.md#recycle-bin";
     match facts.guard_mode {
         // Only the bin can reverse the deletions that this mode allows.
         Some(Mode::Warn) => bad(summary, remedy),

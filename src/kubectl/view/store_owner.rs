@@ -27,7 +27,7 @@ pub fn conditions(lease: Option<&Lease>) -> Option<Finding> {
     lease?.annotations().contains_key(names::ANNOTATION_STORE_IGNORES_CONDITIONS).then(|| {
         warning(
             crate::store::WITHOUT_CONDITIONS,
-            "Let only one cluster write to this prefix, and give any other store.readOnly=true. See docs/archive-format.md#s3-compatible-stores",
+            "Let only one cluster write to this prefix, and give any other store.readOnly=true. See docs/reference/store.md#s3-compatible-stores",
         )
     })
 }

@@ -13,7 +13,7 @@ use crate::kinds::{Backup, Protection, SnapshotState};
 use crate::snapshots::objects::class_of;
 
 const RETAIN_ADVICE: &str = "Turn on the recycle bin for these PVCs, or set the reclaim policy of \
-                             their volumes to Retain. See docs/recycle-bin.md";
+                             their volumes to Retain. See docs/reference/retention.md#recycle-bin";
 
 /// The choices for a class that cannot be copied safely.
 pub const WITHOUT_SNAPSHOTS: &str = "add a VolumeSnapshotClass, use a dump hook, or set the Site's \
@@ -136,7 +136,7 @@ pub fn findings(all: &[Survival]) -> [Finding; 2] {
         Finding {
             health: Health::Unknown,
             summary: format!("{summary}: {}", claims(&unsaved)),
-            remedy: Some(format!("{advice}. Then take a backup. See docs/volume-data.md")),
+            remedy: Some(format!("{advice}. Then take a backup. See docs/backups.md#volume-data")),
         }
     };
     [deletion, disk_loss]

@@ -243,7 +243,7 @@ fn plan_volume(
     {
         return Err(format!(
             "the volume {} belongs to an earlier Site with this ID, and may be another tenant's. See \
-             docs/restore.md#reused-ids",
+             docs/reference/recovery.md#reused-ids",
             named.name
         ));
     }

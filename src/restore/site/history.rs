@@ -51,7 +51,7 @@ impl RestoreContext {
         };
         let why = format!(
             "the backup from {time} belongs to an earlier Site with this ID, and {end}. It may be \
-             another tenant's, so nothing was changed. See docs/restore.md#reused-ids"
+             another tenant's, so nothing was changed. See docs/reference/recovery.md#reused-ids"
         );
         let has_lived = live.is_some_and(is_in_service);
         Some((if has_lived { Reason::SiteLives } else { Reason::PurgedOnPurpose }, why))

@@ -80,7 +80,7 @@ pub fn bin_off(site: &Site) -> RestoreFailure {
     let why = format!(
         "its deletions are not recorded, because the recycle bin is off in DeletionPolicy {}. Run \
          `{}` to get what a backup has, or name only the other Sites with source.recycleBin.ids. See \
-         docs/recycle-bin.md",
+         docs/reference/retention.md#recycle-bin",
         site.spec.policy_ref.name,
         Command::Restore { id: &site.spec.id, at: None },
     );
@@ -114,7 +114,7 @@ pub fn lost_namespace(site: &Identity, name: &str, why: &str) -> RestoreFailure 
 pub fn replaced_namespace(site: &Identity, name: &str) -> RestoreFailure {
     let why = format!(
         "namespace {name} was deleted and created again, so it may belong to another tenant. Its \
-         objects were not restored. See docs/undo.md#a-namespace-that-was-created-again"
+         objects were not restored. See docs/reference/recovery.md#namespaces"
     );
     failure(&site.name, None, Reason::NamespaceLost, why)
 }

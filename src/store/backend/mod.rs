@@ -139,7 +139,7 @@ impl Store {
         self.keys.accepts_unsigned().then_some(
             "unsigned archives are accepted, so anyone who can write to the store can make a \
              restore create arbitrary objects; set --signing-key-file and do not set \
-             --allow-unsigned-archives (see docs/archive-format.md)",
+             --allow-unsigned-archives (see docs/reference/store.md)",
         )
     }
 

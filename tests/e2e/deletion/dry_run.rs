@@ -1,5 +1,5 @@
 //! Tests the output of a dry run: the plan, refusals, events and metrics. Also recomputes the
-//! digest with the script in `docs/digest.md`.
+//! digest with the script in `docs/reference/digest.md`.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -15,7 +15,7 @@ use reprieve::cli::rules::rules;
 use reprieve::sandbox::Operator;
 use serde_json::{Value, json};
 
-const DIGEST: &str = include_str!("../../../docs/digest.md");
+const DIGEST: &str = include_str!("../../../docs/reference/digest.md");
 /// Maximum size of a status, in bytes.
 const MAX_STATUS_BYTES: usize = 256 << 10;
 

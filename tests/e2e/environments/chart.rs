@@ -1,4 +1,4 @@
-//! Renders the chart with each example of docs/environments.md, and checks what the platform requires.
+//! Renders the chart with each example of docs/reference/environments.md, and checks what the platform requires.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::install::{CHART, HELM};
 use crate::tools::run_checked;
 
-const PAGE: &str = include_str!("../../../docs/environments.md");
+const PAGE: &str = include_str!("../../../docs/reference/environments.md");
 const WORKLOADS: [&str; 3] = ["reprieve", "reprieve-gateway", "reprieve-pages"];
 
 struct Rendered(Vec<Value>);

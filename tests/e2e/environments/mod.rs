@@ -1,4 +1,4 @@
-//! Tests the environments of docs/environments.md against stand-ins on loopback. They need no cluster.
+//! Tests the environments of docs/reference/environments.md against stand-ins on loopback. They need no cluster.
 
 mod chart;
 mod stand_ins;
@@ -122,7 +122,7 @@ async fn a_store_with_a_private_ca_and_an_archived_entry_can_be_listed() {
         &Https::start(&["localhost"], |_| (200, String::new())).await.ca,
     );
     let untrusted = contacts(&other.path().display().to_string());
-    assert!(untrusted.contains("docs/environments.md#private-ca"), "{untrusted}");
+    assert!(untrusted.contains("docs/reference/environments.md#private-ca"), "{untrusted}");
     let trusted = contacts(&format!("{}:{}", other.path().display(), dir.path().display()));
     assert!(trusted.starts_with("id,site,tenant"), "{trusted}");
     assert!(

@@ -112,7 +112,7 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
         2,
         "the journal has the change and the deletion of the Secret, and nothing of the purge"
     );
-    office.follow("alice", "docs/erasure.md", "kubectl reprieve erase");
+    office.follow("alice", "docs/compliance.md", "kubectl reprieve erase");
     office.approve("erase-acme");
     admin.wait_until("dreq erase-acme", "two approvals", |live| {
         condition(live, "Approved").contains("2 of 3")
@@ -129,13 +129,13 @@ async fn an_erasure_needs_the_override_quorum_and_leaves_a_signed_record() {
     admin.wait_until("dreq leaving", "the record", |live| {
         live["status"]["erased"][0]["id"] == "site-4711"
     });
-    office.follow("auditor", "docs/erasure.md", "reprieve verify-erasure");
+    office.follow("auditor", "docs/compliance.md", "reprieve verify-erasure");
     assert!(office.verify("site-4711").1.contains("etcd backups"));
     assert!(!office.verify("site-2").0 && !office.on_store(&["verify-erasure", "site-4711"]).0);
 
     // The store has the same history as the cluster, even after the request is deleted.
-    office.follow("auditor", "docs/legal-hold.md", "kubectl reprieve history");
-    office.follow("auditor", "docs/legal-hold.md", "reprieve history");
+    office.follow("auditor", "docs/compliance.md", "kubectl reprieve history");
+    office.follow("auditor", "docs/compliance.md", "reprieve history");
     let listed = office.json("auditor", "history --since 1h");
     office.user("owner").kubectl("delete dreq leaving").expect_ok();
     let (is_ok, text) =

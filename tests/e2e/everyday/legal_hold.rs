@@ -17,7 +17,7 @@ use crate::support::user::{
     REPRIEVE, User, condition, expect_condition, http, request, wait_for_reconciles,
 };
 
-const PAGE: &str = "docs/legal-hold.md";
+const PAGE: &str = "docs/compliance.md";
 const LIFT: &str = r#"patch site acme --type=merge -p {"spec":{"legalHold":null}}"#;
 
 fn time(value: &Value) -> DateTime<Utc> {

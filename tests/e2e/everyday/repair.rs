@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Office;
 use crate::plugin_safety::Terminal;
 
-const PAGE: &str = "docs/repair.md";
+const PAGE: &str = "docs/recover.md";
 /// The passwords, and the start of each in base64.
 const SECRET_VALUES: [&str; 4] = ["good-password", "Z29vZC1wYXNz", "oops-password", "b29wcy1wYXNz"];
 
@@ -111,7 +111,7 @@ async fn previews_and_reverts_without_surprises() {
         PAGE,
         "kubectl reprieve restore site site-4711 --object configmap/gone --dry-run",
     );
-    office.follow("oncall", PAGE, "kubectl create -f");
+    office.follow("oncall", "docs/reference/recovery.md", "kubectl create -f");
     let printed = format!("{preview}{diff}{report}");
     assert!(SECRET_VALUES.iter().all(|value| !printed.contains(value)), "{printed}");
     if Terminal::is_available() {

@@ -63,7 +63,7 @@ pub async fn impersonation(c: &Cluster) {
     let label = json!({"metadata": {"labels": {"a": "b"}}});
     denied(policy::OPERATOR_CREDENTIAL, merge(&sites, "acted", label).await);
     write(&c.operator).await.expect("the operator has a credential ID");
-    // A user who can also impersonate extra fields can forge the ID. See docs/threat-model.md.
+    // A user who can also impersonate extra fields can forge the ID. See docs/reference/threat-model.md.
     let forger = impersonate_with_forged_id(c, names::OPERATOR_USER).await;
     write(&forger).await.expect("the policy does not stop system:masters");
     for (kind, name) in installed {

@@ -1,11 +1,11 @@
-//! Follows the README and the trial page on a cluster that has no Reprieve yet.
+//! Follows the README and the guides on a cluster that has no Reprieve yet.
 
 use std::fs;
 
 use super::check::expect_no_leftovers;
 use super::isolation::first_process;
 use super::stage::Stage;
-use super::tenant::in_files;
+use super::tenant::{in_files, mount};
 use crate::plugin::PluginUser;
 use crate::support::doc_commands::{Block, Shell, commands};
 use crate::support::user::{REPRIEVE, expect_condition};
@@ -183,6 +183,47 @@ async fn the_readme_protects_files_disks_and_a_cluster_that_is_deployed_again() 
 #[ignore = "cargo test-all node-crashes"]
 async fn the_readme_protects_files_disks_and_a_cluster_that_starts_empty() {
     lose_everything(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all data"]
+async fn the_guides_install_reprieve_and_recover_a_disk_and_its_files() {
+    let Some(stage) = Stage::bare(None).await else { return };
+    let shell = terminal(&stage, &format!("{IMAGE} {NO_LIMITS} --wait"));
+    // The guide's values are an example, and its user confirms each plan on a terminal.
+    let follow = |page: &str, start: &str, flags: &str, time: &str| {
+        let mut step = block(page, start);
+        let text = step.text.replace("my-bucket", "backups").replace("site-4711", "acme");
+        step.text = format!("{} {flags}", text.replace("2026-11-20 07:00", time).trim_end());
+        shell.run(&[step]);
+    };
+    let password = add_tenant(&stage, "acme");
+
+    for (start, flags) in [
+        ("kubectl reprieve init", ""),
+        ("helm install", ""),
+        ("kubectl reprieve adopt", "--yes"),
+        ("kubectl reprieve check", ""),
+        ("kubectl reprieve doctor", ""),
+    ] {
+        follow("docs/install.md", start, flags, "");
+    }
+    follow("docs/backups.md", "kubectl reprieve backup", "", "");
+
+    stage.admin.kubectl("delete pvc/files deployment/files -n acme").expect_ok();
+    deploy(&stage, "acme");
+    follow("docs/recover.md", "kubectl reprieve bin ls", "--yes", "");
+    expect_intact(&stage, "acme", &password);
+
+    let before = chrono::Utc::now().format("%FT%TZ").to_string();
+    in_files(&stage, "acme", ": > /files/text");
+    follow("docs/recover.md", "kubectl reprieve restore-volume", "", &before);
+    mount(&stage, "acme", "files-monday");
+    let copied = stage.admin.kubectl("exec -n acme deployment/files-monday -- cat /files/text");
+    assert_eq!(copied.expect_ok().trim(), password);
+
+    follow("docs/recover.md", "kubectl reprieve rollback", "--yes", &before);
+    expect_intact(&stage, "acme", &password);
 }
 
 #[tokio::test(flavor = "multi_thread")]

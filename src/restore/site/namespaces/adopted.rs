@@ -57,7 +57,7 @@ async fn check_identity(
 
     let why = format!(
         "the namespace was created again for another tenant, because {field} has changed. \
-         Nothing was restored. See docs/restore.md#reused-ids"
+         Nothing was restored. See docs/reference/recovery.md#reused-ids"
     );
     Err(Interrupted::Failed(vec![plan.notice(&key, Reason::Conflict, why)]))
 }

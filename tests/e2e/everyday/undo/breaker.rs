@@ -37,7 +37,8 @@ async fn a_trip_sends_a_command_that_undoes_the_script() {
             .expect_denied(&["weaken"]);
     }
     editor.kubectl("label dpol default a=b").expect_ok();
-    office.follow("owner", "docs/breaker.md", "");
+    office.follow("owner", "docs/operating.md", "kubectl patch deletionpolicy");
+    office.follow("owner", "docs/operating.md", "kubectl reprieve unfreeze");
     office.wait_for_breaker("Tripped", "paused");
     assert_eq!(hooks.at("/chat").len(), 1);
 }

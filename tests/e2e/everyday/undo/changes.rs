@@ -158,7 +158,7 @@ async fn routine_changes_are_neither_recorded_nor_undone() {
     office.kubectl("scale deployment web -n acme --replicas=0");
     office.run("oncall", &undo, 0, &[]);
     assert_eq!(office.admin.get("deployment web -n acme")["spec"]["replicas"], 3);
-    office.follow("oncall", "docs/undo-changes.md", "");
+    office.follow("oncall", "docs/recover.md", "kubectl reprieve undo --since 30m --changes");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -129,7 +129,7 @@ async fn an_entry_is_undone_without_later_work_and_the_undo_can_be_undone() {
     assert!(office.generation("acme") > 1 && office.has("pvc uploads -n acme"));
     office.wait_for_breaker("Tripped", "False");
 
-    office.follow("oncall", "docs/timeline.md", "");
+    office.follow("oncall", "docs/recover.md", "kubectl reprieve timeline");
     let own = office.entries(|it| it["restore"] == "first");
     office.run("oncall", &format!("{} --yes", command(&own[0])), 0, &[]);
     assert_eq!(state(), json!(["db.staging", "20", true]));

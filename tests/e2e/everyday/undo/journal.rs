@@ -27,7 +27,7 @@ async fn the_journal_survives_a_crash_a_store_outage_and_a_flood() {
     }
     assert!(office.has("quota rare -n acme") && !office.has("configmap unwanted -n acme"));
 
-    office.follow("oncall", "docs/undo.md", "");
+    office.follow("oncall", "docs/recover.md", "kubectl reprieve undo --since 30m --site");
 
     for n in 0..12 {
         let metadata = json!({"name": format!("flood-{n}"), "namespace": "bolt"});

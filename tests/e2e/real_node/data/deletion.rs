@@ -26,7 +26,7 @@ fn export(stage: &Stage, id: &str) -> tempfile::TempDir {
     let identity = stage.sandbox.storage_dir().expect("a real node").join("keys/identity.txt");
     fs::copy(identity, shell.work_dir().join("identity.txt")).expect("copy the identity");
     std::os::unix::fs::symlink(stage.bucket(), shell.work_dir().join("store")).expect("a link");
-    let mut blocks = commands("docs/volume-data.md");
+    let mut blocks = commands("docs/reference/volumes.md");
     blocks.retain(|block| block.text.starts_with("ID="));
     assert_eq!(blocks.len(), 1, "the guide has one export");
     blocks[0].text = blocks[0].text.replace("site-4711", id);

@@ -310,7 +310,7 @@ impl Log<'_> {
     }
 }
 
-/// Computes the digest of a plan, as `docs/digest.md` specifies it.
+/// Computes the digest of a plan, as `docs/reference/digest.md` specifies it.
 pub fn plan_digest(plan: &Value) -> String {
     const COVERED: [&str; 7] = ["kind", "id", "name", "uid", "tenant", "namespaces", "apps"];
     let leaf = |entity: &Value| {

@@ -1,4 +1,4 @@
-//! The keys with which the operator reads its store, and the rules of `docs/archive-format.md` for them.
+//! The keys with which the operator reads its store, and the rules of `docs/reference/store.md` for them.
 
 use std::fs;
 use std::io::Read as _;

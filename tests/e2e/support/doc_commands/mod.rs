@@ -7,6 +7,9 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+const NEWEST_ENTRY: &str =
+    "kubectl reprieve timeline | grep -oE '^[0-9a-z]{8}[ !]+[0-9]' | tail -1 | cut -c1-8";
+
 /// A fenced code block, without the indentation of an enclosing list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
@@ -118,7 +121,7 @@ impl Shell {
     }
 
     /// Runs the blocks in one shell and stops at the first failing command. A line that contains `#
-    /// refused` must fail.
+    /// refused` must fail, and `undo ENTRY` gets the newest entry of the timeline.
     pub fn run(&self, blocks: &[Block]) {
         // The shell ignores a failure on the left of a pipe, so the wrapper scripts record it in
         // this file.
@@ -128,6 +131,7 @@ impl Shell {
         for block in blocks {
             for line in block.text.lines() {
                 let refused = line.contains("# refused");
+                let line = line.replace("undo ENTRY", &format!("undo \"$({NEWEST_ENTRY})\""));
                 let _ = writeln!(script, "{}{line}", if refused { "refused " } else { "" });
             }
             script.push_str("if [ -e \"$FAILED\" ]; then exit 8; fi\n");
