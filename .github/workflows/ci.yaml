@@ -27,7 +27,8 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version-file: tools/go.mod
+          go-version: "1.26"
+          check-latest: true
           cache: false
       - name: Install the pinned Rust toolchain
         run: rustup toolchain install
@@ -49,9 +50,9 @@ jobs:
           path: ~/.cache/reprieve
           key: ${{ steps.cache.outputs.cache-primary-key }}
       - name: Check the workflows
-        run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.7
+        run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.9
 
-  # Without the real node, only this job restores a volume.
+  # Without the real node, only this job gives a deleted PVC its disk back.
   acceptance:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -61,7 +62,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: tools/go.mod
+          go-version: "1.26"
+          check-latest: true
           cache: false
       - name: Install the pinned Rust toolchain
         run: rustup toolchain install
@@ -75,7 +77,8 @@ jobs:
           go install sigs.k8s.io/kind@v0.30.0
           kind create cluster --kubeconfig kind.kubeconfig --wait 5m
           kind load image-archive reprieve.tar
-      - name: Restore a volume
+      - name: Undo the deletion of a PVC
         run: |
           version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -1)
           tests/acceptance/run.sh --kubeconfig kind.kubeconfig --image "reprieve:$version"
+          echo "::warning::No volume was copied or restored from a bucket, because kind has no CSI snapshots."

@@ -26,6 +26,7 @@ jobs:
           - {runner: ubuntu-24.04, platform: linux-amd64}
           - {runner: ubuntu-24.04-arm, platform: linux-arm64}
           - {runner: macos-15, platform: darwin-arm64}
+          - {runner: macos-15-intel, platform: darwin-amd64}
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v5
@@ -54,13 +55,9 @@ jobs:
           name: ${{ matrix.platform }}
           path: out/
 
-  publish:
-    needs: [test, build]
+  package:
+    needs: build
     runs-on: ubuntu-24.04
-    permissions:
-      contents: write
-      # Keyless signing with cosign.
-      id-token: write
     env:
       IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
     steps:
@@ -73,9 +70,10 @@ jobs:
       # Without Go, `reprieve image` only warns and leaves restic out.
       - uses: actions/setup-go@v6
         with:
-          go-version-file: tools/go.mod
+          # The newest patch, because the image's restic needs the fixes of Go's library.
+          go-version: "1.26"
+          check-latest: true
           cache: false
-      - uses: sigstore/cosign-installer@v4.0.0
       - name: Package the image, chart, plugin and SBOMs
         run: |
           mkdir dist layout
@@ -88,6 +86,55 @@ jobs:
           grep -rlI '"bomFormat":"CycloneDX"' layout/blobs | while read -r sbom; do
             cp "$sbom" "dist/sbom-$(basename "$sbom" | cut -c1-12).cdx.json"
           done
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: dist/
+
+  # Runs each program from the files that users will download, on its own platform.
+  run:
+    needs: package
+    strategy:
+      matrix:
+        include:
+          - {runner: ubuntu-24.04, platform: linux-amd64}
+          - {runner: ubuntu-24.04-arm, platform: linux-arm64}
+          - {runner: macos-15, platform: darwin-arm64}
+          - {runner: macos-15-intel, platform: darwin-amd64}
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+      - name: Run the plugin
+        run: |
+          tar -xzf ./*${{ matrix.platform }}.tar.gz
+          ./kubectl-reprieve --version | grep -F "${GITHUB_REF_NAME#v}"
+      - name: Run the programs in the image
+        if: runner.os == 'Linux'
+        run: |
+          sudo apt-get update && sudo apt-get install --yes skopeo
+          skopeo copy "oci-archive:reprieve-image.tar:${GITHUB_REF_NAME#v}" docker-archive:own.tar:reprieve:release
+          docker load --input own.tar
+          docker run --rm --network none reprieve:release --version | grep -F "${GITHUB_REF_NAME#v}"
+          docker run --rm --network none --entrypoint /kubectl-reprieve reprieve:release --version
+          docker run --rm --network none --entrypoint /restic reprieve:release version
+
+  publish:
+    needs: [test, run]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      # Keyless signing with cosign.
+      id-token: write
+    env:
+      IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: dist
+      - uses: sigstore/cosign-installer@v4.0.0
       - name: Push and sign the image
         env:
           REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
@@ -95,11 +142,13 @@ jobs:
         run: |
           registry="${IMAGE_REPOSITORY:?set the repository variable IMAGE_REPOSITORY}"
           docker login "${registry%%/*}" --username "$REGISTRY_USER" --password-stdin <<< "$REGISTRY_PASSWORD"
+          mkdir layout && tar -xf dist/reprieve-image.tar -C layout
           skopeo copy --all --digestfile digest oci:layout "docker://$IMAGE_REPOSITORY:${GITHUB_REF_NAME#v}"
           cosign sign --yes "$IMAGE_REPOSITORY@$(cat digest)"
       - name: Sign the checksums and create a draft release
         env:
           GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
         run: |
           (cd dist && sha256sum -- *) > SHA256SUMS
           cosign sign-blob --yes --bundle SHA256SUMS.sigstore.json SHA256SUMS

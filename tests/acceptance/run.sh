@@ -156,8 +156,9 @@ if grep -qF "Copy: Passed" check.txt; then
     kubectl reprieve rollback acme --at "$before" --yes
     kubectl reprieve rollback acme --at "$before" --yes
     expect_intact acme
+    untested=''
 else
-    step "Files are not tested, because copies need --store and a class with snapshots"
+    untested='. No volume was copied, because that needs --store and a class with snapshots'
 fi
 
 step "A namespace without the label is reported"
@@ -166,4 +167,4 @@ deploy stray
 kubectl reprieve doctor | tee doctor.txt
 expect_in doctor.txt "no Site protects the PVCs of" "stray"
 
-step "All checks have passed"
+step "All checks have passed$untested"

@@ -188,3 +188,12 @@ fn run(mut command: Command) -> Result<(), String> {
     }
     Ok(())
 }
+
+/// Copies a program into a directory of the test. Without its capabilities, root cannot enter a user's home,
+/// where the programs are built.
+pub fn outside_home(program: &Path, directory: &Path) -> PathBuf {
+    let copy = directory.join(program.file_name().expect("a program has a name"));
+    // A thread that forks during a copy would keep the file open for writing, so another process writes it.
+    run_checked(Command::new("cp").arg(program).arg(&copy));
+    copy
+}

@@ -14,7 +14,7 @@ use reprieve::sandbox::{WAIT_TIMEOUT, binaries, free_address};
 use reprieve::store::Repository;
 
 use super::s3::{self, S3};
-use crate::tools::run_checked;
+use crate::tools::{outside_home, run_checked};
 
 const REPRIEVE: &str = env!("CARGO_BIN_EXE_reprieve");
 const KEY: [u8; KEY_BYTES] = [7; KEY_BYTES];
@@ -122,8 +122,12 @@ impl Gateway {
         let access = if args[0] == "backup" { Access::Append } else { Access::Read };
         let mut command = self.client(Path::new("env"), site, &ticket(site, access, 86_400));
         let report = self.new_directory().join("report");
-        command.args(wrapper).args([REPRIEVE, "move"]).args(args).arg("--root").arg(root);
-        command.arg("--restic").arg(&self.restic).arg("--report").arg(&report);
+        let [reprieve, restic] = [Path::new(REPRIEVE), &self.restic].map(|program| match wrapper {
+            ["setpriv", ..] => outside_home(program, &self.new_directory()),
+            _ => program.to_owned(),
+        });
+        command.args(wrapper).arg(reprieve).arg("move").args(args).arg("--root").arg(root);
+        command.arg("--restic").arg(restic).arg("--report").arg(&report);
         Mover { command, report }
     }
 }

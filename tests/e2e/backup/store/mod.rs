@@ -450,15 +450,13 @@ fn reports_a_full_disk() {
     std::fs::write(&kubeconfig, cluster.to_string()).unwrap();
     let disk = directory.path().join("disk");
     std::fs::create_dir(&disk).unwrap();
+    let program = crate::support::user::REPRIEVE.as_ref();
+    let program = crate::tools::outside_home(program, directory.path());
     let with_disk = |script: &str| {
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--mount", "sh", "-ec"]);
         command.arg(format!("mount -t tmpfs -o size=300k none \"$1\"\n{script}")).arg("sh");
-        command.args([
-            disk.as_os_str(),
-            crate::support::user::REPRIEVE.as_ref(),
-            kubeconfig.as_os_str(),
-        ]);
+        command.args([&disk, &program, &kubeconfig]);
         command
     };
     // Where user namespaces are restricted, `unshare` has the same exit code as the operator.
