@@ -74,7 +74,8 @@ spec:
               data:
                 description: |-
                   If true, the run fills new volumes from the backup store and runs each Site's
-                  `hooks.drillChecks`. A NetworkPolicy isolates the scratch namespaces. Defaults to false.
+                  `hooks.drillChecks`. The scratch namespaces get a NetworkPolicy, which isolates them only if the
+                  network plugin enforces it. Defaults to false.
                 nullable: true
                 type: boolean
               keepSeconds:

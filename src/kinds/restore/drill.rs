@@ -116,7 +116,8 @@ pub struct RestoreDrillSpec {
     #[schemars(range(min = 10, max = 86400))]
     pub timeout_seconds: i64,
     /// If true, the run fills new volumes from the backup store and runs each Site's
-    /// `hooks.drillChecks`. A NetworkPolicy isolates the scratch namespaces. Defaults to false.
+    /// `hooks.drillChecks`. The scratch namespaces get a NetworkPolicy, which isolates them only if the
+    /// network plugin enforces it. Defaults to false.
     #[serde(
         default,
         deserialize_with = "nullable::or_default",

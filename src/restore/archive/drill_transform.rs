@@ -273,6 +273,17 @@ impl DrillTransform {
         *self.not_proved.entry((kind, why)).or_default() += 1;
     }
 
+    /// Counts an object that was created without some of its metadata. An entry for the kind of PVCs
+    /// would say that their files were not restored.
+    fn count_metadata(&mut self, key: &ObjectKey, why: &'static str) {
+        match key.is_pvc() {
+            true => {
+                *self.not_proved.entry((format!("{} metadata", key.kind), why)).or_default() += 1
+            }
+            false => self.count(key, why),
+        }
+    }
+
     /// Whether a namespace belongs to the site. `own` is the namespace of the object that refers to
     /// it.
     fn belongs_to_site(&self, namespace: &str, own: Option<&str>) -> bool {
@@ -285,13 +296,13 @@ impl DrillTransform {
         let own = key.namespace.clone();
         let metadata = &mut object["metadata"];
         if metadata["annotations"].as_object().is_some_and(|all| !all.is_empty()) {
-            self.count(key, ANNOTATIONS);
+            self.count_metadata(key, ANNOTATIONS);
         }
         if let Some(owners) = metadata["ownerReferences"].as_array().cloned() {
             let inside: Vec<Value> =
                 owners.iter().filter_map(|owner| self.owner(owner, own.as_deref())).collect();
             if inside.len() < owners.len() {
-                self.count(key, OWNERS);
+                self.count_metadata(key, OWNERS);
             }
             metadata["ownerReferences"] = json!(inside);
         }

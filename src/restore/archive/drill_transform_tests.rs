@@ -222,7 +222,8 @@ fn a_drill_with_data_keeps_stored_pvcs_and_drops_what_could_weaken_its_isolation
     let hooks =
         json!({"afterRestore": [hook("stored"), hook("missing")], "drillChecks": [hook("stored")]});
     let site = json!({"apiVersion": "reprieve.dev/v1alpha1", "kind": "Site", "metadata": {"name": "acme"}, "spec": {"hooks": hooks}});
-    let claim = object("v1", "PersistentVolumeClaim", json!({"volumeName": "production"}));
+    let mut claim = object("v1", "PersistentVolumeClaim", json!({"volumeName": "production"}));
+    claim["metadata"]["annotations"] = json!({"meta.helm.sh/release-name": "shop"});
     let policy = object("networking.k8s.io/v1", "NetworkPolicy", json!({"egress": [{}]}));
     for (stored, has_claim, has_policy, expected) in [
         (None, false, true, &[][..]),
@@ -237,6 +238,8 @@ fn a_drill_with_data_keeps_stored_pvcs_and_drops_what_could_weaken_its_isolation
         let hooks = drill.hooks().into_iter().flat_map(|wanted| wanted.hooks);
         assert_eq!(hooks.map(|hook| hook.name).collect::<Vec<_>>(), expected, "{stored:?}");
         assert_eq!(rewrite(&mut drill, &claim).is_some(), has_claim, "{stored:?}");
+        let lacks_files = drill.not_proved().iter().any(|it| it.what == "PersistentVolumeClaim");
+        assert_eq!(lacks_files, !has_claim, "{stored:?}");
         assert_eq!(rewrite(&mut drill, &policy).is_some(), has_policy, "{stored:?}");
     }
 }
