@@ -18,6 +18,7 @@ const MAX_SECONDS: u64 = 100 * 366 * 86_400;
 const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
 
 static MONTHS: LazyLock<Regex> = LazyLock::new(|| pattern(r"\d\s*M($|[^[:alpha:]])"));
+static UTC_SUFFIX: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?i)\s*(utc|z)$"));
 static SHORT_YEAR: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"^\d{1,2}[-./]\d{1,2}[-./]\d{1,2}($|\D)|^\d{1,2} [[:alpha:]]+ \d\d,? ")
 });
@@ -125,8 +126,8 @@ fn on_day_of(text: &str, now: DateTime<Utc>) -> Result<Time> {
 
     // Reprieve prints a time in two zones, as in `22 Dec 00:30 (23:30 UTC)`.
     let (text, second) = text.split_once(" (").unwrap_or((text, ""));
-    if let Some(text) = text.strip_suffix(" UTC") {
-        let time = without_zone(text, now.date_naive()).ok_or_else(expected)?;
+    if let Some(zone) = UTC_SUFFIX.find(text) {
+        let time = without_zone(&text[..zone.start()], now.date_naive()).ok_or_else(expected)?;
         return Ok(time.and_utc().into());
     }
     let time = without_zone(text, now.with_timezone(&Local).date_naive()).ok_or_else(expected)?;
@@ -189,6 +190,9 @@ mod tests {
             ("00:01 UTC", "2027-01-05T00:01:00Z".to_owned()),
             ("00:03 UTC", "2027-01-05T00:03:00Z".to_owned()),
             ("23:55 UTC", "2027-01-04T23:55:00Z".to_owned()),
+            ("14:05 utc", "2027-01-04T14:05:00Z".to_owned()),
+            ("14:05Z", "2027-01-04T14:05:00Z".to_owned()),
+            ("2026-11-20T14:05Z", "2026-11-20T14:05:00Z".to_owned()),
             ("22 Dec 12:05 UTC", "2026-12-22T12:05:00Z".to_owned()),
             ("22 Dec 2027 12:05 UTC", "2027-12-22T12:05:00Z".to_owned()),
             ("22 Dec 2026 00:30 (23:30 UTC)", "2026-12-21T23:30:00Z".to_owned()),
@@ -200,6 +204,7 @@ mod tests {
         ] {
             assert_eq!(latest_occurrence(text, now).unwrap().to_string(), expected);
         }
+        assert_eq!(until("13:05Z").unwrap(), until("13:05:59 utc").unwrap());
         assert_eq!(until("13:05 UTC").unwrap(), until("13:05:59 UTC").unwrap());
         assert_eq!(since("13:05:07").unwrap().seconds_since(since("13:05").unwrap()), 7);
         assert!(

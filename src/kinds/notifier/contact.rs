@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use chrono_tz::Tz;
 use lettre::message::Mailbox;
+use percent_encoding::percent_decode_str;
 use schemars::Schema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
@@ -39,7 +40,7 @@ pub struct Contact {
 impl FromStr for Contact {
     type Err = String;
 
-    /// Parses an e-mail address, `Name <address>`, a URL or a JSON object.
+    /// Parses an e-mail address, `Name <address>`, a `mailto:` link, a URL or a JSON object.
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let lower = text.get(..8).unwrap_or(text).to_ascii_lowercase();
@@ -58,7 +59,7 @@ impl FromStr for Contact {
         } else if lower.starts_with("http://") || lower.starts_with("https://") {
             Self { webhook: Some(text.to_owned()), ..Self::default() }
         } else {
-            let mailbox = mailbox(text)?;
+            let mailbox = mailbox(&without_mailto(text))?;
             Self { email: Some(mailbox.email.to_string()), name: mailbox.name, ..Self::default() }
         };
         contact.check()?;
@@ -102,6 +103,19 @@ impl Contact {
     /// Returns the time zone, if it is set and valid.
     pub fn zone(&self) -> Option<Tz> {
         self.time_zone.as_deref().and_then(|zone| Tz::from_str(zone).ok())
+    }
+}
+
+/// Returns the address of a `mailto:` link. A mail program may have put it in angle brackets after a name.
+fn without_mailto(text: &str) -> String {
+    const SCHEME: &str = "mailto:";
+    let (name, address) = text.split_at(text.rfind('<').map_or(0, |at| at + 1));
+    match address.split_at_checked(SCHEME.len()) {
+        // After `?`, a link has headers, which can name further recipients.
+        Some((scheme, link)) if scheme.eq_ignore_ascii_case(SCHEME) && !link.contains('?') => {
+            format!("{name}{}", percent_decode_str(link).decode_utf8_lossy())
+        }
+        _ => text.to_owned(),
     }
 }
 
@@ -181,6 +195,8 @@ mod tests {
         assert_eq!(read("ops@acme.example"), email("ops@acme.example", None));
         assert_eq!(read(" ops@acme.example\n"), email("ops@acme.example", None));
         assert_eq!(read("Ann Ops <ann@acme.example>"), email("ann@acme.example", Some("Ann Ops")));
+        assert_eq!(read("MAILTO:ops%2Bk8s@acme.example"), email("ops+k8s@acme.example", None));
+        assert_eq!(read("Ann <mailto:ann@acme.example>"), email("ann@acme.example", Some("Ann")));
         let hook = "HTTPS://hooks.acme.example/reprieve?key=1";
         assert_eq!(read(hook).unwrap().webhook.as_deref(), Some(hook));
         let all = r#"{"email":"a@b.example","name":"Ann","language":"pt-BR","timeZone":"America/Sao_Paulo"}"#;
@@ -189,6 +205,8 @@ mod tests {
             ("", "e-mail"),
             ("+49 30 1234567", "e-mail"),
             ("Ann\r\nBcc: all <a@b.example>", "e-mail"),
+            ("mailto:a@b.example?cc=c@d.example", "e-mail"),
+            ("mailto:a@b.example%0ABcc:c@d.example", "e-mail"),
             ("{}", "webhook"),
             (r#"{"emial":"a@b.example"}"#, "emial"),
             (r#"{"email":"a"}"#, "e-mail"),
