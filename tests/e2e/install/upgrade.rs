@@ -11,9 +11,12 @@ use serde_json::{Value, json};
 
 use super::upgraded_accident::Accident;
 use super::{Pod, REPRIEVE};
+use crate::plugin::PluginUser;
 use crate::restore::new_cluster::{ended, restore};
 use crate::support::cluster::new_sandbox;
-use crate::support::user::{SITE, USERS, User, condition, expect_condition, request, sample};
+use crate::support::user::{
+    SITE, USERS, User, condition, expect_condition, grant, request, sample,
+};
 use crate::tools::{cargo, prerequisites, run_checked};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -156,6 +159,37 @@ async fn an_undo_that_the_seventh_release_has_started_finishes() {
     assert_eq!(admin.get("configmap settings -n acme")["data"]["host"], "production");
     assert_eq!(admin.get("deployment web -n acme")["status"]["readyReplicas"], 1);
     assert!(admin.try_get("configmap extra -n acme").is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all upgrades"]
+async fn an_id_that_the_seventh_release_has_printed_undoes_its_entry() {
+    let Some((sandbox, operator)) = install_release(RELEASES[6], &[]).await else { return };
+    let admin = User::admin(&sandbox);
+    let run = |line: &str| _ = admin.kubectl(&format!("{line} -n acme")).expect_ok();
+    grant(&sandbox, "rita", "reprieve-restorer");
+    let restorer = PluginUser(sandbox.user("rita", &[]).expect("a kubeconfig"));
+    sandbox.wait_for_journal().await.expect("the journal starts");
+    admin.set_up(&sample(SITE, "acme", 1));
+    run("wait --for=condition=Ready site/acme");
+    run("create secret generic payment --from-literal=key=only-copy");
+    run("create configmap settings --from-literal=host=production");
+    let secret = admin.get("secret payment -n acme")["data"].take();
+    run("delete secret payment");
+
+    let (_, binary) = released(RELEASES[6]).expect("the release is built");
+    let mut plugin = sandbox.command(binary.with_file_name("kubectl-reprieve"), &restorer.0);
+    let timeline = run_checked(plugin.args(["timeline", "-o", "json"]));
+    let timeline: Value = serde_json::from_str(&timeline).expect("JSON");
+    let newest = timeline["entries"].as_array().and_then(|all| all.last());
+    let id = newest.and_then(|entry| entry["id"].as_str()).expect("an entry");
+    drop(operator);
+
+    let _operator = upgrade(&sandbox);
+    run(r#"patch configmap settings -p {"data":{"host":"later"}}"#);
+    restorer.expect_line(&format!("undo {id} --yes"), 0, &[]);
+    assert_eq!(admin.get("secret payment -n acme")["data"], secret);
+    assert_eq!(admin.get("configmap settings -n acme")["data"]["host"], "later");
 }
 
 fn upgrade(sandbox: &Sandbox) -> Pod {

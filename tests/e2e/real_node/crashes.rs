@@ -23,8 +23,14 @@ const MORE_WRITES: usize = 3;
 /// Imitates a loaded machine.
 const SLOW_READ: Duration = Duration::from_millis(300);
 
-/// Starts operators with these arguments, and kills them until the object satisfies `is_done`. Returns
-/// the object.
+/// Tells the writes of an operation apart. A rollback writes its status once for each stage.
+fn identity(call: &Call) -> String {
+    let stage = &call.body["status"]["rollback"]["stage"];
+    format!("{:?} {} {} {stage}", call.verb, call.uri, call.name)
+}
+
+/// Starts operators with these arguments, and kills them until the object satisfies `is_done`. Each write
+/// ends the first process that makes it, and [`WRITES`] says which repetitions do too. Returns the object.
 pub async fn with_crashes(
     stage: &Stage,
     (proxy, args): (&Proxy, &[&str]),
@@ -32,7 +38,7 @@ pub async fn with_crashes(
     is_done: impl Fn(&Value) -> bool,
 ) -> Value {
     let kubeconfig = proxy.kubeconfig(&stage.sandbox.operator_kubeconfig()).expect("a kubeconfig");
-    let mut written = HashSet::new();
+    let mut written: HashSet<String> = HashSet::new();
     let mut fruitless = 0;
     for (crashes, mut writes) in WRITES.into_iter().cycle().take(200).enumerate() {
         if (crashes + 1) % WRITES.len() == 0 {
@@ -57,6 +63,9 @@ pub async fn with_crashes(
                 || resource == "sites" && call.subresource.is_empty()
         };
         proxy.clear();
+        let made = written.clone();
+        let is_new = move |call: &Call| !made.contains(&identity(call));
+        proxy.add(Rule::new(Fault::HoldAnswer).writes().when(is_relevant).when(is_new));
         proxy.add(Rule::new(Fault::HoldAnswer).writes().when(is_relevant).nth(writes));
         if what.starts_with("restore") {
             let is_slow =
@@ -79,7 +88,7 @@ pub async fn with_crashes(
         let mut own = proxy.writes().split_off(earlier);
         own.retain(is_relevant);
         let known = written.len();
-        written.extend(own.iter().map(|call| format!("{:?} {}", call.verb, call.uri)));
+        written.extend(own.iter().map(identity));
         fruitless = if written.len() > known { 0 } else { fruitless + 1 };
         if fruitless > 0 && writes > 2 {
             let own: Vec<_> = own.iter().map(Call::brief).collect();

@@ -195,3 +195,24 @@ async fn declared_state_goes_back_behind_a_fence_and_only_with_its_volume() {
     office.restart_operator().await;
     office.expect_no_fence();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all workflows"]
+async fn an_uninstallation_during_a_hold_leaves_no_fence() {
+    let Some(mut office) = Office::with_store().await else { return };
+    let before = office.database("acme");
+    office.hold("forgotten");
+    office.0.operator.process_mut().kill().expect("kill the operator");
+    crate::support::user::grant(&office.sandbox, "root", "cluster-admin");
+
+    for step in ["kubectl delete validating", "sleep", "kubectl delete -f crds/", "for ns in"] {
+        office.follow("root", "docs/uninstall.md", step);
+    }
+    let namespace = office.admin.get("namespace acme")["metadata"].to_string();
+    assert!(!namespace.contains("fence"), "{namespace}");
+
+    // This spares the test the controller's back-off.
+    office.kubectl("annotate sts db -n acme --overwrite attempt=last");
+    office.expect_pod();
+    assert_eq!(office.database("acme"), before);
+}
