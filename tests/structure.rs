@@ -66,6 +66,7 @@ const PURE: &[&str] = &[
     "cluster/objects/gaps",
     "cluster/objects/holder",
     "cluster/objects/legal_holds",
+    "cluster/objects/owners",
     "cluster/objects/third_party",
     "data/gateway/request",
     "data/queue/order",

@@ -111,12 +111,7 @@ async fn for_each_object<K>(
 where
     K: kube::Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
 {
-    let mut pages = Pages::of(PAGE).labels(selector);
-    while let Some(params) = pages.next() {
-        let page = api.list_metadata(params).await;
-        let page = page.during(format!("list the {}", K::plural(&())))?;
-        pages.advance(&page.metadata);
-        page.items.iter().for_each(&mut visit);
-    }
-    Ok(())
+    let pages = Pages::of(PAGE).labels(selector);
+    let listed = pages.visit_metadata(&api, |object| visit(&object)).await;
+    listed.during(format!("list the {}", K::plural(&())))
 }

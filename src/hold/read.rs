@@ -11,6 +11,7 @@ use crate::cluster::ObjectVersion;
 use crate::cluster::objects::disks::users::mounted_by;
 use crate::cluster::objects::disks::volumes::claim_templates;
 use crate::cluster::objects::managers;
+use crate::cluster::objects::owners;
 use crate::cluster::objects::pages::{CollectError, in_namespaces};
 use crate::cluster::objects::untyped::api_kind;
 use crate::kinds::names;
@@ -41,8 +42,7 @@ pub async fn list_workloads<T: Send>(
 
 /// Classifies a workload. Returns `None` for a Deployment's ReplicaSet that has no hold record.
 fn workload(kind: HeldKind, kind_name: &str, live: &Value) -> Option<HeldObject> {
-    let owners = live["metadata"]["ownerReferences"].as_array();
-    let controller = owners.into_iter().flatten().find(|o| o["controller"] == true);
+    let controller = owners::controller(live);
     let recorded = !live["metadata"]["annotations"][names::ANNOTATION_FORMER].is_null();
     let kind = match (kind, controller) {
         (HeldKind::ReplicaSet, Some(of)) if of["kind"] == "Deployment" => {

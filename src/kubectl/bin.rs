@@ -77,15 +77,10 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit> {
 
 /// Lists the volumes of all Sites.
 pub async fn list(session: &Session) -> Result<Vec<Kept>> {
-    let (mut pages, mut all) = (Pages::of(PAGE).labels(names::LABEL_KEPT), vec![]);
-    while let Some(params) = pages.next() {
-        let page = with_operation(
-            session.all::<PersistentVolume>().list(params).await,
-            "list the PersistentVolumes",
-        )?;
-        pages.advance(&page.metadata);
-        all.extend(page.iter().filter_map(|it| Kept::of(&json!(it))));
-    }
+    let api = session.all::<PersistentVolume>();
+    let pages = Pages::of(PAGE).labels(names::LABEL_KEPT);
+    let listed = pages.filter_map(&api, |it| Kept::of(&json!(it))).await;
+    let mut all = with_operation(listed, "list the PersistentVolumes")?;
     all.sort_by_cached_key(|it| (it.site.clone(), it.claim.clone(), it.deleted_time));
     Ok(all)
 }

@@ -30,13 +30,9 @@ fn selector(text: &str) -> Result<String> {
 impl Fleet {
     /// Lists the Sites that match the selector, or all of them if there is none.
     pub async fn sites(&self, session: &Session) -> Result<Vec<Site>> {
-        let mut pages = Pages::of(PAGE_SIZE).labels(self.selector.as_deref().unwrap_or_default());
-        let mut sites = vec![];
-        while let Some(params) = pages.next() {
-            let page = with_operation(session.all::<Site>().list(params).await, "list the Sites")?;
-            pages.advance(&page.metadata);
-            sites.extend(page.items);
-        }
+        let pages = Pages::of(PAGE_SIZE).labels(self.selector.as_deref().unwrap_or_default());
+        let listed = pages.filter_map(&session.all::<Site>(), Some).await;
+        let sites = with_operation(listed, "list the Sites")?;
 
         if sites.is_empty() {
             bail!("no Site matches. To list the Sites, run `kubectl get sites --show-labels`");

@@ -154,21 +154,32 @@ pub struct SiteReport {
 }
 
 impl SiteReport {
-    /// Adds this report of a failed choice of backups. A failure of a whole Site joins the report that the Site already has,
+    /// Adds the reports of failed choices of backups. A failure of a whole Site joins the report that the Site already has,
     /// so that the Site is counted once, and never as verified.
-    pub fn add_to(&self, reports: &mut Vec<Self>) {
-        let failures = match &self.phase {
-            SitePhase::Failed(all) if all.iter().all(|it| it.object.is_none()) => all,
-            _ => return reports.push(self.clone()),
-        };
-        let Some(report) = reports.iter_mut().find(|it| it.name == self.name) else {
-            return reports.push(self.clone());
-        };
+    pub fn add_failed(failed: &[Self], reports: &mut Vec<Self>) {
+        let mut positions = BTreeMap::new();
+        for (position, report) in reports.iter().enumerate() {
+            positions.entry(report.name.clone()).or_insert(position);
+        }
 
-        match &mut report.phase {
+        for report in failed {
+            let position = *positions.entry(report.name.clone()).or_insert(reports.len());
+            match (&report.phase, reports.get_mut(position)) {
+                (SitePhase::Failed(all), Some(known))
+                    if all.iter().all(|it| it.object.is_none()) =>
+                {
+                    known.add_failures(all);
+                }
+                _ => reports.push(report.clone()),
+            }
+        }
+    }
+
+    fn add_failures(&mut self, failures: &[RestoreFailure]) {
+        match &mut self.phase {
             SitePhase::Queued | SitePhase::Restoring(_) => {}
             SitePhase::Verified(site) => {
-                report.phase = SitePhase::Incomplete(site.clone(), failures.clone());
+                self.phase = SitePhase::Incomplete(site.clone(), failures.to_vec());
             }
             // After a restart, the old status has all failures of this Site.
             SitePhase::Incomplete(_, known) if known.is_empty() => {}

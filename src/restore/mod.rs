@@ -353,7 +353,7 @@ impl Reconciler {
         update: ProgressUpdate,
     ) -> Result<Decision> {
         let mut reports = update.reports;
-        scope.failed.iter().for_each(|failed| failed.add_to(&mut reports));
+        job::SiteReport::add_failed(&scope.failed, &mut reports);
         let decision = decide::report(facts, &reports, update.estimate.as_deref(), self.ctx.now());
         *state.reports.lock() = reports;
         self.update_gauges().await;

@@ -101,15 +101,12 @@ pub async fn abandon_other_sites(
 }
 
 async fn marked_sites(sites: &Api<Site>) -> Result<Vec<(String, String)>> {
-    let (mut pages, mut all) = (Pages::of(PAGE), vec![]);
-    while let Some(params) = pages.next() {
-        let list = sites.list_metadata(params).await.during("list Sites")?;
-        pages.advance(&list.metadata);
-        all.extend(list.iter().filter_map(|site| {
-            let by = site.annotations().get(names::ANNOTATION_RESTORE)?;
-            Some((site.name_any(), by.clone()))
-        }));
-    }
+    let mut all = vec![];
+    let listed = Pages::of(PAGE).visit_metadata(sites, |site| {
+        let by = site.annotations().get(names::ANNOTATION_RESTORE);
+        all.extend(by.map(|by| (site.name_any(), by.clone())));
+    });
+    listed.await.during("list Sites")?;
     Ok(all)
 }
 

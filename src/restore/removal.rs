@@ -67,15 +67,27 @@ impl Neighbour {
     }
 }
 
+/// The objects that each UID owns.
+type ByOwner<'a> = BTreeMap<&'a str, Vec<&'a Neighbour>>;
+
 /// Returns the objects among `wanted` that must stay, each with the cause.
 pub fn obstacles(wanted: &BTreeSet<ObjectKey>, all: &[Neighbour]) -> BTreeMap<ObjectKey, String> {
+    let mut owned_by = ByOwner::new();
+    let mut users: BTreeMap<&ObjectKey, Vec<&Neighbour>> = BTreeMap::new();
+    for object in all {
+        object.owners.iter().for_each(|uid| owned_by.entry(uid).or_default().push(object));
+        object.uses.iter().for_each(|used| users.entry(used).or_default().push(object));
+    }
+
     let mut staying = BTreeMap::new();
     loop {
         let stays = |it: &&Neighbour| !wanted.contains(&it.key) || staying.contains_key(&it.key);
         let obstacle = |object: &Neighbour| {
-            let owned =
-                dependents(object, all).into_iter().filter(stays).find(|it| !it.is_disposable);
-            let user = all.iter().filter(|it| it.uses.contains(&object.key)).find(stays);
+            let owned = dependents(object, &owned_by)
+                .into_iter()
+                .filter(stays)
+                .find(|it| !it.is_disposable);
+            let user = users.get(&object.key).into_iter().flatten().copied().find(stays);
             let why = owned
                 .map(|it| format!("that would also delete {}", it.key))
                 .or(user.map(|it| format!("{} uses it", it.key)));
@@ -91,12 +103,13 @@ pub fn obstacles(wanted: &BTreeSet<ObjectKey>, all: &[Neighbour]) -> BTreeMap<Ob
 }
 
 /// Returns what the garbage collector would delete with an object.
-fn dependents<'a>(object: &'a Neighbour, all: &'a [Neighbour]) -> Vec<&'a Neighbour> {
+fn dependents<'a>(object: &Neighbour, owned_by: &ByOwner<'a>) -> Vec<&'a Neighbour> {
     let mut found = vec![];
     let mut seen = BTreeSet::from([&object.uid]);
     let mut pending = vec![object];
     while let Some(owner) = pending.pop() {
-        for it in all.iter().filter(|it| it.owners.contains(&owner.uid) && seen.insert(&it.uid)) {
+        let owned = owned_by.get(owner.uid.as_str()).into_iter().flatten().copied();
+        for it in owned.filter(|it| seen.insert(&it.uid)) {
             found.push(it);
             pending.push(it);
         }

@@ -159,19 +159,13 @@ async fn visit(
     ctx: &Context,
     kind: &ApiResource,
     labels: &str,
-    mut take: impl FnMut(DynamicObject),
+    take: impl FnMut(DynamicObject),
 ) -> Result<()> {
     let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), kind);
-    let mut pages = Pages::of(PAGE).labels(labels);
-    while let Some(params) = pages.next() {
-        let page = match api.list(params).await {
-            Err(error) if is_not_found(&error) => break,
-            page => page.during(format!("list the {}", kind.plural))?,
-        };
-        pages.advance(&page.metadata);
-        page.into_iter().for_each(&mut take);
+    match Pages::of(PAGE).labels(labels).visit(&api, take).await {
+        Err(error) if is_not_found(&error) => Ok(()),
+        listed => listed.during(format!("list the {}", kind.plural)),
     }
-    Ok(())
 }
 
 async fn copies(ctx: &Context) -> Result<Vec<(String, String)>> {

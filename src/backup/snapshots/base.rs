@@ -60,19 +60,14 @@ fn unneeded(all: &[Base], has_future: impl Fn(&Base) -> bool) -> Vec<&Base> {
 /// Only the operator can set the mover's label, so no user can pass a backup's snapshot off as a base.
 async fn list(ctx: &Context, selector: &str) -> Result<Vec<Base>> {
     let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), &content_kind().resource);
-    let mut pages = Pages::of(PAGE).labels(&format!("{selector},{LABEL_MOVER}"));
-    let mut all = vec![];
+    let pages = Pages::of(PAGE).labels(&format!("{selector},{LABEL_MOVER}"));
+    let live =
+        |it: DynamicObject| Base::of(&it).filter(|_| it.metadata.deletion_timestamp.is_none());
 
-    while let Some(params) = pages.next() {
-        let page = match api.list(params).await {
-            Err(error) if is_not_found(&error) => break,
-            page => page.during("list the base snapshots")?,
-        };
-        pages.advance(&page.metadata);
-        all.extend(
-            page.iter().filter(|it| it.metadata.deletion_timestamp.is_none()).filter_map(Base::of),
-        );
-    }
+    let all = match pages.filter_map(&api, live).await {
+        Err(error) if is_not_found(&error) => vec![],
+        listed => listed.during("list the base snapshots")?,
+    };
     Ok(all)
 }
 

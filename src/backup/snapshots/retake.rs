@@ -96,13 +96,14 @@ pub async fn begin(
     );
     // Hooks run only once, so a second snapshot would lack what they have prepared.
     let may_repeat_all = status.after_snapshot_hooks.iter().all(|it| it.job_uid.is_none());
-    let (again, why) =
-        match may_repeat_all && taken.iter().any(|it| gap(facts, *it, archive).is_some()) {
-            true => (taken, "the backup was interrupted before it had saved the objects"),
-            false => {
-                (late_sets(ctx, facts, taken).await?, "the snapshots of one Pod were too far apart")
-            }
-        };
+    let (again, why) = match may_repeat_all
+        && taken.iter().any(|it| gap(facts, *it, archive).is_some())
+    {
+        true => (taken, "the objects must be saved later, after an interruption or for a new PVC"),
+        false => {
+            (late_sets(ctx, facts, taken).await?, "the snapshots of one Pod were too far apart")
+        }
+    };
     if again.is_empty() {
         return Ok(false);
     }
@@ -157,7 +158,7 @@ pub fn fail_outdated(
         {
             snapshot.state = SnapshotState::Failed;
             snapshot.message = Some(format!(
-                "its files are {} older than the objects, because the backup was interrupted; take a new backup",
+                "its files are {} older than the objects, because the backup was interrupted or a PVC was added; take a new backup",
                 duration(seconds)
             ));
         }

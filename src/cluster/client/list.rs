@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
-use kube::api::{Api, GetParams, ListParams};
+use kube::api::{Api, GetParams, ListParams, PartialObjectMeta};
 use kube::{Client, ResourceExt};
 use serde::de::DeserializeOwned;
 
@@ -46,6 +46,50 @@ impl Pages {
     pub fn advance(&mut self, page: &ListMeta) {
         let token = page.continue_.as_deref().filter(|token| !token.is_empty());
         self.0 = self.0.take().zip(token).map(|(params, token)| params.continue_token(token));
+    }
+
+    /// Passes each object to `visit`, with one page in memory at a time.
+    pub async fn visit<K>(mut self, api: &Api<K>, mut visit: impl FnMut(K)) -> kube::Result<()>
+    where
+        K: Clone + DeserializeOwned + Debug,
+    {
+        while let Some(params) = self.next() {
+            let page = api.list(params).await?;
+            self.advance(&page.metadata);
+            page.into_iter().for_each(&mut visit);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::visit`], but reads only the metadata.
+    pub async fn visit_metadata<K>(
+        mut self,
+        api: &Api<K>,
+        mut visit: impl FnMut(PartialObjectMeta<K>),
+    ) -> kube::Result<()>
+    where
+        K: Clone + DeserializeOwned + Debug,
+    {
+        while let Some(params) = self.next() {
+            let page = api.list_metadata(params).await?;
+            self.advance(&page.metadata);
+            page.into_iter().for_each(&mut visit);
+        }
+        Ok(())
+    }
+
+    /// Collects the results of `keep`.
+    pub async fn filter_map<K, T>(
+        self,
+        api: &Api<K>,
+        keep: impl Fn(K) -> Option<T>,
+    ) -> kube::Result<Vec<T>>
+    where
+        K: Clone + DeserializeOwned + Debug,
+    {
+        let mut all = vec![];
+        self.visit(api, |object| all.extend(keep(object))).await?;
+        Ok(all)
     }
 }
 
@@ -123,13 +167,7 @@ pub async fn list_filter_map<K, T>(
 where
     K: Clone + DeserializeOwned + Debug,
 {
-    let (mut pages, mut all) = (Pages::of(PAGE), vec![]);
-    while let Some(params) = pages.next() {
-        let page = api.list(params).await.during(operation)?;
-        pages.advance(&page.metadata);
-        all.extend(page.items.into_iter().filter_map(&keep));
-    }
-    Ok(all)
+    Pages::of(PAGE).filter_map(api, keep).await.during(operation)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::cluster::objects::disks::snapshots::{GROUP, SNAPSHOT};
 use crate::cluster::objects::key::group_of;
+use crate::cluster::objects::owners;
 use crate::kinds::names;
 
 /// Kinds that the cluster generates to describe other objects.
@@ -132,8 +133,7 @@ fn has_stack_label(group: &str, labels: &Value) -> bool {
 }
 
 fn controller(live: &Value) -> Option<&str> {
-    let owners = live["metadata"]["ownerReferences"].as_array()?;
-    owners.iter().find(|owner| owner["controller"] == true)?["kind"].as_str()
+    owners::controller(live)?["kind"].as_str()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::canonical::differing_fields;
+use crate::cluster::objects::owners;
 use crate::kinds::{Time, names};
 
 pub fn entries(object: &Value) -> impl Iterator<Item = &Value> {
@@ -24,18 +25,63 @@ pub fn program(entry: &Value) -> Option<&str> {
     entry["manager"].as_str().filter(|it| entry["subresource"].is_null() && is_program(it))
 }
 
+/// What the name of a field manager says about its writer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Writer {
+    /// A tool that people run.
+    Command,
+    /// The default name of an HTTP client, which a person's script has as well as a controller.
+    Library,
+    /// Kubernetes, a GitOps tool or Reprieve.
+    Platform,
+    Program,
+}
+
+impl Writer {
+    fn named(manager: &str) -> Self {
+        const COMMANDS: [&str; 5] = ["helm", "k9s", "HashiCorp", "Terraform", "pulumi-kubernetes"];
+        const LIBRARIES: [&str; 10] = [
+            "Mozilla",
+            "node-fetch",
+            "curl",
+            "Wget",
+            "OpenAPI-Generator",
+            "Swagger-Codegen",
+            "python-requests",
+            "okhttp",
+            "Java",
+            "Go-http-client",
+        ];
+        const PLATFORM: [&str; 7] = [
+            "kube-",
+            "helm",
+            "argocd",
+            "kustomize-controller",
+            "Terraform",
+            "before-first-apply",
+            names::FIELD_MANAGER,
+        ];
+
+        if manager.starts_with("kubectl") || COMMANDS.contains(&manager) {
+            Self::Command
+        } else if LIBRARIES.contains(&manager) {
+            Self::Library
+        } else if PLATFORM.iter().any(|it| manager.starts_with(it)) {
+            Self::Platform
+        } else {
+            Self::Program
+        }
+    }
+}
+
+/// Whether this may be stateful software, whose records an undo must keep.
 pub fn is_program(manager: &str) -> bool {
-    const KNOWN: [&str; 8] = [
-        "kube-",
-        "kubectl",
-        "helm",
-        "argocd",
-        "kustomize-controller",
-        "Terraform",
-        "before-first-apply",
-        names::FIELD_MANAGER,
-    ];
-    !KNOWN.iter().any(|it| manager.starts_with(it))
+    matches!(Writer::named(manager), Writer::Program | Writer::Library)
+}
+
+/// Whether this may be a person, whose object a restore must not replace.
+pub fn may_be_person(manager: &str) -> bool {
+    matches!(Writer::named(manager), Writer::Command | Writer::Library)
 }
 
 /// Returns the entry of the operator's own writes.
@@ -76,9 +122,8 @@ pub fn deploying_tool(live: &Value) -> Option<&str> {
 /// Whether an App or a controller derives this object from another one.
 pub fn is_controlled(live: &Value) -> bool {
     let metadata = &live["metadata"];
-    let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
     live["apiVersion"] != names::API_VERSION
-        && (owners.any(|owner| owner["controller"] == true)
+        && (owners::controller(live).is_some()
             || metadata["labels"][names::LABEL_APP].is_string()
             || metadata["annotations"]["cert-manager.io/certificate-name"].is_string())
 }
@@ -135,4 +180,23 @@ pub fn is_record(object: &Value) -> bool {
     matches!(object["kind"].as_str(), Some("ConfigMap" | "Endpoints"))
         && object["data"].is_null()
         && object["binaryData"].is_null()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manager_is_both_a_person_and_a_program_only_in_doubt() {
+        for (manager, expected) in [
+            ("kubectl-edit", (true, false)),
+            ("k9s", (true, false)),
+            ("pulumi-kubernetes", (true, false)),
+            ("helm-controller", (false, false)),
+            ("Patroni", (false, true)),
+            ("curl", (true, true)),
+        ] {
+            assert_eq!((may_be_person(manager), is_program(manager)), expected, "{manager}");
+        }
+    }
 }

@@ -23,6 +23,7 @@ pub mod key;
 pub mod legal_holds;
 pub mod managers;
 pub mod outline;
+pub mod owners;
 pub mod pages;
 pub mod readiness;
 pub mod references;

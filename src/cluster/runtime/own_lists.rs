@@ -55,29 +55,18 @@ pub async fn backups_for(ctx: &Context, request: &str) -> Result<Vec<Deserialize
 /// Returns what `select` finds in all Backups, without keeping them in memory.
 pub async fn backups<T>(ctx: &Context, select: impl Fn(Backup) -> Option<T>) -> Result<Vec<T>> {
     let api: Api<DeserializeGuard<Backup>> = Api::all(ctx.client.clone());
-    let (mut pages, mut all) = (Pages::of(PAGE), vec![]);
-    while let Some(params) = pages.next() {
-        let page = api.list(params).await.during("list Backups")?;
-        pages.advance(&page.metadata);
-        all.extend(page.into_iter().filter_map(|backup| select(backup.0.ok()?)));
-    }
-    Ok(all)
+    let all = Pages::of(PAGE).filter_map(&api, |backup| select(backup.0.ok()?)).await;
+    all.during("list Backups")
 }
 
 async fn list_all<K>(
     ctx: &Context,
-    mut pages: Pages,
+    pages: Pages,
     operation: &str,
 ) -> Result<Vec<DeserializeGuard<K>>>
 where
     K: kube::Resource<DynamicType = ()> + Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {
     let api: Api<DeserializeGuard<K>> = Api::all(ctx.client.clone());
-    let mut all = vec![];
-    while let Some(params) = pages.next() {
-        let page = api.list(params).await.during(operation)?;
-        pages.advance(&page.metadata);
-        all.extend(page);
-    }
-    Ok(all)
+    pages.filter_map(&api, Some).await.during(operation)
 }

@@ -163,13 +163,9 @@ async fn owned_of(ctx: &Context, kind: &Kind, namespace: &str) -> Result<Vec<Own
         let uid = object.uid().unwrap_or_default();
         (!owners.is_empty()).then_some(Owned { uid, path, owners })
     };
-    let (mut pages, mut all) = (Pages::of(PAGE), vec![]);
-    while let Some(params) = pages.next() {
-        let operation = format!("list the {} in namespace {namespace}", kind.resource.plural);
-        let page = api.list_metadata(params).await.during(operation)?;
-        pages.advance(&page.metadata);
-        all.extend(page.items.into_iter().filter_map(owned));
-    }
+    let mut all = vec![];
+    let listed = Pages::of(PAGE).visit_metadata(&api, |object| all.extend(owned(object))).await;
+    listed.during(format!("list the {} in namespace {namespace}", kind.resource.plural))?;
     Ok(all)
 }
 

@@ -13,6 +13,7 @@ use crate::cluster::Context;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
 use crate::cluster::objects::disks::users::{ClaimUser, uses};
+use crate::cluster::objects::owners;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::untyped::api_kind;
 use crate::deletion::facts::SiteFacts;
@@ -70,8 +71,7 @@ fn first_owner(pod: &Value) -> Option<(String, OwnerReference)> {
 }
 
 fn controller(object: &Value) -> Option<OwnerReference> {
-    let owners = object["metadata"]["ownerReferences"].as_array()?;
-    serde_json::from_value(owners.iter().find(|owner| owner["controller"] == true)?.clone()).ok()
+    serde_json::from_value(owners::controller(object)?.clone()).ok()
 }
 
 async fn group(

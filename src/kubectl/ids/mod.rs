@@ -7,7 +7,6 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use kube::api::Api;
 
 use super::session::{Session, with_advice};
 use crate::cluster::{During as _, Pages, list_entities};
@@ -139,17 +138,9 @@ async fn ids_by_selector<K>(
 where
     K: kube::Resource<DynamicType = ()> + Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {
-    let (api, mut pages): (Api<K>, _) = (session.all(), Pages::of(PAGE_SIZE).labels(selector));
-    let mut ids = vec![];
-    while let Some(params) = pages.next() {
-        let page = api.list(params).await.during(format!("list the {}", K::plural(&())));
-        let page = with_advice(page)?;
-        pages.advance(&page.metadata);
-        ids.extend(
-            page.items.iter().filter(|o| o.meta().deletion_timestamp.is_none()).map(id).cloned(),
-        );
-    }
-    Ok(ids)
+    let live = |object: K| object.meta().deletion_timestamp.is_none().then(|| id(&object).clone());
+    let ids = Pages::of(PAGE_SIZE).labels(selector).filter_map(&session.all(), live).await;
+    with_advice(ids.during(format!("list the {}", K::plural(&()))))
 }
 
 /// Reads at most one byte more than the size limit, so that an endless pipe is also rejected.

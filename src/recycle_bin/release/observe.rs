@@ -76,15 +76,15 @@ pub async fn contents(ctx: &Context) -> Result<Vec<RetainedVolume>> {
     }
     let all =
         snapshot_lists::contents(&ctx.client).await.map_err(release_error)?.unwrap_or_default();
-    let all: Vec<Content> = all.iter().map(Content::of).collect();
+    let mut by_snapshot: BTreeMap<_, Vec<ObjectVersion>> = BTreeMap::new();
+    for content in all.iter().map(Content::of).filter(|it| it.handle.is_some()) {
+        by_snapshot.entry((content.driver, content.handle)).or_default().push(content.precondition);
+    }
     for volume in &mut kept {
         let own = Content::of(&volume.value);
-        let same = |other: &Content| (&other.driver, &other.handle) == (&own.driver, &own.handle);
-        let other = |other: &Content| {
-            other.precondition.uid != own.precondition.uid && other.handle.is_some()
-        };
-        let found = all.iter().find(|content| other(content) && same(content));
-        volume.shared_with = found.map(|content| content.precondition.name.clone());
+        let mut same = by_snapshot.get(&(own.driver, own.handle)).into_iter().flatten();
+        let found = same.find(|other| other.uid != own.precondition.uid);
+        volume.shared_with = found.map(|other| other.name.clone());
     }
     Ok(kept)
 }
@@ -98,19 +98,13 @@ pub fn find_shared(volumes: &mut [RetainedVolume], disks: &Disks) {
 
 async fn list_retained(ctx: &Context, kind: &ApiResource) -> kube::Result<Vec<RetainedVolume>> {
     let api: Api<DynamicObject> = Api::all_with(ctx.client.clone(), kind);
-    let mut kept = vec![];
-    let mut pages = Pages::of(PAGE);
     // The operator's own snapshots expire with their backups instead.
     let labels = format!("{},{}", names::LABEL_KEPT, snapshot_lists::not_ours());
-    while let Some(params) = pages.next() {
-        let page = api.list(&params.clone().labels(&labels)).await?;
-        pages.advance(&page.metadata);
-        // With the recycle bin, every volume of the fleet has the label.
-        let is_in_use =
-            |it: &RetainedVolume| it.value["status"]["phase"] == "Bound" && it.only_bin().is_some();
-        kept.extend(page.iter().map(|live| from_live(kind, live)).filter(|it| !is_in_use(it)));
-    }
-    Ok(kept)
+    // With the recycle bin, every volume of the fleet has the label.
+    let is_in_use =
+        |it: &RetainedVolume| it.value["status"]["phase"] == "Bound" && it.only_bin().is_some();
+    let unused = |live| Some(from_live(kind, &live)).filter(|it| !is_in_use(it));
+    Pages::of(PAGE).labels(&labels).filter_map(&api, unused).await
 }
 
 pub fn from_live(kind: &ApiResource, live: &DynamicObject) -> RetainedVolume {

@@ -10,6 +10,7 @@ use super::rules::Live;
 use super::transform::owner_keys;
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_ephemeral};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::owners::controller_among;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::store::RawEntry;
 
@@ -77,7 +78,7 @@ pub fn owner_of(key: &ObjectKey, object: &Value) -> Option<ObjectKey> {
 
 /// Returns the controller among these owner references, or else the first owner.
 pub fn owner_among(key: &ObjectKey, owners: &[Value]) -> Option<ObjectKey> {
-    let owner = owners.iter().find(|it| it["controller"] == true).or(owners.first())?;
+    let owner = controller_among(owners).or(owners.first())?;
     owner_keys(key.namespace.as_deref(), owner).into_iter().flatten().next()
 }
 

@@ -21,6 +21,7 @@ use crate::cluster::objects::disks::snapshots::{self, GROUP, SNAPSHOT};
 use crate::cluster::objects::disks::volumes::{claim_templates, is_created_by};
 use crate::cluster::objects::exclusions::{TARGET_GROUP_BINDING, is_derived};
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::owners::controller_among;
 use crate::cluster::objects::readiness::ObjectState;
 use crate::cluster::objects::third_party::{deployers_of, rules_of};
 use crate::cluster::objects::transient::follows_pods;
@@ -91,7 +92,7 @@ impl Index {
     }
     /// Whether this is a ReplicaSet that a controller created as a revision of a workload.
     pub fn is_revision(&self, key: &ObjectKey) -> bool {
-        let controlled = |item: &Item| item.owners.iter().any(|owner| owner["controller"] == true);
+        let controlled = |item: &Item| controller_among(&item.owners).is_some();
         key.is("apps", "ReplicaSet") && self.items.get(key).is_some_and(controlled)
     }
 
@@ -99,7 +100,7 @@ impl Index {
     /// because those become ready only after the restore.
     pub fn inventory(&self, counted_time: Time) -> Option<Inventory> {
         let is_revision = |key: &ObjectKey, item: &Item| {
-            rank(key) == REVISIONS && item.owners.iter().any(|owner| owner["controller"] == true)
+            rank(key) == REVISIONS && controller_among(&item.owners).is_some()
         };
         let counted = self.items.iter().filter(|(key, item)| !is_revision(key, item));
         let (objects, bytes) = counted

@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::item::{Digest, InitialRevision, Item, digest};
 use crate::cluster::objects::digest::object_digest;
 use crate::cluster::objects::key::{ObjectKey, group_of};
+use crate::cluster::objects::owners;
 use crate::store::RawEntry;
 
 const HASH: &str = "controller-revision-hash";
@@ -38,8 +39,7 @@ pub struct Revisions {
 }
 
 fn controller(object: &Value, namespace: Option<&str>) -> Option<ObjectKey> {
-    let owners = object["metadata"]["ownerReferences"].as_array()?;
-    let owner = owners.iter().find(|owner| owner["controller"] == true)?;
+    let owner = owners::controller(object)?;
     let (kind, name) = (owner["kind"].as_str()?, owner["name"].as_str()?);
     Some(ObjectKey::new(group_of(owner), kind, namespace, name))
 }

@@ -16,6 +16,7 @@ use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::disks::snapshots;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
+use crate::cluster::objects::managers::{entries, may_be_person};
 use crate::cluster::{describe, merge_diff};
 use crate::kinds::{Reason, names};
 use crate::restore::archive::{DesiredObject, transform};
@@ -23,35 +24,9 @@ use crate::restore::archive::{DesiredObject, transform};
 /// The object name used in dry-run creates.
 const DRY_RUN_NAME: &str = "reprieve-dry-run";
 
-/// Field managers that indicate a user or a script. A controller that uses one of these names is
-/// treated as a user, so its object is reported instead of replaced.
-const USER_MANAGERS: [&str; 15] = [
-    "helm",
-    "k9s",
-    "Mozilla",
-    "node-fetch",
-    "HashiCorp",
-    "Terraform",
-    "pulumi-kubernetes",
-    "curl",
-    "Wget",
-    "OpenAPI-Generator",
-    "Swagger-Codegen",
-    "python-requests",
-    "okhttp",
-    "Java",
-    "Go-http-client",
-];
-
 fn created_by_controllers(live: &Value) -> bool {
-    let managers: Vec<&str> = live["metadata"]["managedFields"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| entry["manager"].as_str())
-        .collect();
-    let person = |manager: &&str| manager.starts_with("kubectl") || USER_MANAGERS.contains(manager);
-    !managers.is_empty() && !managers.iter().any(person)
+    let mut all = entries(live).filter_map(|entry| entry["manager"].as_str()).peekable();
+    all.peek().is_some() && !all.any(may_be_person)
 }
 
 impl ObjectWriter<'_> {

@@ -2,12 +2,17 @@
 //! no owner. They would be mishandled by a Deployment that is created too early, or by another one
 //! whose selector matches.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::core::{Selector, SelectorExt as _};
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::client::ObjectWriter;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::owners;
 use crate::restore::archive::transform::owner_keys;
 use crate::store::RawEntry;
 
@@ -16,21 +21,23 @@ use crate::store::RawEntry;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+type Labels = BTreeMap<String, String>;
+
 #[derive(Debug)]
 struct Orphan {
     key: ObjectKey,
     api_version: String,
-    labels: Value,
+    labels: Labels,
     owner: Option<ObjectKey>,
 }
 
 #[derive(Debug, Default)]
 pub struct Orphans(Vec<Orphan>);
 
-/// Whether a selector's `matchLabels` match these labels.
-fn selects(selector: &Value, labels: &Value) -> bool {
-    let wanted = selector["matchLabels"].as_object().into_iter().flatten();
-    wanted.into_iter().all(|(label, value)| labels[label] == *value)
+/// Whether a selector matches these labels. One that cannot be read might.
+fn selects(selector: &Value, labels: &Labels) -> bool {
+    let selector = LabelSelector::deserialize(selector).ok();
+    selector.and_then(|it| Selector::try_from(it).ok()).is_none_or(|it| it.matches(labels))
 }
 
 /// Returns the number of `matchLabels` in a workload's selector.
@@ -44,15 +51,14 @@ impl Orphans {
         if !(entry.derived && entry.key.is("apps", "ReplicaSet")) {
             return;
         }
-        let metadata = entry.object()["metadata"].take();
-        let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
-        let controller = owners.into_iter().find(|owner| owner["controller"] == true);
+        let object = entry.object();
+        let controller = owners::controller(&object);
         let namespace = entry.key.namespace.as_deref();
         let [owner, _] = controller.map_or([None, None], |of| owner_keys(namespace, of));
         self.0.push(Orphan {
             key: entry.key.clone(),
             api_version: entry.api_version(),
-            labels: metadata["labels"].clone(),
+            labels: Labels::deserialize(&object["metadata"]["labels"]).unwrap_or_default(),
             owner,
         });
     }
@@ -128,5 +134,19 @@ mod tests {
             assert_eq!(orphans.is_rival(&entry), expected, "{}", entry.key);
         }
         assert_eq!(selector_size(&deployment("canary", all)), 2);
+    }
+
+    #[test]
+    fn a_selector_follows_its_expressions() {
+        let stable = serde_json::json!({
+            "matchLabels": {"app": "shop"},
+            "matchExpressions": [{"key": "track", "operator": "NotIn", "values": ["canary"]}],
+        });
+        let labels = |track: &str| {
+            Labels::from([("app", "shop"), ("track", track)].map(|(k, v)| (k.into(), v.into())))
+        };
+
+        assert!(selects(&stable, &labels("stable")));
+        assert!(!selects(&stable, &labels("canary")));
     }
 }

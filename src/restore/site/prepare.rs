@@ -36,17 +36,13 @@ impl RestoreContext {
         }
         let wanted: HashSet<&str> = jobs.iter().map(|j| &*j.name).collect();
         let mut sites = HashMap::new();
-        let mut pages = Pages::of(PAGE);
-        while let Some(params) = pages.next() {
-            let list = self.sites().list(params).await.during("list Sites")?;
-            pages.advance(&list.metadata);
-            for mut site in list {
-                if wanted.contains(site.name_any().as_str()) {
-                    site.metadata.managed_fields = None;
-                    sites.insert(site.name_any(), site);
-                }
+        let keep = |mut site: Site| {
+            if wanted.contains(site.name_any().as_str()) {
+                site.metadata.managed_fields = None;
+                sites.insert(site.name_any(), site);
             }
-        }
+        };
+        Pages::of(PAGE).visit(&self.sites(), keep).await.during("list Sites")?;
         let absent = jobs.iter().filter(|job| !sites.contains_key(&job.name));
         let ids: Vec<String> = absent.map(|job| job.site.id.clone()).collect();
         let holders = match ids.is_empty() {

@@ -99,8 +99,8 @@ async fn choose(ctx: &Context, store: &Store, restore: &Restore) -> Result<Choic
     let mut listing;
     let mut choice = if let Some(RestoreIds { ids, at_time }) = &source.sites {
         listing = store.listing_of_all(ids.clone()).await.map_err(stopped)?;
-        let known = |id: &&String| listing.entries.iter().any(|e| e.site.id == **id);
-        let unknown: Vec<String> = ids.iter().filter(|id| !known(id)).cloned().collect();
+        let known = BTreeSet::from_iter(listing.entries.iter().map(|it| &it.site.id));
+        let unknown: Vec<String> = ids.iter().filter(|id| !known.contains(id)).cloned().collect();
         let actual = describe_ids(ctx, store, &unknown, TargetKind::App).await?;
         let lineages = keep_own(ctx, store, restore, &mut listing).await?;
         let mut choice = selection::sites(ids, *at_time, &listing, &actual);

@@ -177,13 +177,8 @@ async fn list(
         None => Api::all_with(ctx.bulk.clone(), &kind.resource),
     };
 
-    let mut pages = Pages::of(PAGE);
-    while let Some(params) = pages.next() {
-        let page =
-            api.list_metadata(params).await.during(format!("list {}", kind.resource.plural))?;
-        pages.advance(&page.metadata);
-        page.into_iter().for_each(|it| visit(it.metadata));
-    }
+    let listed = Pages::of(PAGE).visit_metadata(&api, |it| visit(it.metadata)).await;
+    listed.during(format!("list {}", kind.resource.plural))?;
     Ok(kind.namespaced)
 }
 

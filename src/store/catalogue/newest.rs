@@ -33,28 +33,28 @@ impl SiteCatalogue {
         Self { store: store.clone(), unread, read: Listing::default() }
     }
 
-    /// Leaves out the entries of releases before 0.5.0, all of which would have to be read.
-    pub fn only_stamped(mut self) -> Self {
-        self.unread.retain(|file| file.stamp.is_some());
-        self
-    }
-
     /// Returns the newest readable backup that is `wanted`.
     pub async fn newest(
         &mut self,
         wanted: impl Fn(&CatalogueEntry) -> bool,
     ) -> Result<Option<CatalogueEntry>, StoreError> {
+        let mut best: Option<CatalogueEntry> = None;
+        let mut compared = 0;
         loop {
-            let found = self.read.entries.iter().filter(|entry| wanted(entry));
-            let best = found.max_by_key(|entry| (entry.time, &entry.location));
+            let found = self.read.entries[compared..].iter().filter(|entry| wanted(entry));
+            best = best.iter().chain(found).max_by_key(|it| (it.time, &it.location)).cloned();
+            compared = self.read.entries.len();
             let may_be_newer = |file: &&EntryFile| {
-                file.stamp.as_ref().zip(best).is_none_or(|(stamp, best)| stamp.time >= best.time)
+                file.stamp
+                    .as_ref()
+                    .zip(best.as_ref())
+                    .is_none_or(|(stamp, best)| stamp.time >= best.time)
             };
 
             // The first entry is usually the answer. A longer search reads more of them at a time.
             let batch = (self.read.entries.len() + self.read.refused.len()).clamp(1, MAX_IN_FLIGHT);
             match self.unread.iter().rev().take(batch).take_while(may_be_newer).count() {
-                0 => return Ok(best.cloned()),
+                0 => return Ok(best),
                 count => self.read_next(count).await?,
             }
         }

@@ -94,12 +94,17 @@ pub fn reasons(
     last.extend(last_backups(index, owner, |it| it.safety.is_none() && it.failed.is_empty()));
 
     // Later backups of such a PVC find its data only through a backup that has the snapshot.
-    let mut awaited = BTreeSet::new();
-    for handle in &needed.snapshots {
-        let has_it = |entry: &&CatalogueEntry| entry.own_snapshots().any(|it| it.handle == *handle);
-        awaited
-            .extend(entries.iter().filter(has_it).max_by_key(|it| it.time).map(|it| &it.location));
+    let mut newest_with: BTreeMap<&str, &CatalogueEntry> = BTreeMap::new();
+    for entry in entries {
+        for snapshot in entry.own_snapshots().filter(|it| needed.snapshots.contains(&it.handle)) {
+            let newest = newest_with.entry(&snapshot.handle).or_insert(entry);
+            if newest.time <= entry.time {
+                *newest = entry;
+            }
+        }
     }
+    let awaited = BTreeSet::from_iter(newest_with.values().map(|it| &it.location));
+    let held = BTreeSet::from_iter(needed.extra.holds.iter().map(|hold| &hold.location));
 
     let is_due = |entry: &CatalogueEntry| {
         retained_until(entry, index, owner, needed).is_some_and(|until| until < now)
@@ -110,11 +115,10 @@ pub fn reasons(
 
     let own_reasons = |entry: &CatalogueEntry| -> Vec<KeptFor> {
         let location = &entry.location;
-        let is_held = needed.extra.holds.iter().any(|hold| hold.location == *location);
         let rules = [
             (KeptFor::Retention, !is_due(entry)),
             (KeptFor::LastBackup, last.contains(location.as_str())),
-            (KeptFor::Loss, is_held && !is_erased),
+            (KeptFor::Loss, held.contains(location) && !is_erased),
             (KeptFor::DeletionRequest, is_targeted || needed.locations.contains(location)),
             (KeptFor::PendingClaim, awaited.contains(location)),
             (KeptFor::Unreadable, has_unreadable || needed.extra.unreadable.contains(location)),
@@ -172,10 +176,9 @@ pub fn expired(archives: &SiteArchives, owner: &Owner, needed: &Needed, now: Tim
     let listed = entries.iter().flat_map(|it| [&it.location, it.objects_archive()]).collect();
     let leftovers = archives.files.iter().filter(|file| is_leftover(file, archives, &listed, now));
     // A crash can leave the mark of an archive that is gone.
-    let marks = archives.expired.iter().filter(|at| {
-        archives.files.iter().all(|it| it.location != **at)
-            && entries.iter().all(|it| it.location != **at)
-    });
+    let files = archives.files.iter().map(|it| &it.location);
+    let existing = BTreeSet::from_iter(files.chain(entries.iter().map(|it| &it.location)));
+    let marks = archives.expired.iter().filter(|at| !existing.contains(at));
     let leftovers = leftovers.map(|file| &file.location).chain(marks).cloned().collect();
     Verdict { expired, leftovers }
 }

@@ -20,13 +20,8 @@ const PAGE: u32 = 500;
 /// Passes every PersistentVolume to `visit`, and holds only one page of them in memory.
 pub(crate) async fn visit_all(client: &Client, mut visit: impl FnMut(&Value)) -> Result<()> {
     let api: Api<PersistentVolume> = Api::all(client.clone());
-    let mut pages = Pages::of(PAGE);
-    while let Some(params) = pages.next() {
-        let page = api.list(params).await.during("list PersistentVolumes")?;
-        pages.advance(&page.metadata);
-        page.iter().for_each(|live| visit(&json!(live)));
-    }
-    Ok(())
+    let listed = Pages::of(PAGE).visit(&api, |live| visit(&json!(live))).await;
+    listed.during("list PersistentVolumes")
 }
 
 #[derive(Default)]

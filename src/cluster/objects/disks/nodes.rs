@@ -55,14 +55,8 @@ fn terms(required: &Value) -> Vec<Option<Selector>> {
 impl ReadyNodes {
     pub async fn list(client: &Client) -> Result<Self> {
         let api = Api::<Node>::all(client.clone());
-        let mut all = vec![];
-        let mut pages = Pages::of(PAGE);
-        while let Some(params) = pages.next() {
-            let page = api.list(params).await.during("list Nodes")?;
-            pages.advance(&page.metadata);
-            all.extend(page.iter().filter_map(attributes));
-        }
-        Ok(Self(all))
+        let all = Pages::of(PAGE).filter_map(&api, |node| attributes(&node)).await;
+        all.during("list Nodes").map(Self)
     }
 
     /// `required` is a NodeSelector. An operator that labels do not have, such as `Gt`, matches.

@@ -12,6 +12,7 @@ use crate::cluster::client::error::{Error, Result};
 use crate::cluster::client::object_version::ObjectVersion;
 use crate::cluster::objects::discovery::Kind;
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::owners;
 use crate::cluster::objects::pages::in_namespaces;
 use crate::cluster::objects::third_party::Controller;
 use crate::kinds::Time;
@@ -94,8 +95,7 @@ pub fn mounted_by(object: &Value) -> impl Iterator<Item = &str> {
 pub fn uses(pod: &Value) -> Vec<(String, ClaimUser)> {
     let metadata = &pod["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
-    let controller = owners.find(|it| it["controller"] == true);
+    let controller = owners::controller(pod);
     let recreated_by = controller
         .filter(|_| pod["spec"]["restartPolicy"] == "Always")
         .and_then(|it| Controller::named_by(it, metadata["namespace"].as_str()));

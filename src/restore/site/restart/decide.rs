@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::cluster::objects::key::ObjectKey;
+use crate::cluster::objects::owners;
 use crate::cluster::objects::uses::VALUE_SOURCES;
 use crate::kinds::Time;
 use crate::restore::archive::derived::owner_of;
@@ -77,11 +78,10 @@ fn collect<'a>(value: &'a Value, account: &'a Value, named: &mut Vec<(&'static s
 
 /// Whether a change to the Pod template replaces all Pods of a workload, and stays in place.
 pub fn can_roll(workload: &Value) -> bool {
-    let mut owners = workload["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     matches!(workload["kind"].as_str(), Some("Deployment" | "StatefulSet" | "DaemonSet"))
         && workload["spec"]["paused"] != true
         && is_rolling(workload)
-        && !owners.any(|owner| owner["controller"] == true)
+        && owners::controller(workload).is_none()
 }
 
 /// Whether a StatefulSet would replace a Pod of this revision, if only that Pod were ready.
