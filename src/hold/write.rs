@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::workload::Edit;
 use crate::cluster::client::request;
 use crate::cluster::objects::discovery::object_path;
+use crate::cluster::objects::managers::{entries, entries_patch, is_same_writer};
 use crate::cluster::{Context, During, Result};
 use crate::kinds::names;
 
@@ -51,26 +52,20 @@ pub async fn apply_edit(ctx: &Context, edit: &Edit) -> Result<()> {
 /// Returns the patch that gives each server-side apply the fields that it had `before` the edit.
 /// The hold shares them until it `ends`, so that an apply without force cannot reverse it.
 fn return_fields(before: &Value, live: &Value, ends: bool) -> Option<Value> {
-    let current = live["metadata"]["managedFields"].as_array()?;
-    let mut managers = current.clone();
+    let mut managers: Vec<Value> = entries(live).cloned().collect();
     managers.retain(|entry| !ends || entry["manager"] != names::HOLD_MANAGER);
 
     // An App takes its fields back itself.
-    let earlier = before["metadata"]["managedFields"].as_array().into_iter().flatten();
-    for applied in
-        earlier.filter(|it| it["operation"] == "Apply" && it["manager"] != names::APP_MANAGER)
+    for applied in entries(before)
+        .filter(|it| it["operation"] == "Apply" && it["manager"] != names::APP_MANAGER)
     {
         // Another time means that the manager has applied its manifest again.
-        let is_unchanged = |entry: &&mut Value| {
-            ["manager", "operation", "subresource", "time"]
-                .iter()
-                .all(|key| entry[key] == applied[key])
-        };
+        let is_unchanged =
+            |entry: &&mut Value| is_same_writer(entry, applied) && entry["time"] == applied["time"];
         if let Some(entry) = managers.iter_mut().find(is_unchanged) {
             entry.clone_from(applied);
         }
     }
 
-    let has_changed = !managers.is_empty() && managers != *current;
-    has_changed.then(|| json!({ "metadata": { "managedFields": managers } }))
+    entries_patch(live, managers)
 }

@@ -47,6 +47,26 @@ pub async fn default_location(store: &Store, id: &str) -> Result<Option<String>,
     Ok(store.site_catalogue(id).await?.default_backup().await?.map(|entry| entry.location))
 }
 
+/// Creates the `new` Backup unless it is `live` already, and returns it once it has ended.
+pub async fn await_end(
+    api: &Api<Backup>,
+    new: &Backup,
+    live: Option<Backup>,
+) -> Result<Backup, Stop> {
+    if live.is_none() {
+        create_if_absent(api, new).await?;
+    }
+    let wait = || Stop::Wait(Reason::BackingUp, format!("waiting for Backup {}", new.name_any()));
+    live.filter(Backup::has_ended).ok_or_else(wait)
+}
+
+/// Returns why a Backup has failed.
+pub fn cause(backup: &Backup) -> &str {
+    let succeeded =
+        backup.status.as_ref().and_then(|it| it.conditions.get(ConditionType::Succeeded));
+    succeeded.map_or("", |it| &it.message)
+}
+
 /// Creates a Backup of only these PVCs, and returns it once it has saved them all.
 pub async fn save_volumes(
     client: &Client,
@@ -61,16 +81,7 @@ pub async fn save_volumes(
 
     let api = Api::<Backup>::all(client.clone());
     let name = new.name_any();
-    let live = api.get_opt(&name).await?;
-    if live.is_none() {
-        create_if_absent(&api, &new).await?;
-    }
-    let Some(backup) = live.filter(Backup::has_ended) else {
-        return Err(Stop::Wait(
-            Reason::BackingUp,
-            format!("waiting for Backup {name} of the newer volumes"),
-        ));
-    };
+    let backup = await_end(&api, &new, api.get_opt(&name).await?).await?;
 
     let status = backup.status.clone().unwrap_or_default();
     let is_saved = |claim: &String| {
@@ -84,7 +95,7 @@ pub async fn save_volumes(
     if backup.is_verified() && claims.iter().all(is_saved) {
         return Ok(backup);
     }
-    let cause = status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message);
+    let cause = cause(&backup);
     Err(Stop::Failed(
         Reason::NoSafetyBackup,
         format!(

@@ -10,6 +10,18 @@ pub fn entries(object: &Value) -> impl Iterator<Item = &Value> {
     object["metadata"]["managedFields"].as_array().into_iter().flatten()
 }
 
+/// Whether two entries have the same identity, so that an object cannot have both.
+pub fn is_same_writer(one: &Value, other: &Value) -> bool {
+    ["manager", "operation", "subresource"].iter().all(|it| one[it] == other[it])
+}
+
+/// Returns the merge patch that gives the `live` object these entries, unless it has them. No patch
+/// can remove the last entry, because the API server ignores an empty list.
+pub fn entries_patch(live: &Value, all: Vec<Value>) -> Option<Value> {
+    let has_changed = !all.is_empty() && !entries(live).eq(&all);
+    has_changed.then(|| serde_json::json!({ "metadata": { "managedFields": all } }))
+}
+
 /// Returns the manager of an entry, if it is likely to apply its manifest again by itself. That
 /// is Argo CD, or any server-side apply that is not known to be a command or Reprieve's own.
 pub fn syncing(entry: &Value) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! The gateway, which serves restic's REST protocol over the backup store. Movers therefore need no
 //! credentials for the store. Only encrypted files pass through it.
 //!
-//! It must never delete or overwrite a file. Locks are acknowledged and dropped, because nothing is
+//! It must never delete a file or change its content. Locks are acknowledged and dropped, because nothing is
 //! ever removed from a repository that is in use.
 
 mod budget;

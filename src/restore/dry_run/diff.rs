@@ -18,6 +18,7 @@ use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::writers;
 use crate::cluster::objects::pages::Freshness;
 use crate::cluster::objects::routine::changes::with_routine_fields;
+use crate::cluster::objects::routine::fields::parts;
 use crate::cluster::objects::site_objects::Walk;
 use crate::cluster::{by_name, chain};
 use crate::kinds::format::listed;
@@ -118,20 +119,9 @@ fn fields(old: &Value, new: &Value) -> String {
 /// Replaces each value with a hash. A list of named items, such as containers, becomes a map, so that
 /// a path can name the item.
 fn outline(value: &Value, hasher: &RandomState) -> Value {
-    let named = |items: &[Value]| -> Option<serde_json::Map<String, Value>> {
-        let item = |it: &Value| Some((it["name"].as_str()?.to_owned(), outline(it, hasher)));
-        items
-            .iter()
-            .map(item)
-            .collect::<Option<serde_json::Map<_, _>>>()
-            .filter(|it| it.len() == items.len())
-    };
-    match value {
-        Value::Object(all) => {
-            all.iter().map(|(key, it)| (key.clone(), outline(it, hasher))).collect()
-        }
-        Value::Array(items) if let Some(map) = named(items) => Value::Object(map),
-        _ => json!(hasher.hash_one(value.to_string())),
+    match parts(Some(value)) {
+        Some(all) => all.into_iter().map(|(name, it)| (name, outline(it, hasher))).collect(),
+        None => json!(hasher.hash_one(value.to_string())),
     }
 }
 

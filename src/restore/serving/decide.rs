@@ -1,8 +1,14 @@
 //! Finds what keeps a tenant from serving. Pure.
 
-use super::facts::{Expected, Facts, Labels, Need, Problem, Service, Survey, Workload, path_of};
+use std::collections::{BTreeMap, HashMap};
+
+use super::facts::{
+    Expected, Facts, Labels, MissingPods, Need, PodTree, Problem, Service, Survey, Workload,
+    path_of,
+};
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::third_party::rules_of;
+use crate::restore::archive::derived::ancestors;
 
 /// Causes come before their effects.
 pub fn problems(expected: &Expected, facts: &Facts) -> Vec<Problem> {
@@ -28,6 +34,31 @@ pub fn survey_of(expected: &Expected, facts: &Facts) -> Survey {
         has_ready_pod: has_endpoint || facts.workloads.iter().any(|it| it.has_ready_pod),
         has_endpoint,
     }
+}
+
+/// A backup knows how many Pods were ready below each resource, so any further Pod may stay unready.
+/// Without a backup, [`of_custom_resource`] knows only a minimum, and waits for all of them.
+pub fn missing_pods(
+    wanted: &BTreeMap<ObjectKey, usize>,
+    tree: &PodTree,
+    other_owner: impl Fn(&ObjectKey) -> Option<ObjectKey>,
+) -> Vec<MissingPods> {
+    let owner = |key: &ObjectKey| tree.owners.get(key).cloned().unwrap_or_else(|| other_owner(key));
+    let mut below: HashMap<_, Vec<_>> = HashMap::new();
+    for pod in &tree.pods {
+        ancestors(&pod.key, &owner).for_each(|key| below.entry(key).or_default().push(pod));
+    }
+
+    let missing = |(key, wanted): (&ObjectKey, &usize)| {
+        let pods = below.remove(key).unwrap_or_default();
+        let ready = pods.iter().filter(|it| it.waiting_for.is_none()).count();
+        let cause =
+            pods.iter().find_map(|it| Some(format!("{}: {}", it.key, it.waiting_for.as_ref()?)));
+        let cause = cause.as_deref().unwrap_or("check that its operator is running");
+        let why = format!("{ready} of {wanted} Pods are ready; {cause}");
+        (ready < *wanted).then(|| MissingPods { key: key.clone(), why, has_pods: !pods.is_empty() })
+    };
+    wanted.iter().filter_map(missing).collect()
 }
 
 fn outage(key: &ObjectKey, why: String) -> Problem {

@@ -1,6 +1,6 @@
 //! What a recovery expects of a tenant, and what the cluster shows. Pure.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
@@ -73,6 +73,21 @@ impl std::fmt::Display for Problem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} {}", path_of(&self.key), self.why)
     }
+}
+
+/// A custom resource that has fewer ready Pods than it needs.
+#[derive(Debug, PartialEq, Eq)]
+pub struct MissingPods {
+    pub key: ObjectKey,
+    pub why: String,
+    pub has_pods: bool,
+}
+
+pub struct PodTree {
+    /// The Pods that run for ever.
+    pub pods: Vec<Pod>,
+    /// The owners of those Pods, and of the ReplicaSets and StatefulSets.
+    pub owners: HashMap<ObjectKey, Option<ObjectKey>>,
 }
 
 #[derive(Default)]

@@ -1,11 +1,11 @@
 //! Reads the Services and workloads of a tenant, but only the kinds that the decision needs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use serde_json::Value;
 
-use super::facts::{Expected, Facts, Need, Pod, Service, Workload, path_of};
+use super::facts::{Expected, Facts, Need, Pod, PodTree, Service, Workload, path_of};
 use crate::cluster::objects::autoscalers::is_autoscaled;
 use crate::cluster::objects::endpoints::{ready_endpoints, service_of};
 use crate::cluster::objects::key::ObjectKey;
@@ -14,6 +14,7 @@ use crate::cluster::objects::readiness::is_outdated;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, Error, Result};
 use crate::hold::operated::list_operated;
+use crate::restore::archive::derived::owner_of;
 
 pub async fn observe(ctx: &Context, expected: &Expected) -> Result<Facts> {
     let mut facts = Facts { services: services(ctx, expected).await?, ..Facts::default() };
@@ -62,6 +63,26 @@ pub async fn observe(ctx: &Context, expected: &Expected) -> Result<Facts> {
         }
     }
     Ok(facts)
+}
+
+pub async fn pod_tree(ctx: &Context, namespaces: BTreeSet<String>) -> Result<PodTree> {
+    fn with_owner(live: &Value) -> Option<(ObjectKey, Option<ObjectKey>)> {
+        let key = ObjectKey::of(live)?;
+        let owner = owner_of(&key, live);
+        Some((key, owner))
+    }
+    let lasting = |live: &Value| {
+        let pod = Pod::of(live).filter(|_| live["spec"]["restartPolicy"] == "Always");
+        pod.filter(|it| !it.is_deleting).zip(with_owner(live))
+    };
+
+    let expected = Expected { namespaces, ..Expected::default() };
+    let (pods, mut owners): (_, HashMap<_, _>) =
+        list(ctx, &expected, "v1", "Pod", lasting).await?.into_iter().unzip();
+    for kind in ["ReplicaSet", "StatefulSet"] {
+        owners.extend(list(ctx, &expected, "apps/v1", kind, with_owner).await?);
+    }
+    Ok(PodTree { pods, owners })
 }
 
 /// Returns the Services that need a ready endpoint.

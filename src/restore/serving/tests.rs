@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::decide::problems;
-use super::facts::{Expected, Facts, Need, Pod, Service, Workload};
+use super::decide::{missing_pods, problems};
+use super::facts::{Expected, Facts, Need, Pod, PodTree, Service, Workload};
+use crate::cluster::objects::key::ObjectKey;
 
 fn object(version: &str, kind: &str, name: &str, spec: Value) -> Value {
     json!({"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "acme", "uid": name}, "spec": spec})
@@ -80,4 +81,33 @@ fn a_tenant_serves_only_with_its_endpoints_and_workloads() {
             "row {row}"
         );
     }
+}
+
+#[test]
+fn a_custom_resource_needs_its_archived_number_of_ready_pods_at_any_depth() {
+    let key = |group, kind, name| ObjectKey::new(group, kind, Some("acme"), name);
+    let cluster = key("example.com", "Cluster", "db");
+    let shard = key("example.com", "Shard", "db");
+    let set = key("apps", "StatefulSet", "db");
+    let idle = key("example.com", "Cluster", "idle");
+
+    let mut tree = PodTree { pods: vec![], owners: [(set.clone(), Some(shard.clone()))].into() };
+    for (name, owner, is_ready) in [
+        ("direct", Some(&cluster), true),
+        ("nested", Some(&set), true),
+        ("starting", Some(&set), false),
+        ("bystander", None, true),
+    ] {
+        let pod = Pod::of(&object("v1", "Pod", name, json!({}))).unwrap();
+        tree.owners.insert(pod.key.clone(), owner.cloned());
+        tree.pods.push(Pod { waiting_for: (!is_ready).then(|| "pending".to_owned()), ..pod });
+    }
+
+    let missing = |count| {
+        let wanted = [(cluster.clone(), count), (idle.clone(), 1)].into();
+        let all = missing_pods(&wanted, &tree, |key| (*key == shard).then(|| cluster.clone()));
+        Vec::from_iter(all.into_iter().map(|it| (it.key, it.has_pods)))
+    };
+    assert_eq!(missing(2), [(idle.clone(), false)]);
+    assert_eq!(missing(3), [(cluster.clone(), true), (idle.clone(), false)]);
 }

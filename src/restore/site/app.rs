@@ -129,7 +129,7 @@ impl RestoreContext {
         finish_two_phase(self, &writer, job, plan, created, progress.wait_expired).await?;
         let mut verified = verify::verify(self, &writer, job, plan, created).await?.ready()?;
         let not_serving =
-            super::operators::check(&writer, plan, created, progress.wait_expired).await?;
+            Box::pin(self.check_operators(plan, created, progress.wait_expired)).await?;
         let mut failures = [
             created.refused.clone(),
             not_serving,

@@ -18,7 +18,6 @@ pub mod leftovers;
 pub mod mounts;
 pub mod namespaces;
 pub mod newer_apps;
-pub mod operators;
 pub mod overwrite;
 mod permit;
 pub mod policies;

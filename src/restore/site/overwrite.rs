@@ -8,11 +8,10 @@ use kube::{Api, ResourceExt};
 use super::actions::{Planner, Step, refusal};
 use super::permit::require;
 use super::proposal::Proposed;
-use crate::cluster::create_if_absent;
 use crate::cluster::objects::key::ObjectKey;
 use crate::cluster::objects::managers::created_by_us;
 use crate::cluster::objects::routine::changes::Content;
-use crate::kinds::{Backup, ConditionType, Conditions, Reason, RestoreFailure, Site};
+use crate::kinds::{Backup, Reason, RestoreFailure, Site};
 use crate::restore::action::Action;
 use crate::restore::action::decide::{CHANGED_AGAIN, reverted};
 use crate::restore::action::facts::Disk;
@@ -64,14 +63,13 @@ impl Planner<'_> {
     async fn save(&self, site: &Site, is_needed: bool) -> Result<Saved, Interrupted> {
         let RestoreContext { cluster, store, .. } = self.context;
         let api: Api<Backup> = Api::all(cluster.client.clone());
-        let mut backup = self.context.safety_backup(site);
-        let name = backup.name_any();
+        let new = self.context.safety_backup(site);
+        let name = new.name_any();
 
         // A new cluster takes the store over soon, but a rehearsal never does.
         let stays_unwritable =
             store.is_read_only() || store.other_cluster() == OtherCluster::Running;
-        match (api.get_opt(&name).await?, store.check_writable()) {
-            (Some(live), _) => backup = live,
+        let backup = match (api.get_opt(&name).await?, store.check_writable()) {
             (None, _) if !is_needed => return Ok(Ok(HashMap::new())),
             (None, Err(error)) if stays_unwritable => {
                 return Ok(Err((
@@ -79,20 +77,14 @@ impl Planner<'_> {
                     format!("it cannot be backed up first: {error}"),
                 )));
             }
-            (None, _) => _ = create_if_absent(&api, &backup).await?,
-        }
-        if !backup.has_ended() {
-            return Err(Interrupted::waiting(
-                Reason::BackingUp,
-                format!("waiting for Backup {name}"),
-            ));
-        }
+            (live, _) => backups::await_end(&api, &new, live).await?,
+        };
 
         // A Backup that an earlier version has started can be partial, and has every object.
         let is_usable = backup.is_verified() || backup.is_partial();
-        let status = backup.status.unwrap_or_default();
+        let status = backup.status.clone().unwrap_or_default();
         let Some(location) = status.location.filter(|_| is_usable) else {
-            let why = status.conditions.get(ConditionType::Succeeded).map_or("", |it| &it.message);
+            let why = backups::cause(&backup);
             return Ok(Err((Reason::VerifyFailed, format!("Backup {name} has failed: {why}"))));
         };
 

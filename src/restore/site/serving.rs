@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::attempt::{AttemptProgress, Created, Interrupted, WAIT_TIMEOUT};
 use super::context::RestoreContext;
+use super::recreated::GRACE;
 use super::swapped;
 use crate::cluster::objects::hold_record::can_be_marked;
 use crate::cluster::objects::readiness::ObjectState;
@@ -11,7 +12,7 @@ use crate::cluster::objects::third_party::rules_of;
 use crate::kinds::{Reason, RestoreFailure};
 use crate::restore::archive::{Plan, notice};
 use crate::restore::job::failure;
-use crate::restore::serving::{self, Expected, Need, Problem, path_of};
+use crate::restore::serving::{self, Expected, MissingPods, Need, Problem, path_of};
 
 /// A workload may have been starting if its status had changed this shortly before the backup. This is
 /// a Deployment's default progress deadline.
@@ -57,6 +58,45 @@ impl RestoreContext {
             _ => failure(&plan.name, None, Reason::WaitingForReady, problem.to_string()),
         };
         Ok(problems.into_iter().map(describe).chain(remaining).collect())
+    }
+
+    /// Waits until each created custom resource has as many ready Pods as it had in service. Returns
+    /// failures for the others once the wait has expired.
+    pub(super) async fn check_operators(
+        &self,
+        plan: &mut Plan,
+        created: &Created,
+        wait_expired: bool,
+    ) -> Result<Vec<RestoreFailure>, Interrupted> {
+        let restored = plan
+            .index
+            .serving
+            .iter()
+            .filter(|(key, _)| plan.item(key).is_some() && created.is_new(key));
+        let wanted = restored.map(|(key, it)| (key.clone(), it.pods)).collect();
+        let archived_owner = |key: &_| plan.index.owner_of(key);
+        let missing = serving::missing_pods(&self.cluster, &wanted, archived_owner).await?;
+
+        let is_late = created.at.is_none_or(|at| at.elapsed() >= GRACE);
+        let mut failures = vec![];
+        let mut notices = vec![];
+        for MissingPods { key, why, has_pods } in missing {
+            let archived = plan.index.serving[&key];
+            let is_absent = !has_pods && !archived.was_paused && is_late;
+            if !wait_expired && !is_absent {
+                return Err(Interrupted::Waiting(Reason::WaitingForReady, format!("{key}: {why}")));
+            }
+
+            if is_absent && archived.is_assumed {
+                let why = "has PVCs, but no Pod; if it should run any, see the log of its operator";
+                notices.push(plan.notice(&key, Reason::NotRecreated, why.to_owned()));
+            } else {
+                let why = format!("restored, but not ready: {why}");
+                failures.push(plan.notice(&key, Reason::WaitingForReady, why));
+            }
+        }
+        plan.notices.extend(notices);
+        Ok(failures)
     }
 
     /// Waits for the first Pod of each workload that the backup saw starting, as a backup on change

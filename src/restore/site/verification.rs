@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::actions::Planner;
-use super::{operators, readiness, recreated};
+use super::{readiness, recreated};
 use crate::kinds::{Reason, Site, VerifiedSite};
 use crate::restore::archive::Plan;
 use crate::restore::job::Job;
@@ -105,7 +105,8 @@ impl RestoreContext {
         Box::pin(self.await_mounts(job, plan, progress)).await?;
         // A plan for single objects does not contain the Site.
         verified.uid = live.metadata.uid.clone().unwrap_or_default();
-        let without_pods = operators::check(writer, plan, &outcome, progress.wait_expired).await?;
+        let without_pods =
+            Box::pin(self.check_operators(plan, &outcome, progress.wait_expired)).await?;
         let mut before = plan.notices.clone();
         let checked = match recreated::check(self, writer, job, plan, &outcome).await {
             // Each of these checks would report an operator that has created no Pod.

@@ -1,5 +1,5 @@
 //! The gateway's view of the store: it can list, read and add the files of restic repositories. It
-//! has no keys, and it cannot delete or overwrite.
+//! has no keys, and it cannot delete a file or change its content.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -41,7 +41,7 @@ type Field<'a> = Option<&'a Value>;
 type Parts<'a> = BTreeMap<&'a str, &'a Value>;
 
 /// Returns the inner fields by name. An unset field has none, and a single value cannot be split.
-fn parts(field: Field<'_>) -> Option<Parts<'_>> {
+pub fn parts(field: Field<'_>) -> Option<Parts<'_>> {
     match field {
         None => Some(Parts::new()),
         Some(Value::Object(all)) => {

@@ -4,12 +4,11 @@ use serde_json::{Value, json};
 
 use crate::cluster::merge_diff;
 use crate::cluster::objects::canonical::canonical_form;
-use crate::cluster::objects::managers::entries;
+use crate::cluster::objects::managers::{entries, entries_patch, is_same_writer};
 use crate::cluster::objects::routine::changes::{copy_field, differing_leaves};
 use crate::hold::operated::is_among;
-use crate::kinds::{
-    ConditionType, Conditions, RollbackStage, RollbackStateObject, RollbackStatus, names,
-};
+use crate::kinds::{RollbackStage, RollbackStateObject, RollbackStatus, names};
+use crate::restore::backups;
 use crate::restore::rollback::facts::{Effect, Facts};
 use crate::restore::rollback::replace::Step;
 use crate::restore::undo::changes::state::is_recorded_by;
@@ -17,8 +16,7 @@ use crate::restore::undo::changes::state::is_recorded_by;
 /// Returns why the state cannot be saved, so that it must not be overwritten.
 pub fn unsaved(facts: &Facts) -> Option<String> {
     let backup = facts.state_backup.as_ref().filter(|it| it.has_ended() && !it.is_verified())?;
-    let cause = &backup.status.as_ref()?.conditions.get(ConditionType::Succeeded)?.message;
-    Some(format!("the backup of the recorded state has failed: {cause}"))
+    Some(format!("the backup of the recorded state has failed: {}", backups::cause(backup)))
 }
 
 /// Returns the next step for the state, and records its progress in the plan. The state is saved
@@ -89,22 +87,21 @@ pub fn return_fields(
     earlier: &Value,
     live: &Value,
 ) -> Option<Value> {
-    let is_same = |one: &Value, other: &Value| {
-        ["manager", "operation", "subresource"].iter().all(|it| one[it] == other[it])
-    };
     let leaves = |entry: &Value| differing_leaves(&entry["fieldsV1"], &Value::Null);
     let mut all: Vec<Value> = entries(live).cloned().collect();
 
     for applied in entries(earlier).filter(|it| it["operation"] == "Apply") {
         let written = json!({"manager": manager(planned), "operation": "Update", "subresource": applied["subresource"]});
-        let Some(written) = all.iter_mut().find(|it| is_same(it, &written)) else { continue };
+        let Some(written) = all.iter_mut().find(|it| is_same_writer(it, &written)) else {
+            continue;
+        };
         let mut returned = json!({});
         for field in leaves(written).iter().filter(|it| leaves(applied).contains(it)) {
             copy_field(&applied["fieldsV1"], &mut returned, field);
             copy_field(&Value::Null, &mut written["fieldsV1"], field);
         }
 
-        match all.iter_mut().find(|it| is_same(it, applied)) {
+        match all.iter_mut().find(|it| is_same_writer(it, applied)) {
             Some(entry) => json_patch::merge(&mut entry["fieldsV1"], &returned),
             None if returned == json!({}) => {}
             None => {
@@ -114,7 +111,7 @@ pub fn return_fields(
             }
         }
     }
-    (!entries(live).eq(&all)).then(|| json!({ "metadata": { "managedFields": all } }))
+    entries_patch(live, all)
 }
 
 #[cfg(test)]
