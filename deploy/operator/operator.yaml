@@ -35,7 +35,7 @@ spec:
         - secretRef:
             name: reprieve-store
             optional: true
-        image: reprieve:0.6.0
+        image: reprieve:0.7.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           httpGet:
