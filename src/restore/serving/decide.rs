@@ -1,6 +1,6 @@
 //! Finds what keeps a tenant from serving. Pure.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::facts::{
     Expected, Facts, Labels, MissingPods, Need, PodTree, Problem, Service, Survey, Workload,
@@ -46,7 +46,9 @@ pub fn missing_pods(
     let owner = |key: &ObjectKey| tree.owners.get(key).cloned().unwrap_or_else(|| other_owner(key));
     let mut below: HashMap<_, Vec<_>> = HashMap::new();
     for pod in &tree.pods {
-        ancestors(&pod.key, &owner).for_each(|key| below.entry(key).or_default().push(pod));
+        // Owners can form a cycle.
+        let distinct: HashSet<_> = ancestors(&pod.key, &owner).collect();
+        distinct.into_iter().for_each(|key| below.entry(key).or_default().push(pod));
     }
 
     let missing = |(key, wanted): (&ObjectKey, &usize)| {

@@ -86,7 +86,7 @@ pub struct MissingPods {
 pub struct PodTree {
     /// The Pods that run for ever.
     pub pods: Vec<Pod>,
-    /// The owners of those Pods, and of the ReplicaSets and StatefulSets.
+    /// The owners of all Pods, ReplicaSets and StatefulSets.
     pub owners: HashMap<ObjectKey, Option<ObjectKey>>,
 }
 

@@ -73,16 +73,16 @@ pub async fn pod_tree(ctx: &Context, namespaces: BTreeSet<String>) -> Result<Pod
     }
     let lasting = |live: &Value| {
         let pod = Pod::of(live).filter(|_| live["spec"]["restartPolicy"] == "Always");
-        pod.filter(|it| !it.is_deleting).zip(with_owner(live))
+        Some((pod.filter(|it| !it.is_deleting), with_owner(live)?))
     };
 
     let expected = Expected { namespaces, ..Expected::default() };
-    let (pods, mut owners): (_, HashMap<_, _>) =
+    let (pods, mut owners): (Vec<_>, HashMap<_, _>) =
         list(ctx, &expected, "v1", "Pod", lasting).await?.into_iter().unzip();
     for kind in ["ReplicaSet", "StatefulSet"] {
         owners.extend(list(ctx, &expected, "apps/v1", kind, with_owner).await?);
     }
-    Ok(PodTree { pods, owners })
+    Ok(PodTree { pods: pods.into_iter().flatten().collect(), owners })
 }
 
 /// Returns the Services that need a ready endpoint.

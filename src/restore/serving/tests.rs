@@ -105,7 +105,8 @@ fn a_custom_resource_needs_its_archived_number_of_ready_pods_at_any_depth() {
 
     let missing = |count| {
         let wanted = [(cluster.clone(), count), (idle.clone(), 1)].into();
-        let all = missing_pods(&wanted, &tree, |key| (*key == shard).then(|| cluster.clone()));
+        let each_other = |key: &_| Some(if *key == shard { &cluster } else { &shard }.clone());
+        let all = missing_pods(&wanted, &tree, each_other);
         Vec::from_iter(all.into_iter().map(|it| (it.key, it.has_pods)))
     };
     assert_eq!(missing(2), [(idle.clone(), false)]);
