@@ -1,6 +1,6 @@
-//! Restores from a store that release 0.5.0 has written, without building that release.
+//! Restores from the stores that releases have written, without building those releases.
 //!
-//! The fixture is in `tests/golden/release-0.5.0`. Never regenerate it. `objects.json` has Reprieve's
+//! The fixtures are in `tests/golden/release-VERSION`. Never regenerate one. `objects.json` has Reprieve's
 //! objects from the old cluster, and `tenants.json` has what its tenants had at their last backup.
 
 use std::fs;
@@ -27,12 +27,12 @@ fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name)
 }
 
-fn fixture(name: &str) -> PathBuf {
-    golden("release-0.5.0").join(name)
+fn fixture(release: &str, name: &str) -> PathBuf {
+    golden(&format!("release-{release}")).join(name)
 }
 
-fn read(name: &str) -> Value {
-    serde_json::from_slice(&fs::read(fixture(name)).expect(name)).expect("JSON")
+fn read(release: &str, name: &str) -> Value {
+    serde_json::from_slice(&fs::read(fixture(release, name)).expect(name)).expect("JSON")
 }
 
 fn key_flags() -> [String; 3] {
@@ -66,16 +66,39 @@ fn content(admin: &User, namespace: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_of_release_0_5_0_restores_in_a_new_cluster() {
+    restore_in_a_new_cluster("0.5.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_objects_of_release_0_5_0_keep_every_field() {
+    expect_every_field("0.5.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
+async fn the_store_and_the_objects_of_release_0_6_0_open_whole() {
+    restore_in_a_new_cluster("0.6.0").await;
+    expect_every_field("0.6.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo test-all tools"]
+async fn the_store_and_the_objects_of_release_0_7_0_open_whole() {
+    restore_in_a_new_cluster("0.7.0").await;
+    expect_every_field("0.7.0").await;
+}
+
+async fn restore_in_a_new_cluster(release: &str) {
     let Some(sandbox) = new_sandbox().await else { return };
     install(&sandbox).await;
     let admin = User::admin(&sandbox);
-    copy_dir(&fixture("store"), &sandbox.store_dir());
+    copy_dir(&fixture(release, "store"), &sandbox.store_dir());
     let flags = key_flags();
     let _operator =
         sandbox.start_operator(&flags.each_ref().map(String::as_str)).await.expect("the operator");
     grant(&sandbox, "oncall", "reprieve-restorer");
     let oncall = PluginUser(sandbox.user("oncall", &[]).expect("a kubeconfig"));
-    let tenants = read("tenants.json");
+    let tenants = read(release, "tenants.json");
 
     // The ledger keeps the purged Site out, and the catalogue leads to the newest backups.
     oncall.expect_line("restore all --yes", 0, &["2 of 2 sites"]);
@@ -88,7 +111,7 @@ async fn a_store_of_release_0_5_0_restores_in_a_new_cluster() {
     oncall.expect_line("restore site site-3 --include-purged --yes", 0, &["1 of 1 sites"]);
     assert_eq!(content(&admin, "gone"), tenants["gone"]);
 
-    let objects = read("objects.json");
+    let objects = read(release, "objects.json");
     let older = elements(&objects["items"]).iter().find(|it| it["metadata"]["name"] == "acme-1");
     let time = text(&older.expect("the Backup")["status"]["completionTime"]);
     let revert = format!("restore site site-1 --object secret/rotated --revert --at {time} --yes");
@@ -96,8 +119,7 @@ async fn a_store_of_release_0_5_0_restores_in_a_new_cluster() {
     assert_eq!(admin.get("secret rotated -n acme")["data"]["value"], "Zmlyc3Q=");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_objects_of_release_0_5_0_keep_every_field() {
+async fn expect_every_field(release: &str) {
     fn parse<T: DeserializeOwned>(object: &Value) {
         T::deserialize(object).unwrap_or_else(|error| panic!("{error}: {object:#}"));
     }
@@ -112,7 +134,7 @@ async fn the_objects_of_release_0_5_0_keep_every_field() {
     }
 
     // The API server drops or refuses what today's CRDs do not know.
-    for old in elements(&read("objects.json")["items"]) {
+    for old in elements(&read(release, "objects.json")["items"]) {
         let mut object = old.clone();
         let (name, namespace) = (&old["metadata"]["name"], &old["metadata"]["namespace"]);
         object["metadata"] = json!({"name": name, "namespace": namespace});
@@ -146,12 +168,15 @@ async fn the_objects_of_release_0_5_0_keep_every_field() {
     }
 }
 
-/// Shows how the fixture came about. For a later release, change the commit and the directory.
+/// Adds the fixture of a release:
+/// `REPRIEVE_TEST_RELEASE=VERSION@COMMIT cargo test --test e2e released_store::write_fixture -- --ignored`
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes the fixture"]
 async fn write_fixture() {
-    assert!(!fixture("store").exists(), "never regenerate a fixture");
-    let (sandbox, operator) = install_release("726ae27", &key_flags()).await.expect("the release");
+    let wanted = std::env::var("REPRIEVE_TEST_RELEASE").expect("REPRIEVE_TEST_RELEASE is set");
+    let (release, commit) = wanted.split_once('@').expect("VERSION@COMMIT");
+    assert!(!fixture(release, "store").exists(), "never regenerate a fixture");
+    let (sandbox, operator) = install_release(commit, &key_flags()).await.expect("the release");
     let admin = User::admin(&sandbox);
     let run = |line: &str| _ = admin.kubectl(line).expect_ok();
     let [alice, bob, carol] = USERS.map(|(name, role)| User::with_role(&sandbox, name, role));
@@ -195,8 +220,8 @@ async fn write_fixture() {
 
     let objects = admin.get(&format!("{OWN_KINDS} -A"));
     drop(operator);
-    copy_dir(&sandbox.store_dir(), &fixture("store"));
+    copy_dir(&sandbox.store_dir(), &fixture(release, "store"));
     for (name, value) in [("tenants.json", tenants), ("objects.json", objects)] {
-        fs::write(fixture(name), format!("{value:#}\n")).expect(name);
+        fs::write(fixture(release, name), format!("{value:#}\n")).expect(name);
     }
 }
