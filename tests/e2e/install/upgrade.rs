@@ -205,19 +205,32 @@ pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(S
     let sandbox = new_sandbox().await?;
     let admin = User::admin(&sandbox);
     let install = |dir: &str| {
-        let dir = source.join(dir);
-        let apply = format!("apply --server-side -f {}", dir.display());
-        // A mutating policy refuses a new kind until the API server has published its schema.
-        admin.wait_until("namespace default", &apply, |_| admin.kubectl(&apply).ok);
+        let apply = format!("apply --server-side -f {}", source.join(dir).display());
+        admin.kubectl(&apply).expect_ok();
     };
     ["crds", "deploy/rbac", "deploy/flow"].into_iter().for_each(install);
     // Get the token first, because the guard denies token requests for the operator.
     let account = sandbox.service_account_kubeconfig("reprieve-system", "reprieve").await;
-    ["deploy/admission", "deploy/sandbox"].into_iter().for_each(install);
+    install("deploy/admission");
+    wait_for_admission(&admin).await;
+    install("deploy/sandbox");
     // The CRDs of a release without these settings drop them.
     sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
     let operator = start(&sandbox, &binary, &account.expect("a token"), flags);
     Some((sandbox, operator))
+}
+
+/// Waits until the admission policies are enforced and accept a Site. A mutating policy refuses a
+/// new kind until the API server has loaded its schema, which it does every five seconds.
+async fn wait_for_admission(admin: &User) {
+    admin.wait_until("namespace default", "an enforced guard", |_| {
+        !admin.kubectl("delete crd sites.reprieve.dev --dry-run=server").ok
+    });
+    // The policies that were applied later may need the next reload, which comes once a second.
+    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+    admin.wait_until("namespace default", "the schema of Sites", |_| {
+        admin.with_input("create --dry-run=server -f -", &sample(SITE, "probe", 1)).ok
+    });
 }
 
 async fn upgrade_from(commit: &str) {
