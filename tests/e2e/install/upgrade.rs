@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::upgraded_accident::Accident;
 use super::{Pod, REPRIEVE};
 use crate::plugin::PluginUser;
+use crate::real_node::stage::eventually;
 use crate::restore::new_cluster::{ended, restore};
 use crate::support::cluster::new_sandbox;
 use crate::support::user::{
@@ -220,17 +221,17 @@ pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(S
     Some((sandbox, operator))
 }
 
-/// Waits until the admission policies are enforced and accept a Site. A mutating policy refuses a
+/// Waits until the admission policies are enforced and accept objects. A mutating policy refuses a
 /// new kind until the API server has loaded its schema, which it does every five seconds.
 async fn wait_for_admission(admin: &User) {
-    admin.wait_until("namespace default", "an enforced guard", |_| {
-        !admin.kubectl("delete crd sites.reprieve.dev --dry-run=server").ok
-    });
+    eventually("the guard", || !admin.kubectl("delete crd sites.reprieve.dev --dry-run=server").ok);
     // The policies that were applied later may need the next reload, which comes once a second.
     tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
-    admin.wait_until("namespace default", "the schema of Sites", |_| {
-        admin.with_input("create --dry-run=server -f -", &sample(SITE, "probe", 1)).ok
-    });
+    // The first releases mutate only DeletionRequests.
+    let request = request("probe", "Site", &["site-1".to_owned()]).to_string();
+    for probe in [sample(SITE, "probe", 1), request] {
+        eventually("the schemas", || admin.with_input("create --dry-run=server -f -", &probe).ok);
+    }
 }
 
 async fn upgrade_from(commit: &str) {
