@@ -381,3 +381,32 @@ fn a_disk_that_the_bin_retained_beats_the_backup_if_it_can_be_tested() {
         assert_eq!(outcome(&facts), expected, "row {row}");
     }
 }
+
+#[test]
+fn a_missing_storage_class_does_not_hide_a_volume_that_exists() {
+    const NO_CLASS: Change = |it| it.cluster.storage_class = None;
+    const APPLIED_AGAIN: Change = |it| own(it).uid = "another".into();
+    const OCCUPIED: Change = |it| {
+        for name in ["pv", "reserved"] {
+            let why = Unusable::Blocked(Reason::DiskMissing, "it is not empty".into());
+            it.failed.push((Source::Store(Some(name.into())), why));
+        }
+    };
+    let refusal = |changes: &[Change]| match choose(&changed(changes)) {
+        Err(Stop::Failed(_, why)) => why,
+        other => panic!("{other:?}"),
+    };
+
+    for volume in [&[APPLIED_AGAIN][..], &[NO_VOLUME, RESERVED]] {
+        let why = refusal(&[&[NO_CLASS, NO_SNAPSHOT, OCCUPIED], volume].concat());
+        for fact in ["not empty", "--from=volume", "--storage-class=c=NEW"] {
+            assert!(why.contains(fact), "{why}");
+        }
+    }
+    let not_taken_over: Change = |it| it.recorded.as_mut().unwrap().has_its_store = false;
+    let why = refusal(&[NO_CLASS, NO_SNAPSHOT, RECORDED, not_taken_over]);
+    assert!(why.contains("--from=volume") && why.contains("--storage-class=c=NEW"), "{why}");
+
+    let why = refusal(&[NO_CLASS, NO_SNAPSHOT, NO_VOLUME]);
+    assert!(why.ends_with("--storage-class=c=NEW") && !why.contains(". "), "{why}");
+}

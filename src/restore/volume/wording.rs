@@ -314,10 +314,14 @@ pub fn refusal(facts: &Facts, all: &[Candidate]) -> Stop {
         _ => None,
     });
 
-    // Nothing else helps while the copy exists and its StorageClass does not.
+    // Nothing else helps while the copy exists and its StorageClass does not, unless the PVC may
+    // still have a volume. Binding that needs no StorageClass.
+    let has_volume = facts.volume.is_some()
+        || !facts.cluster.others.is_empty()
+        || facts.recorded.as_ref().is_some_and(|it| it.was_retained());
     let lacks_class = facts.cluster.class.is_some() && facts.cluster.storage_class.is_none();
     let copy = all.iter().filter(|it| matches!(it.source, Source::Store(_)));
-    for it in copy.filter(|_| lacks_class && facts.cluster.has_movers) {
+    for it in copy.filter(|_| lacks_class && !has_volume && facts.cluster.has_movers) {
         if let Err(Unusable::Blocked(reason, why)) = &it.data {
             return Stop::Failed(*reason, why.clone());
         }
