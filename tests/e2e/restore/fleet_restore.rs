@@ -452,6 +452,8 @@ async fn survives_outages(fixture: &mut Fixture) {
             // Interrupt the Sites that are reading their archives.
             fs::rename(&store, &aside).expect("the store is moved away");
             tokio::time::sleep(Duration::from_secs(3)).await;
+            // A write that was under way can recreate the directory. A mount would hide its file.
+            _ = fs::rename(&store, fixture.sandbox.dir().join("hidden"));
             fs::rename(&aside, &store).expect("the store is moved back");
         }
     }
