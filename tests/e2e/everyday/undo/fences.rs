@@ -214,5 +214,6 @@ async fn an_uninstallation_during_a_hold_leaves_no_fence() {
     // This spares the test the controller's back-off.
     office.kubectl("annotate sts db -n acme --overwrite attempt=last");
     office.expect_pod();
+    office.admin.wait_until("sts db -n acme", "ready", |it| it["status"]["readyReplicas"] == 1);
     assert_eq!(office.database("acme"), before);
 }
