@@ -102,6 +102,27 @@ async fn a_list_that_the_store_fails_is_an_outage() {
 }
 
 #[tokio::test]
+async fn an_upload_that_lands_below_the_mount_point_is_an_outage() {
+    let (directory, mut gateway) = (tempfile::tempdir().unwrap(), Fixture::new(false));
+    let [mount, volume, hidden] = ["mount", "volume", "hidden"].map(|it| directory.path().join(it));
+    std::fs::create_dir_all(mount.join("data/a/g")).unwrap();
+    std::fs::write(mount.join("data/a/g/config"), "config").unwrap();
+    let url = format!("file://{}", mount.display());
+    let files = RepositoryFiles::open(&url, std::time::Duration::from_secs(1)).unwrap();
+    gateway.router = router(files, gateway.key.path().to_owned(), false);
+    let (file, ticket) = (format!("a/g/index/{}", id("new")), ticket("a", Access::Append, 60));
+    let upload = async || gateway.send(&format!("POST /{file}"), &ticket, "new").await.0;
+
+    std::fs::rename(&mount, &volume).unwrap();
+    assert_eq!([upload().await, upload().await], [502, 502]);
+
+    std::fs::rename(&mount, &hidden).unwrap();
+    std::fs::rename(&volume, &mount).unwrap();
+    assert_eq!(upload().await, 200);
+    assert_eq!(std::fs::read_to_string(mount.join("data").join(&file)).unwrap(), "new");
+}
+
+#[tokio::test]
 async fn no_ticket_can_delete_overwrite_or_reach_another_site() {
     let (gateway, own) = (Fixture::new(false), ticket("a", Access::Append, 60));
     let (old, new) = (id("old"), id("new"));

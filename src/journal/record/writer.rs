@@ -74,8 +74,7 @@ impl Writer {
         let mut writes = stream::iter(writes).buffer_unordered(MAX_IN_FLIGHT);
         let mut result = Ok(());
         while let Some((written, batch)) = writes.next().await {
-            // An earlier attempt may have lost only its response.
-            if written.is_ok() || store.size_of(&batch.location).await.is_some() {
+            if written.is_ok() || is_stored(store, &batch).await {
                 let metrics = self.ctx.metrics.of::<JournalMetrics>();
                 let count = batch.objects.len() as u64;
                 match batch.content {
@@ -91,6 +90,11 @@ impl Writer {
         }
         result
     }
+}
+
+/// An earlier attempt may have lost only its response. A file in an unmounted directory does not count.
+async fn is_stored(store: &Store, batch: &Batch) -> bool {
+    store.check_available().await.is_ok() && store.size_of(&batch.location).await.is_some()
 }
 
 async fn write(store: &Store, batch: &Batch) -> Result<(), StoreError> {

@@ -185,6 +185,28 @@ async fn detects_a_wrong_or_missing_archive() {
 }
 
 #[tokio::test]
+async fn a_write_that_lands_below_the_mount_point_fails() {
+    let directory = tempfile::tempdir().unwrap();
+    let [mount, volume, hidden] = ["mount", "volume", "hidden"].map(|it| directory.path().join(it));
+    std::fs::create_dir(&mount).unwrap();
+    let store = Store::open(&format!("file://{}", mount.display())).await.unwrap();
+    let writer = store.write(LOCATION, &header()).unwrap();
+
+    std::fs::rename(&mount, &volume).unwrap();
+    let error = writer.finish().await.unwrap_err();
+    assert!(mount.join(LOCATION).exists(), "the file system has accepted the write");
+    assert!(error.is_transient() && error.to_string().contains("unmounted"), "{error}");
+
+    std::fs::rename(&mount, &hidden).unwrap();
+    std::fs::rename(&volume, &mount).unwrap();
+    let error = store.confirm_write(&LOCATION.into()).await.unwrap_err();
+    assert!(error.is_transient(), "the volume is back, and hides the file: {error}");
+
+    let written = store.write(LOCATION, &header()).unwrap().finish().await.unwrap();
+    assert_eq!(mount.join(LOCATION).metadata().unwrap().len(), written.size);
+}
+
+#[tokio::test]
 async fn unusable_store_gives_a_one_line_error() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("file");

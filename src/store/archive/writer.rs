@@ -152,8 +152,9 @@ impl ArchiveWriter {
         let rest = rest.map_err(|error| self.store.write_error(error))?;
         let unwritable = |error| self.store.unwritable(error);
         self.upload.put(rest).await.map_err(unwritable)?;
-        let size = self.upload.size;
+        let (size, path) = (self.upload.size, self.upload.path.clone());
         self.upload.finish().await.map_err(unwritable)?;
+        self.store.confirm_write(&path).await?;
         Ok(Written { location: self.location, size, manifest })
     }
 

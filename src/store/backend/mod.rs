@@ -243,9 +243,20 @@ impl Store {
             return Ok(());
         }
         match upload::put(&*objects, path, bytes, PutMode::Create).await {
-            Ok(()) | Err(Error::AlreadyExists { .. }) => Ok(()),
+            Ok(()) | Err(Error::AlreadyExists { .. }) => self.confirm_write(path).await,
             Err(error) => Err(self.unwritable(error)),
         }
+    }
+
+    /// Checks that a file that has just been written is in the store. If a directory is unmounted during a
+    /// write, the write succeeds, but the file lands below the mount point.
+    pub(in crate::store) async fn confirm_write(&self, path: &Path) -> Result<(), StoreError> {
+        if self.directory.is_none() {
+            return Ok(());
+        }
+        self.check_available().await?;
+        // The volume may be back already, and then hides the file.
+        self.fetch(path).await.map(drop).map_err(|error| self.unwritable(error))
     }
 
     /// Starts reading a file, preferring the side store.

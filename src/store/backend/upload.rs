@@ -19,7 +19,7 @@ const PARTS: usize = 2;
 /// A file that is being uploaded. It is invisible until it is finished.
 pub struct Upload {
     objects: Arc<dyn ObjectStore>,
-    path: Path,
+    pub path: Path,
     mode: PutMode,
     out: Out,
     pub size: u64,

@@ -12,13 +12,16 @@ use object_store::{
     Result,
 };
 
-use super::generation::Repository;
+use super::generation::{CONFIG, Repository};
 use crate::store::backend::options::Options;
-use crate::store::backend::{connect, upload};
+use crate::store::backend::{connect, store_url, upload};
 use crate::store::error::StoreError;
 
 #[derive(Clone, Debug)]
-pub struct RepositoryFiles(Arc<dyn ObjectStore>);
+pub struct RepositoryFiles {
+    objects: Arc<dyn ObjectStore>,
+    is_directory: bool,
+}
 
 fn path(repository: &Repository, name: &str) -> Path {
     Path::from(format!("{}/{name}", repository.directory()))
@@ -26,12 +29,13 @@ fn path(repository: &Repository, name: &str) -> Path {
 
 impl RepositoryFiles {
     pub fn open(url: &str, timeout: Duration) -> Result<Self, StoreError> {
-        connect::connect(&Options { timeout, ..Options::new(url) }).map(Self)
+        let objects = connect::connect(&Options { timeout, ..Options::new(url) })?;
+        Ok(Self { objects, is_directory: store_url::parse(url)?.scheme() == "file" })
     }
 
     #[cfg(test)]
     pub fn over(objects: Arc<dyn ObjectStore>) -> Self {
-        Self(objects)
+        Self { objects, is_directory: false }
     }
 
     pub fn list(
@@ -39,11 +43,11 @@ impl RepositoryFiles {
         repository: &Repository,
         directory: &str,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.0.list(Some(&path(repository, directory)))
+        self.objects.list(Some(&path(repository, directory)))
     }
 
     pub async fn size(&self, repository: &Repository, name: &str) -> Result<u64> {
-        Ok(self.0.head(&path(repository, name)).await?.size)
+        Ok(self.objects.head(&path(repository, name)).await?.size)
     }
 
     pub async fn read(
@@ -53,24 +57,28 @@ impl RepositoryFiles {
         range: Option<GetRange>,
     ) -> Result<GetResult> {
         let options = GetOptions { range, ..GetOptions::default() };
-        self.0.get_opts(&path(repository, name), options).await
+        self.objects.get_opts(&path(repository, name), options).await
     }
 
     /// Writes a file unless it exists, and reads it back. Returns whether the store has these bytes.
     /// The name must be the digest of the content.
     pub async fn add(&self, repository: &Repository, name: &str, bytes: Bytes) -> Result<bool> {
         let path = path(repository, name);
-        match upload::put(&*self.0, &path, bytes.clone(), PutMode::Create).await {
+        match upload::put(&*self.objects, &path, bytes.clone(), PutMode::Create).await {
             Ok(()) | Err(Error::AlreadyExists { .. }) => {}
             Err(error) => return Err(error),
         }
+        // A write to an unmounted directory succeeds, but lands below the mount point, where the repository is missing.
+        if self.is_directory {
+            self.size(repository, CONFIG).await?;
+        }
 
-        let stored = match self.0.get(&path).await {
+        let stored = match self.objects.get(&path).await {
             // A server that crashed during an upload can keep the file's ETag without its content, and then refuses
             // every conditional write. A plain write is safe, because any other writer of this name has the same bytes.
             Err(Error::NotFound { .. }) => {
-                upload::put(&*self.0, &path, bytes.clone(), PutMode::Overwrite).await?;
-                self.0.get(&path).await?
+                upload::put(&*self.objects, &path, bytes.clone(), PutMode::Overwrite).await?;
+                self.objects.get(&path).await?
             }
             stored => stored?,
         };

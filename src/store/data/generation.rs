@@ -16,7 +16,7 @@ use crate::store::layout::{self, DATA, DATA_KEYS};
 const KEY_FORMAT: &str = "reprieve.dev/data-key/v1";
 const KEY_SUFFIX: &str = "json";
 /// The file whose presence makes a directory a restic repository.
-const CONFIG: &str = "config";
+pub(super) const CONFIG: &str = "config";
 
 /// Identifies one generation. Both parts are path segments.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -74,9 +74,9 @@ impl Store {
     ) -> Result<(), StoreError> {
         let payload = PutPayload::from(self.seal_document(location, document)?);
         self.check_available().await?;
-        let objects = self.destination(location)?;
-        let put = objects.put(&Path::from(location), payload).await;
-        put.map(drop).map_err(|error| self.unwritable(error))
+        let (objects, path) = (self.destination(location)?, Path::from(location));
+        objects.put(&path, payload).await.map_err(|error| self.unwritable(error))?;
+        self.confirm_write(&path).await
     }
 
     /// Reads the document at this location, if it exists.

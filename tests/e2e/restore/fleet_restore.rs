@@ -429,6 +429,12 @@ async fn survives_outages(fixture: &mut Fixture) {
     let mut audit = fixture.sandbox.audit_from_now().expect("an audit log");
     let mut log = vec![];
     let (store, aside) = (fixture.sandbox.store_dir(), fixture.sandbox.dir().join("aside"));
+    let hidden = fixture.sandbox.dir().join("hidden");
+    let lost_leases = |fixture: &Fixture| {
+        let log = fs::read_to_string(fixture.operator.process().log()).expect("the operator's log");
+        log.matches("lost the Lease").count()
+    };
+    let mut lost_before = 0;
     fs::rename(&store, &aside).expect("the store is moved away");
     fixture.admin.create(&restore("away", 8)).expect_ok();
     fixture
@@ -445,6 +451,7 @@ async fn survives_outages(fixture: &mut Fixture) {
     let total = SITES * (OBJECTS + 4);
     for part in [4, 2] {
         fixture.until_created(&mut log, &mut audit, total / part).await;
+        lost_before = lost_leases(fixture);
         let server = fixture.sandbox.process(Program::ApiServer).expect("an API server");
         server.kill().expect("the API server is killed");
         server.restart().expect("the API server restarts");
@@ -453,7 +460,7 @@ async fn survives_outages(fixture: &mut Fixture) {
             fs::rename(&store, &aside).expect("the store is moved away");
             tokio::time::sleep(Duration::from_secs(3)).await;
             // A write that was under way can recreate the directory. A mount would hide its file.
-            _ = fs::rename(&store, fixture.sandbox.dir().join("hidden"));
+            _ = fs::rename(&store, &hidden);
             fs::rename(&aside, &store).expect("the store is moved back");
         }
     }
@@ -462,6 +469,16 @@ async fn survives_outages(fixture: &mut Fixture) {
     let live = fixture.ended("away").await;
     expect_condition(&live, "Succeeded", &["True Verified", "60 of 60"]);
     fixture.expect_complete("after the outages").await;
+
+    let list = |directory| fs::read_dir(directory).into_iter().flatten().flatten();
+    let journal = list(hidden.join("sites")).flat_map(|site| list(site.path().join("bin")));
+    for file in journal.map(|it| it.path()).filter(|it| it.extension() == Some("zst".as_ref())) {
+        let stored = store.join(file.strip_prefix(&hidden).expect("a hidden file"));
+        let what = format!("a second write of {}", stored.display());
+        eprintln!("         waiting for {what}");
+        // The end of a leader's term drops what it has not written.
+        fixture.until(&what, async |it| stored.exists() || lost_leases(it) > lost_before).await;
+    }
 }
 
 /// A cancelled or deleted Restore stops within seconds, and each Site reports its state. Later
