@@ -1,6 +1,6 @@
 //! Decides when the circuit breaker trips and resets. Pure.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use crate::cluster::objects::breaker::{BreakerState, Trip};
 use crate::kinds::format::{counted, duration};
@@ -10,13 +10,19 @@ const MAX_NAMED: usize = 5;
 /// A script deletes other objects before the first one that counts.
 const MARGIN_SECONDS: i64 = 60;
 
+#[derive(Clone, Copy, Debug)]
+pub struct Hit {
+    /// The time of the deletion in the journal.
+    pub deleted: Time,
+    /// When its check has ended. The window counts from here, so that slow checks cannot prevent a trip.
+    pub counted: Time,
+}
+
 #[derive(Debug, Default)]
 pub struct Counter {
     pub state: BreakerState,
-    /// When each Site was hit within the window.
-    pub hits: HashMap<String, Time>,
-    /// The Sites that this process has counted for the current trip.
-    damaged: HashSet<String>,
+    /// The Sites that were hit within the window.
+    pub hits: HashMap<String, Hit>,
 }
 
 impl Counter {
@@ -37,7 +43,7 @@ impl Counter {
         let was_tripped = self.state.trip.is_some();
         let is_recent =
             |time: Time| settings.is_some_and(|it| now.seconds_since(time) < it.window_seconds);
-        self.hits.retain(|_, time| is_recent(*time));
+        self.hits.retain(|_, hit| is_recent(hit.counted));
         self.state.paused_until.take_if(|it| *it <= now);
         match settings.filter(|it| self.hits.len() as i64 >= it.sites) {
             Some(it) => {
@@ -48,14 +54,11 @@ impl Counter {
             None => _ = self.state.trip.take_if(|it| !it.frozen && !is_recent(it.time)),
         }
 
-        let Some(trip) = &mut self.state.trip else {
-            self.damaged.clear();
-            return false;
-        };
-        for (site, time) in &self.hits {
-            trip.count += usize::from(self.damaged.insert(site.clone()));
+        let Some(trip) = &mut self.state.trip else { return false };
+        for (site, hit) in &self.hits {
+            trip.count += usize::from(trip.counted.insert(site.clone()));
             let (first, last) = trip.hits.unwrap_or((trip.time, trip.time));
-            trip.hits = Some((first.min(*time), last.max(*time)));
+            trip.hits = Some((first.min(hit.deleted), last.max(hit.deleted)));
         }
         !was_tripped
     }
@@ -89,14 +92,15 @@ impl Counter {
     }
 }
 
-fn trip(hits: &HashMap<String, Time>, now: Time) -> Trip {
-    let mut all = Vec::from_iter(hits.iter().map(|(site, time)| (*time, site)));
+fn trip(hits: &HashMap<String, Hit>, now: Time) -> Trip {
+    let mut all = Vec::from_iter(hits.iter().map(|(site, hit)| (hit.deleted, site)));
     all.sort();
     let since = all.first().map_or(now, |it| it.0).plus_seconds(-MARGIN_SECONDS);
     Trip {
         time: now,
         since,
         count: 0,
+        counted: Default::default(),
         hits: None,
         command: None,
         frozen: false,
@@ -116,9 +120,8 @@ mod tests {
     fn hit(counter: &mut Counter, settings: &Breaker, times: &[i64]) -> bool {
         for time in times {
             counter.update(Some(settings), at(*time));
-            counter
-                .hits
-                .extend(counter.counts(&time.to_string()).then(|| (time.to_string(), at(*time))));
+            let hit = Hit { deleted: at(time - 2), counted: at(*time) };
+            counter.hits.extend(counter.counts(&time.to_string()).then(|| (time.to_string(), hit)));
             counter.update(Some(settings), at(*time));
         }
         counter.state.trip.is_some()
@@ -137,11 +140,44 @@ mod tests {
     }
 
     #[test]
+    fn a_trip_knows_its_deletions_and_after_a_restart_only_its_first_sites() {
+        let (counter, settings) = (&mut Counter::default(), &Breaker::default());
+        let known = |state: &BreakerState| state.trip.as_ref()?.hit_sites().map(|it| it.len());
+        let stored = |it: &Counter| serde_json::from_value(serde_json::json!(it.state)).unwrap();
+
+        hit(counter, settings, &[10, 11, 12, 13, 14]);
+        assert_eq!((known(&counter.state), known(&stored(counter))), (Some(5), Some(5)));
+
+        hit(counter, settings, &[20]);
+        assert_eq!((known(&counter.state), known(&stored(counter))), (Some(6), None));
+        assert_eq!(counter.state.trip.as_ref().unwrap().hits, Some((at(8), at(18))));
+    }
+
+    #[test]
+    fn a_stored_command_stays_until_the_next_hit() {
+        let stored = |command: &str| {
+            let trip = serde_json::json!({
+                "time": at(9), "since": at(0), "sites": ["a"], "count": 1, "command": command,
+            });
+            let state = serde_json::from_value(serde_json::json!({ "trip": trip })).unwrap();
+            Counter { state, ..Counter::default() }
+        };
+        let stays = |it: &Counter| it.state.trip.as_ref().unwrap().has_inherited_command();
+        assert!(!stays(&stored("kubectl reprieve timeline")), "the lookup had found nothing yet");
+
+        let counter = &mut stored("kubectl reprieve undo 7f3a9c2k");
+        counter.update(Some(&Breaker::default()), at(10));
+        assert!(stays(counter));
+        hit(counter, &Breaker::default(), &[20]);
+        assert!(!stays(counter));
+    }
+
+    #[test]
     fn trips_at_the_threshold_within_the_window_unless_it_is_paused() {
         let (counter, settings) = (&mut Counter::default(), &Breaker::default());
         assert!(!hit(counter, settings, &[0, 100, 100, 200, 300, 600]));
         assert!(hit(counter, settings, &[601, 1200]));
-        assert_eq!(counter.state.trip.as_ref().unwrap().since, at(40));
+        assert_eq!(counter.state.trip.as_ref().unwrap().since, at(38));
         assert_eq!(counter.state.trip.as_ref().unwrap().count, 6);
         assert!(!hit(counter, settings, &[1201]));
         counter.reset(&Unfreeze { seconds: 10, ..Unfreeze::default() }, at(1300));

@@ -146,7 +146,11 @@ impl Controller {
         let mut outcome = Ok(());
         while let Some((result, suspect)) = checks.next().await {
             match result.unwrap_or(Err(Error::Timeout { seconds: observe::TIMEOUT.as_secs() })) {
-                Ok(is_hit) => self.counter.hits.extend(is_hit.then(|| (suspect.site, ctx.now()))),
+                Ok(false) => {}
+                Ok(true) => {
+                    let hit = decide::Hit { deleted: suspect.deleted, counted: ctx.now() };
+                    self.counter.hits.insert(suspect.site, hit);
+                }
                 Err(error) => {
                     self.suspects.put_back(suspect);
                     outcome = Err(error);

@@ -16,7 +16,7 @@ use crate::cluster::objects::breaker::KINDS;
 use crate::cluster::objects::routine::PULL_SECRET;
 use crate::cluster::objects::untyped::api_kind;
 use crate::cluster::{Context, During, Pages, Result};
-use crate::kinds::{App, Site, check, names};
+use crate::kinds::{App, Site, Time, check, names};
 
 const PAGE: u32 = 50;
 /// A check that takes longer is repeated, so that it cannot delay the others.
@@ -25,6 +25,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub struct Suspect {
     pub site: String,
+    pub deleted: Time,
     kind: (&'static str, &'static str),
     namespace: String,
     metadata: ObjectMeta,
@@ -39,7 +40,7 @@ pub struct Suspects {
 
 impl Suspects {
     /// Ignores a Site in which Reprieve itself may be deleting.
-    pub fn add(&self, site: &Site, live: &Value) {
+    pub fn add(&self, site: &Site, live: &Value, deleted: Time) {
         let Some(kind) = KINDS
             .into_iter()
             .find(|(version, kind)| live["apiVersion"] == *version && live["kind"] == *kind)
@@ -63,7 +64,7 @@ impl Suspects {
                 .iter()
                 .any(|it| it.contains_key(names::ANNOTATION_RESTORE));
         if is_lasting(live) && !is_scratch && !is_own {
-            self.put_back(Suspect { site: site_name, kind, namespace, metadata });
+            self.put_back(Suspect { site: site_name, deleted, kind, namespace, metadata });
             self.added.notify_one();
         }
     }

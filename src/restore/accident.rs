@@ -9,7 +9,7 @@ use crate::cluster::{Context, Error, Loop, Result};
 use crate::journal::timeline::entries::Entry;
 use crate::journal::timeline::event::Event;
 use crate::journal::timeline::parts::Part;
-use crate::kinds::{Burst, Time, TimelineAction};
+use crate::kinds::{Time, TimelineAction};
 use crate::store::Store;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -21,26 +21,29 @@ const LEAD_SECONDS: i64 = 3600;
 pub struct Lookup {
     ctx: Context,
     store: Store,
-    /// The hits whose entries have ended.
-    settled: Option<(Time, Time)>,
+    /// The hits whose entries have ended, and the number of their Sites.
+    settled: Option<((Time, Time), usize)>,
 }
 
 impl Loop for Lookup {
     const NAME: &str = "breaker-command";
 
     async fn reconcile(&mut self) -> Result<Duration> {
-        let trip = self.ctx.trip.lock().clone().filter(|it| it.hits != self.settled);
+        let trip = self.ctx.trip.lock().clone();
         let Some(trip @ Trip { hits: Some(hits), .. }) = trip else { return Ok(TICK) };
+        if self.settled == Some((hits, trip.count)) || trip.has_inherited_command() {
+            return Ok(TICK);
+        }
 
         let started = Instant::now();
         let now = self.ctx.now();
-        let found = self.find(&trip.sites, hits).await;
+        let found = self.find(&trip, hits).await;
         let entries = found.iter().flatten().map(|it| (it.id().to_string(), it.start())).collect();
         *self.ctx.accident.lock() = Some(Accident { hits, entries });
         if found?.iter().any(|it| it.is_ongoing(now)) {
             return Ok(TICK.max(started.elapsed() * PAUSE_FACTOR));
         }
-        self.settled = Some(hits);
+        self.settled = Some((hits, trip.count));
         Ok(TICK)
     }
 }
@@ -63,11 +66,7 @@ impl Lookup {
         Self { ctx, store, settled: None }
     }
 
-    async fn find(
-        &self,
-        first_sites: &[String],
-        (first, last): (Time, Time),
-    ) -> Result<Vec<Entry>> {
+    async fn find(&self, trip: &Trip, (first, last): (Time, Time)) -> Result<Vec<Entry>> {
         let mut entries = entries_since(&self.ctx, &self.store, first.plus_seconds(-LEAD_SECONDS))
             .await
             .map_err(|error| {
@@ -75,13 +74,14 @@ impl Lookup {
                 Error::other("look up the deletions that tripped the circuit breaker", why)
             })?;
 
-        // A hit is counted a little after its deletion.
+        // Other tenants go on with their work, and so did these until their first hit.
+        let sites = trip.hit_sites();
         let has_hit = |part: &Part| {
-            let delay =
-                if first_sites.contains(&part.site.name) { Burst::PAUSE_SECONDS } else { 0 };
-            part.events.iter().any(|it| {
-                (first.plus_seconds(-delay)..=last).contains(&it.time) && may_be_hit(part, it)
-            })
+            sites.as_ref().is_none_or(|it| it.contains(part.site.name.as_str()))
+                && part
+                    .events
+                    .iter()
+                    .any(|it| (first..=last).contains(&it.time) && may_be_hit(part, it))
         };
         entries.retain(|it| !it.writer().is_reprieve() && it.parts.iter().any(has_hit));
         Ok(entries)

@@ -1,5 +1,7 @@
 //! The state of the circuit breaker. It is on a ClusterRole that the operator creates, so that no GitOps sync resets it.
 
+use std::collections::HashSet;
+
 use kube::Client;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -40,9 +42,12 @@ pub struct Trip {
     pub sites: Vec<String>,
     /// How many Sites have been hit, also after the trip.
     pub count: usize,
+    /// The Sites that this process has counted.
+    #[serde(skip)]
+    pub counted: HashSet<String>,
     #[serde(default)]
     pub frozen: bool,
-    /// The times of the first and the last hit.
+    /// The times of the first and the last deletion that was a hit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hits: Option<(Time, Time)>,
     /// What reverses the deletions, once they have been looked up.
@@ -59,6 +64,17 @@ pub struct Accident {
 }
 
 impl Trip {
+    /// Returns the Sites that were hit, unless a restart has lost some of their names.
+    pub fn hit_sites(&self) -> Option<HashSet<&str>> {
+        let known = HashSet::from_iter(self.counted.iter().chain(&self.sites).map(String::as_str));
+        (known.len() >= self.count).then_some(known)
+    }
+
+    /// Whether an earlier leader has found the entries, and no hit has followed. It knew more about the hits.
+    pub fn has_inherited_command(&self) -> bool {
+        self.counted.is_empty() && self.command.as_ref().is_some_and(|it| it != Timeline::COMMAND)
+    }
+
     /// Takes the command from a lookup, unless that was for an earlier trip.
     pub fn explain(&mut self, accident: &Accident) {
         if self.hits.is_none_or(|(first, _)| first != accident.hits.0) {

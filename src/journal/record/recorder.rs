@@ -59,10 +59,11 @@ impl Recorder {
         let site = self.site_of(&key, live);
         let Some(Ok(site)) = site.as_ref().map(|it| &it.0) else { return };
         let is_own = self.ctx.journal.was_removed(live);
+        let record = self.record_for(site, key, journal::JOURNAL);
         if !is_own {
-            self.suspects.add(site, live);
+            self.suspects.add(site, live, record.as_ref().map_or(self.ctx.now(), |it| it.time));
         }
-        let Some(record) = self.record_for(site, key, journal::JOURNAL) else { return };
+        let Some(record) = record else { return };
         if !is_own && (record.key.is_pvc() || Lifetime::of(live) == Lifetime::Lasting) {
             self.ctx.journal.flag(&record.site.name);
         }

@@ -28,14 +28,24 @@ async fn the_list_and_the_breaker_give_the_command_for_a_slow_script() {
     }
     office.kubectl("create configmap unwanted -n dune");
     office.kubectl("delete configmap unwanted -n dune");
+    // A Secret is deleted on purpose just before the script, and one in a healthy Site while it runs.
+    let retire = |site: &str, name: &str| {
+        office.kubectl(&format!("create secret generic {name} -n {site}"));
+        office.kubectl(&format!("delete secret {name} -n {site}"));
+    };
+    retire("cork", "retired");
     for site in damaged.iter().rev() {
         tokio::time::sleep(Duration::from_secs(13)).await;
         office.kubectl(&format!("delete rolebinding/team-0 sts/db -n {site}"));
+        if *site == "bolt" {
+            retire("dune", "unused");
+        }
     }
     office.run("oncall", "undo", 0, &["may not be over"]);
 
     let entries = office.entries(|it| it["manager"].is_null() && it["siteCount"] == 3);
     let undo = office.breaker_command(&entries[1..]);
+    assert_eq!(undo, super::entries::undo_all(&entries[1..]));
     office.run("auditor", "status", 0, &["3 Sites lost", &undo]);
     eprintln!("{}", office.run("oncall", "undo", 0, &["3 RoleBinding", "1 Site: dune", &undo]));
 
