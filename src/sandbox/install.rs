@@ -1,22 +1,21 @@
 //! Installs the CRDs, RBAC, the guard and a default policy in a sandbox.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Api, DeleteParams, PostParams};
+use kube::api::{Api, PostParams};
 use kube::api::{Patch, PatchParams};
 use kube::runtime::conditions::is_crd_established;
 use kube::runtime::wait::await_condition;
 use kube::{Client, ResourceExt as _};
 use serde_json::json;
 
+use super::admission::serves_mutating_policies;
 use super::apply::Applier;
 use super::cluster::Sandbox;
-use super::components::ADMIN;
 use super::kubeconfig::Credential;
 use super::manifests::documents;
 use super::wait::{WAIT_TIMEOUT, wait_until};
@@ -24,11 +23,8 @@ use crate::cli::install;
 use crate::guard;
 use crate::journal::record;
 use crate::kinds::DeletionPolicy;
-use crate::kinds::DeletionRequest;
 use crate::kinds::names::DEFAULT_POLICY;
-use crate::kinds::names::{
-    ANNOTATION_REQUESTED_BY, OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER,
-};
+use crate::kinds::names::{OPERATOR_ACCOUNT, OPERATOR_NAMESPACE, OPERATOR_USER};
 
 const POLICY: &str = include_str!("../../deploy/sandbox/policy.yaml");
 const TEN_YEARS: i64 = 315_360_000;
@@ -66,21 +62,19 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
     }
 
     let mut admission = install::admission();
-    let served = admin.list_api_group_resources("admissionregistration.k8s.io/v1").await?;
-    if !served.resources.iter().any(|served| served.name == "mutatingadmissionpolicies") {
+    if !serves_mutating_policies(&admin).await? {
         admission.retain(|object| !install::mutates(object));
     }
     applier.apply_all(admission).await?;
-    finish(&admin).await?;
+    finish(sandbox, &admin).await?;
     applier.apply(serde_json::to_value(install::monthly_drill())?).await?;
     step.done("installed CRDs, RBAC, the guard and the default policy");
     Ok(())
 }
 
 /// Waits until the guard is enforced, and applies the sandbox's default policy.
-pub(super) async fn finish(admin: &Client) -> Result<()> {
-    wait_for_guard(&Api::all(admin.clone()), &crate::kinds::crds()[0].name_any()).await?;
-    wait_for_requests(admin).await?;
+pub(super) async fn finish(sandbox: &Sandbox, admin: &Client) -> Result<()> {
+    sandbox.wait_for_admission().await?;
     let applied = Applier::new(admin.clone()).apply_all(documents(POLICY)?).await;
     applied.context("cannot apply the default policy")
 }
@@ -96,51 +90,6 @@ async fn token(client: &Client, namespace: &str, name: &str) -> Result<String> {
         .with_context(|| format!("cannot create a token for ServiceAccount {namespace}/{name}"))?;
     let token = response.status.and_then(|status| status.token);
     token.context("the TokenRequest response contains no token")
-}
-
-/// Waits until the guard is enforced, by deleting a Reprieve CRD in dry-run mode until that is
-/// denied.
-async fn wait_for_guard(crds: &Api<CustomResourceDefinition>, crd: &str) -> Result<()> {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    let probe = DeleteParams { dry_run: true, ..Default::default() };
-    loop {
-        match crds.delete(crd, &probe).await {
-            Err(kube::Error::Api(status)) if matches!(status.code, 403 | 422) => break,
-            Err(error) => return Err(error).context("cannot probe the guard"),
-            Ok(_) if Instant::now() > deadline => {
-                bail!("the guard is not enforced: a dry-run deletion of {crd} was allowed")
-            }
-            Ok(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
-    }
-    // The API server reloads policies once a second. Those applied after the probed one may need
-    // another reload.
-    tokio::time::sleep(Duration::from_millis(1100)).await;
-    Ok(())
-}
-
-/// Waits until a DeletionRequest can be created. The mutating policy needs the kind's schema, which
-/// the API server publishes a few seconds after the CRD is established.
-async fn wait_for_requests(client: &Client) -> Result<()> {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    let requests: Api<DeletionRequest> = Api::all(client.clone());
-    let probe: DeletionRequest = serde_json::from_value(json!({
-        // Before Kubernetes 1.36, no admission policy fills in the requester.
-        "metadata": {
-            "name": "sandbox-probe", "annotations": { (ANNOTATION_REQUESTED_BY): ADMIN },
-        },
-        "spec": { "target": { "kind": "Site", "ids": ["sandbox-probe"] }, "reason": "a dry run" },
-    }))?;
-    let dry = PostParams { dry_run: true, ..Default::default() };
-    loop {
-        match requests.create(&dry, &probe).await {
-            Ok(_) => return Ok(()),
-            Err(error) if Instant::now() > deadline => {
-                return Err(error).context("cannot create a DeletionRequest");
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
-    }
 }
 
 impl Sandbox {

@@ -21,6 +21,7 @@
 //! The nodes are simulated. For Pods that run and volumes that hold data, use
 //! [`Sandbox::start_with_real_node`].
 
+mod admission;
 mod apply;
 pub mod audit;
 pub mod binaries;

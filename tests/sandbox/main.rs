@@ -1,6 +1,7 @@
 //! Tests that the sandbox runs a real control plane, stays on loopback, and cleans up after itself.
 #![cfg(feature = "sandbox")]
 
+mod admission;
 mod audit;
 mod build;
 mod command;

@@ -133,42 +133,19 @@ impl Stage {
     }
 
     /// Removes the guard, as any user who may delete policy bindings can.
-    fn guard_off(&self) {
+    async fn guard_off(&self) {
         let label = "-l app.kubernetes.io/part-of=reprieve";
         self.admin.kubectl(&format!("delete validatingadmissionpolicybinding {label}")).expect_ok();
-        self.until_delete("site cato", "an allowed delete", |output| output.ok);
+        self.sandbox.wait_for_admission().await.unwrap();
     }
 
-    fn guard_on(&self) {
+    async fn guard_on(&self) {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/admission");
         let apply =
             ["apply", "--server-side", "--force-conflicts", "-f", directory.to_str().unwrap()];
         self.admin.run(&apply, "").expect_ok();
-        self.until_delete("site acme", "denied", |output| !output.ok);
-    }
-
-    /// Repeats a dry-run delete until `predicate` accepts the result. Policies load within a
-    /// second.
-    fn until_delete(
-        &self,
-        what: &str,
-        expected: &str,
-        predicate: impl Fn(&crate::support::user::CommandResult) -> bool,
-    ) {
-        let started = Instant::now();
-        loop {
-            let output = self.admin.kubectl(&format!("delete {what} --dry-run=server"));
-            if predicate(&output) {
-                break;
-            }
-            assert!(
-                started.elapsed() < crate::support::user::WAIT_TIMEOUT,
-                "expected {expected}; seen: {output:?}"
-            );
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        // The other policies may take effect only with the next reload.
-        std::thread::sleep(Duration::from_millis(1100));
+        self.sandbox.wait_for_admission().await.unwrap();
+        self.admin.kubectl("delete site acme --dry-run=server").expect_denied(&["DeletionRequest"]);
     }
 
     fn uid(&self, what: &str) -> String {
@@ -286,7 +263,7 @@ fn expect_recreated(before: &Snapshot, now: &Snapshot, recreated: &[&str], when:
 async fn deletes_that_bypass_the_guard_lose_no_data() {
     let Some(mut stage) = Stage::start().await else { return };
     let step = crate::support::user::steps();
-    stage.guard_off();
+    stage.guard_off().await;
     let dune = start_expiring_request(&stage).await;
     site_held_and_cancelled(&stage).await;
     step("Site held, cancelled and recreated");
@@ -495,7 +472,7 @@ async fn approved_delete_is_purged(stage: &mut Stage) {
     let request = stage.request_of("site cato");
     let live = stage.admin.wait_for_state(&request, "AwaitingApproval");
     expect_condition(&live, "GuardInPlace", &["False GuardMissing"]);
-    stage.guard_on();
+    stage.guard_on().await;
     stage.admin.wait_until(&format!("dreq {request}"), "GuardInPlace to be True", |live| {
         condition(live, "GuardInPlace").starts_with("True")
     });
@@ -544,7 +521,7 @@ async fn approved_delete_is_purged(stage: &mut Stage) {
 
 /// Deleting a CRD deletes its objects without any admission check.
 async fn deleted_crds_lose_no_data(stage: &mut Stage) {
-    stage.guard_off_again();
+    stage.guard_off().await;
     let mut sites: Vec<String> = (0..SMALL).map(|n| format!("small-{n}")).collect();
     sites.extend(["acme", "bolt", "dune"].map(str::to_owned));
     let mut before = vec![];
@@ -614,12 +591,4 @@ async fn deleted_crds_lose_no_data(stage: &mut Stage) {
     }
     eprintln!("         including their Apps: {:.1} s", started.elapsed().as_secs_f64());
     stage.expect_no_open_records();
-}
-
-impl Stage {
-    fn guard_off_again(&self) {
-        let label = "-l app.kubernetes.io/part-of=reprieve";
-        self.admin.kubectl(&format!("delete validatingadmissionpolicybinding {label}")).expect_ok();
-        self.until_delete("crd sites.reprieve.dev", "an allowed delete", |output| output.ok);
-    }
 }

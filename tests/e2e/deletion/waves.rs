@@ -253,7 +253,7 @@ async fn recreated_site_is_not_purged(stage: &TestCluster) {
     let label = "-l app.kubernetes.io/part-of=reprieve";
     stage.admin.kubectl(&format!("delete validatingadmissionpolicybinding {label}")).expect_ok();
     let started = Instant::now();
-    // Policies reload within a second, but not all at the same time.
+    // The API server does not unload all policies at the same time.
     while !stage.admin.kubectl(&format!("delete site {old} --wait=false")).ok {
         assert!(started.elapsed() < WAIT_TIMEOUT, "the guard still denies the deletion");
         std::thread::sleep(Duration::from_millis(200));

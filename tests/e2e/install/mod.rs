@@ -339,6 +339,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     let output = helm(&sandbox, &install).expect("the chart installs");
     assert!(output.contains("REPRIEVE_AGE_RECIPIENTS"), "{output}");
     let operator = Pod::start(&sandbox);
+    sandbox.wait_for_admission().await.expect("the guard is enforced");
 
     admin
         .create(&json!({
@@ -387,6 +388,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     // Omit --wait, because the drill becomes ready only after the test starts the operator.
     helm(&sandbox, &install.replace("--wait", "")).expect("the chart installs again");
     let operator = Pod::start(&sandbox);
+    sandbox.wait_for_admission().await.expect("the guard is enforced");
     expect_site_unchanged("installed again");
     admin.kubectl("delete site acme").expect_denied(&["DeletionRequest"]);
     drop(operator);
@@ -395,6 +397,7 @@ async fn helm_installs_upgrades_rolls_back_and_uninstalls() {
     finish_uninstalling(&sandbox);
     helm(&sandbox, &format!("{install} --set policy.create=true")).expect("the chart installs");
     let operator = Pod::start(&sandbox);
+    sandbox.wait_for_admission().await.expect("the guard is enforced");
     adopt::after_a_reinstallation(&sandbox, &admin);
     assert_eq!(admin.get("dpol default")["spec"]["recycleBin"]["keepSeconds"], 604_800);
     drop(operator);

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use super::upgraded_accident::Accident;
 use super::{Pod, REPRIEVE};
 use crate::plugin::PluginUser;
-use crate::real_node::stage::eventually;
 use crate::restore::new_cluster::{ended, restore};
 use crate::support::cluster::new_sandbox;
 use crate::support::user::{
@@ -154,7 +153,7 @@ async fn an_undo_that_the_seventh_release_has_started_finishes() {
     admin.wait_until("restore open", "its plan", |it| it["status"]["sites"].is_object());
     drop(operator);
 
-    let _operator = upgrade(&sandbox);
+    let _operator = upgrade(&sandbox).await;
     run("delete quota pods");
     expect_condition(&ended(&admin, "open"), "Succeeded", &["True"]);
     assert_eq!(admin.get("configmap settings -n acme")["data"]["host"], "production");
@@ -186,18 +185,20 @@ async fn an_id_that_the_seventh_release_has_printed_undoes_its_entry() {
     let id = newest.and_then(|entry| entry["id"].as_str()).expect("an entry");
     drop(operator);
 
-    let _operator = upgrade(&sandbox);
+    let _operator = upgrade(&sandbox).await;
     run(r#"patch configmap settings -p {"data":{"host":"later"}}"#);
     restorer.expect_line(&format!("undo {id} --yes"), 0, &[]);
     assert_eq!(admin.get("secret payment -n acme")["data"], secret);
     assert_eq!(admin.get("configmap settings -n acme")["data"]["host"], "later");
 }
 
-fn upgrade(sandbox: &Sandbox) -> Pod {
+async fn upgrade(sandbox: &Sandbox) -> Pod {
     let store = format!("--store-url={}", sandbox.store_url());
     let manifests = run_checked(Command::new(REPRIEVE).args(["manifests", &store]));
     User::admin(sandbox).apply(&manifests).expect_ok();
-    Pod::start(sandbox)
+    let operator = Pod::start(sandbox);
+    sandbox.wait_for_admission().await.expect("the guard is enforced");
+    operator
 }
 
 /// Starts a cluster with the manifests and the operator of a release.
@@ -213,25 +214,12 @@ pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(S
     // Get the token first, because the guard denies token requests for the operator.
     let account = sandbox.service_account_kubeconfig("reprieve-system", "reprieve").await;
     install("deploy/admission");
-    wait_for_admission(&admin).await;
+    sandbox.wait_for_admission().await.expect("the guard is enforced");
     install("deploy/sandbox");
     // The CRDs of a release without these settings drop them.
     sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
     let operator = start(&sandbox, &binary, &account.expect("a token"), flags);
     Some((sandbox, operator))
-}
-
-/// Waits until the admission policies are enforced and accept objects. A mutating policy refuses a
-/// new kind until the API server has loaded its schema, which it does every five seconds.
-async fn wait_for_admission(admin: &User) {
-    eventually("the guard", || !admin.kubectl("delete crd sites.reprieve.dev --dry-run=server").ok);
-    // The policies that were applied later may need the next reload, which comes once a second.
-    tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
-    // The first releases mutate only DeletionRequests.
-    let request = request("probe", "Site", &["site-1".to_owned()]).to_string();
-    for probe in [sample(SITE, "probe", 1), request] {
-        eventually("the schemas", || admin.with_input("create --dry-run=server -f -", &probe).ok);
-    }
 }
 
 async fn upgrade_from(commit: &str) {
@@ -269,7 +257,7 @@ async fn upgrade_from(commit: &str) {
     drop(operator);
 
     // Upgrade. This version must read the state that the release stored.
-    let _operator = upgrade(&sandbox);
+    let _operator = upgrade(&sandbox).await;
     sandbox.turn_on_recycle_bin().await.expect("turn the protections on");
     if let Some(accident) = accident {
         accident.recover(&sandbox);

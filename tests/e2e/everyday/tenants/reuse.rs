@@ -82,7 +82,7 @@ async fn a_new_tenant_gets_nothing_of_the_purged_one_with_its_id() {
 async fn a_namespace_that_was_created_again_is_not_filled() {
     let sites = ["acme", "bolt", "cork"];
     let Some(mut office) = Office::with_databases(&sites).await else { return };
-    office.apply_warn_policies();
+    office.apply_warn_policies().await;
     office.restart_in_warn_mode().await;
     office.kubectl("annotate namespace acme customer=site-1");
     office.run("oncall", "backup --all", 0, &[]);

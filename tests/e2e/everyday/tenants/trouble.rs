@@ -53,7 +53,7 @@ async fn a_deep_or_huge_object_affects_only_its_site() {
 #[ignore = "cargo test-all workflows"]
 async fn a_lost_namespace_fails_only_its_own_objects() {
     let Some(mut office) = Office::with_databases(&["acme"]).await else { return };
-    office.apply_warn_policies();
+    office.apply_warn_policies().await;
     office.restart_in_warn_mode().await;
     office.run("oncall", "backup acme", 0, &[]);
     office.kubectl(r#"patch site acme --type=merge -p {"spec":{"namespaces":["acme","preview"]}}"#);

@@ -6,12 +6,10 @@ use crate::support::checks::{elements, text};
 use crate::support::user::{APP, WAIT_TIMEOUT, condition, grant, sample};
 
 impl Office {
-    pub(in crate::everyday) fn apply_warn_policies(&self) {
+    pub(in crate::everyday) async fn apply_warn_policies(&self) {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/admission/warn");
         self.kubectl(&format!("apply --server-side --force-conflicts -f {directory}"));
-        self.admin.wait_until("site acme", "the new policies", |_| {
-            self.admin.kubectl("delete namespace acme --dry-run=server").ok
-        });
+        self.sandbox.wait_for_admission().await.unwrap();
     }
 
     pub(in crate::everyday) async fn restart_in_warn_mode(&mut self) {
@@ -39,7 +37,7 @@ async fn a_deleted_namespace_comes_back_until_its_site_retires() {
     let Some(mut office) = Office::with_databases(&["acme", "bolt"]).await else { return };
     office.admin.set_up(&sample(APP, "acme", 1));
     office.kubectl("wait --for=condition=Ready app/shop -n acme");
-    office.apply_warn_policies();
+    office.apply_warn_policies().await;
     office.restart_in_warn_mode().await;
     office.run("oncall", "backup site-2", 0, &[]);
     let before = office.database("acme");
@@ -90,7 +88,7 @@ async fn holds_and_a_freeze_stay_enforced_and_only_a_release_proceeds() {
     office.bob.approve("leaving", "bob").expect_ok();
 
     // Changed policies alone are tampering.
-    office.apply_warn_policies();
+    office.apply_warn_policies().await;
     office.wait_for_condition("dreq leaving", "GuardInPlace", "GuardMissing");
     office.restart_in_warn_mode().await;
     office.wait_for_condition("dreq leaving", "GuardInPlace", "GuardInWarnMode");
