@@ -222,6 +222,13 @@ pub(super) async fn install_release(commit: &str, flags: &[String]) -> Option<(S
     Some((sandbox, operator))
 }
 
+/// Lists the validating admission policies and their bindings, each with its generation.
+fn guard_generations(admin: &User) -> String {
+    let kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings";
+    let columns = "custom-columns=NAME:.metadata.name,GENERATION:.metadata.generation";
+    admin.kubectl(&format!("get {kinds} -o {columns}")).expect_ok().to_owned()
+}
+
 async fn upgrade_from(commit: &str) {
     let Some((sandbox, operator)) = install_release(commit, &[]).await else { return };
     let admin = User::admin(&sandbox);
@@ -251,6 +258,8 @@ async fn upgrade_from(commit: &str) {
     });
     request_deletion("open", 3, 10);
     let held = admin.get("site held");
+    let old_fingerprint = admin.get("dreq open")["status"]["plan"]["head"]["guard"].clone();
+    let old_guard = guard_generations(&admin);
     let accident = RELEASES[FIRST_WITH_RECYCLE_BIN..]
         .contains(&commit)
         .then(|| Accident::cause(&sandbox, RELEASES[FIRST_WITH_CHANGES..].contains(&commit)));
@@ -271,9 +280,15 @@ async fn upgrade_from(commit: &str) {
     alice.wait_for_state("hold", "Cancelled");
     admin.wait_until("site held", "Ready", |site| condition(site, "Ready").starts_with("True"));
 
-    // The request needs new approvals, because the guard has changed.
-    alice.wait_until("dreq open", "a plan from this version", |live| {
-        condition(live, "GuardInPlace").starts_with("True")
+    // A new guard or policy changes the digest, so the approvers wait for the plan that has both.
+    let has_new_guard = guard_generations(&admin) != old_guard;
+    alice.wait_until("dreq open", "a plan with the new guard and all protections", |live| {
+        let head = &live["status"]["plan"]["head"];
+        let policy = &head["policy"];
+        let protections = ["protectCrds", "breaker", "backupOnChange", "keepBackups"];
+        (head["guard"] != old_fingerprint) == has_new_guard
+            && policy["recycleBin"]["changes"] == true
+            && protections.iter().all(|name| !policy[name].is_null())
     });
     bob.approve("open", "bob").expect_ok();
     carol.approve("open", "carol").expect_ok();
