@@ -30,6 +30,8 @@ pub use runtime::context::Context;
 pub(crate) use runtime::context::DEFAULT_CONCURRENCY;
 pub(crate) use runtime::controller::{controller, drive, events};
 pub(crate) use runtime::event_record::EventRecord;
+#[cfg(feature = "sandbox")]
+pub(crate) use runtime::guard::resource_of as guard_resource;
 pub(crate) use runtime::guard::{ProbeTargets, observe_guard};
 pub use runtime::guard_state::GuardState;
 pub(crate) use runtime::guard_watch::watch_guard;

@@ -9,18 +9,18 @@ use anyhow::{Context as _, Result, bail};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube::api::{Api, DeleteParams, DynamicObject, PostParams};
-use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
 
 use super::apply::Applier;
 use super::cluster::Sandbox;
 use super::components::ADMIN;
 use super::wait::WAIT_TIMEOUT;
+use crate::cluster::guard_resource;
 use crate::guard::{GuardKind, is_denied_by};
 use crate::kinds::DeletionRequest;
 use crate::kinds::names::ANNOTATION_REQUESTED_BY;
 
-const GROUP: &str = "admissionregistration.k8s.io";
+const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 
 impl Sandbox {
     /// Waits until the first API server has loaded every change to the admission policies so far,
@@ -30,15 +30,18 @@ impl Sandbox {
     /// Fails if Reprieve's CRDs are not installed.
     pub async fn wait_for_admission(&self) -> Result<()> {
         // The connections of a shared client may belong to the runtime of a test that is about to end.
-        let admin = self.client_for(&self.admin_kubeconfig()).await?;
-        wait_for_policies(&admin).await?;
-        wait_for_requests(&admin).await
+        wait_for_admission(&self.client_for(&self.admin_kubeconfig()).await?).await
     }
+}
+
+pub(super) async fn wait_for_admission(admin: &Client) -> Result<()> {
+    wait_for_policies(admin).await?;
+    wait_for_requests(admin).await
 }
 
 /// Returns whether the cluster has mutating policies, which need Kubernetes 1.36.
 pub(super) async fn serves_mutating_policies(client: &Client) -> Result<bool> {
-    let served = client.list_api_group_resources(&format!("{GROUP}/v1")).await?;
+    let served = client.list_api_group_resources(API_VERSION).await?;
     let plural = GuardKind::MutatingAdmissionPolicy.plural();
     Ok(served.resources.iter().any(|resource| resource.name == plural))
 }
@@ -51,7 +54,7 @@ async fn wait_for_policies(client: &Client) -> Result<()> {
     let mut applier = Applier::new(client.clone());
     for (kind, spec) in &markers {
         let marker = json!({
-            "apiVersion": format!("{GROUP}/v1"), "kind": kind.as_str(),
+            "apiVersion": API_VERSION, "kind": kind.as_str(),
             "metadata": { "name": name }, "spec": spec,
         });
         applier.apply(marker).await?;
@@ -70,9 +73,7 @@ async fn wait_for_policies(client: &Client) -> Result<()> {
     retry(expect_denial).await.context("the API server has not loaded its admission policies")?;
 
     for (kind, _) in &markers {
-        let gvk = GroupVersionKind::gvk(GROUP, "v1", kind.as_str());
-        let resource = ApiResource::from_gvk_with_plural(&gvk, kind.plural());
-        let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
+        let api: Api<DynamicObject> = Api::all_with(client.clone(), &guard_resource(*kind));
         let deleted = api.delete(&name, &DeleteParams::default()).await;
         deleted.with_context(|| format!("cannot delete {kind} {name}"))?;
     }

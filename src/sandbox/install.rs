@@ -13,7 +13,7 @@ use kube::runtime::wait::await_condition;
 use kube::{Client, ResourceExt as _};
 use serde_json::json;
 
-use super::admission::serves_mutating_policies;
+use super::admission::{serves_mutating_policies, wait_for_admission};
 use super::apply::Applier;
 use super::cluster::Sandbox;
 use super::kubeconfig::Credential;
@@ -66,15 +66,15 @@ async fn install_all(sandbox: &Sandbox) -> Result<()> {
         admission.retain(|object| !install::mutates(object));
     }
     applier.apply_all(admission).await?;
-    finish(sandbox, &admin).await?;
+    finish(&admin).await?;
     applier.apply(serde_json::to_value(install::monthly_drill())?).await?;
     step.done("installed CRDs, RBAC, the guard and the default policy");
     Ok(())
 }
 
 /// Waits until the guard is enforced, and applies the sandbox's default policy.
-pub(super) async fn finish(sandbox: &Sandbox, admin: &Client) -> Result<()> {
-    sandbox.wait_for_admission().await?;
+pub(super) async fn finish(admin: &Client) -> Result<()> {
+    wait_for_admission(admin).await?;
     let applied = Applier::new(admin.clone()).apply_all(documents(POLICY)?).await;
     applied.context("cannot apply the default policy")
 }

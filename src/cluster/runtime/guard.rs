@@ -141,7 +141,7 @@ async fn compare(client: &Client, mode: Mode) -> Result<GuardState> {
 }
 
 /// Returns the API resource for a guard kind.
-pub(super) fn resource_of(kind: GuardKind) -> ApiResource {
+pub fn resource_of(kind: GuardKind) -> ApiResource {
     let gvk = GroupVersionKind::gvk("admissionregistration.k8s.io", "v1", kind.as_str());
     ApiResource::from_gvk_with_plural(&gvk, kind.plural())
 }

@@ -49,7 +49,7 @@ impl Sandbox {
         helm.arg("--set").arg(format!("settings.REPRIEVE_AGE_RECIPIENTS={recipient}"));
         helm.args(helm_args);
         tokio::task::spawn_blocking(move || output(&mut helm)).await??;
-        finish(self, &self.admin()).await?;
+        finish(&self.admin()).await?;
         step.done("the operator is ready");
         Ok(())
     }
