@@ -64,10 +64,7 @@ impl StoreWatch {
     async fn find_sample(&self) -> Result<Option<(String, String)>> {
         let api: Api<DeserializeGuard<Backup>> = Api::all(self.ctx.client.clone());
         let mut pages = Pages::of(PAGE);
-        while let Some(params) = pages.next() {
-            let page = api.list(params).await.during("list Backups")?;
-            pages.advance(&page.metadata);
-
+        while let Some(page) = pages.read(&api).await.during("list Backups")? {
             let mut backups = page.into_iter().filter_map(|backup| backup.0.ok());
             if let Some(backup) = backups.find(Backup::is_verified) {
                 let name = backup.name_any();

@@ -96,15 +96,16 @@ pub async fn is_hit(
         Api::<DynamicObject>::namespaced_with(ctx.client.clone(), namespace, &resource),
         Pages::of(PAGE),
     );
-    while let Some(params) = pages.next() {
-        // A pull Secret is no hit, so it must not excuse one. Its metadata does not show its type.
-        let mut params = params.clone();
-        params.field_selector = (*kind == "Secret").then(|| format!("type!={PULL_SECRET}"));
-        let page = api.list_metadata(&params).await.during(format!("list {}", resource.plural))?;
+    // A pull Secret is no hit, so it must not excuse one. Its metadata does not show its type.
+    if *kind == "Secret" {
+        pages = pages.fields(&format!("type!={PULL_SECRET}"));
+    }
+
+    let operation = format!("list {}", resource.plural);
+    while let Some(page) = pages.read_metadata(&api).await.during(&operation)? {
         if page.iter().any(|other| is_excused_by(kind, metadata, &other.metadata, ctx.now())) {
             return Ok(false);
         }
-        pages.advance(&page.metadata);
     }
     Ok(true)
 }

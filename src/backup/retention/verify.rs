@@ -24,9 +24,7 @@ const MAX_IN_FLIGHT: usize = 8;
 pub async fn all(ctx: &Context, store: &Store) -> Result<()> {
     let api: Api<DeserializeGuard<Backup>> = Api::all(ctx.client.clone());
     let (mut pages, mut doubtful) = (Pages::of(PAGE), BTreeSet::new());
-    while let Some(params) = pages.next() {
-        let page = api.list(params).await.during("list Backups")?;
-        pages.advance(&page.metadata);
+    while let Some(page) = pages.read(&api).await.during("list Backups")? {
         let backups = page.into_iter().filter_map(|backup| backup.0.ok());
         let checks = backups.map(|backup| async move {
             let (location, expected) = archive_of(&backup)?;

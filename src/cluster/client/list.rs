@@ -48,14 +48,39 @@ impl Pages {
         self.0 = self.0.take().zip(token).map(|(params, token)| params.continue_token(token));
     }
 
+    /// Reads the next page. Returns `None` after the last page.
+    pub async fn read<K>(&mut self, api: &Api<K>) -> kube::Result<Option<Vec<K>>>
+    where
+        K: Clone + DeserializeOwned + Debug,
+    {
+        let Some(params) = self.next() else { return Ok(None) };
+        let page = api.list(params).await?;
+
+        self.advance(&page.metadata);
+        Ok(Some(page.items))
+    }
+
+    /// Like [`Self::read`], but reads only the metadata.
+    pub async fn read_metadata<K>(
+        &mut self,
+        api: &Api<K>,
+    ) -> kube::Result<Option<Vec<PartialObjectMeta<K>>>>
+    where
+        K: Clone + DeserializeOwned + Debug,
+    {
+        let Some(params) = self.next() else { return Ok(None) };
+        let page = api.list_metadata(params).await?;
+
+        self.advance(&page.metadata);
+        Ok(Some(page.items))
+    }
+
     /// Passes each object to `visit`, with one page in memory at a time.
     pub async fn visit<K>(mut self, api: &Api<K>, mut visit: impl FnMut(K)) -> kube::Result<()>
     where
         K: Clone + DeserializeOwned + Debug,
     {
-        while let Some(params) = self.next() {
-            let page = api.list(params).await?;
-            self.advance(&page.metadata);
+        while let Some(page) = self.read(api).await? {
             page.into_iter().for_each(&mut visit);
         }
         Ok(())
@@ -70,9 +95,7 @@ impl Pages {
     where
         K: Clone + DeserializeOwned + Debug,
     {
-        while let Some(params) = self.next() {
-            let page = api.list_metadata(params).await?;
-            self.advance(&page.metadata);
+        while let Some(page) = self.read_metadata(api).await? {
             page.into_iter().for_each(&mut visit);
         }
         Ok(())

@@ -4,17 +4,18 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::ObjectMeta;
+use kube::{Api, Resource, ResourceExt};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::cache::Cache;
 use super::workloads::{KINDS_MAX_AGE, Sites, list_error, owners};
-use crate::cluster::client::request;
 use crate::cluster::objects::pages::{Freshness, list};
 use crate::cluster::objects::untyped::api_kind;
-use crate::cluster::{Context, During, Result};
+use crate::cluster::{Context, During, Pages, Result};
 use crate::deletion::facts::api_backends::{
     ApiBackend, aggregated_api_backend, conversion_backend, parameter_backend, webhook_backends,
 };
@@ -25,9 +26,8 @@ const WEBHOOKS: [(&str, &str); 2] = [
 ];
 const POLICY_BINDINGS: [&str; 2] =
     ["ValidatingAdmissionPolicyBinding", "MutatingAdmissionPolicyBinding"];
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// The page size for CRDs, which is small because their schemas are large.
-const PAGE: usize = 20;
+const PAGE: u32 = 20;
 
 /// Adds its API backends to each Site, using a cached list that is at most `max_age` old.
 pub(super) async fn read(
@@ -75,26 +75,15 @@ async fn list_backends(ctx: &Context) -> Result<Vec<ApiBackend>> {
     Ok(all)
 }
 
-#[derive(Deserialize)]
-struct Definitions {
-    metadata: ListMeta,
-    #[serde(default)]
-    items: Vec<Definition>,
-}
-
 /// The few CRD fields that are needed. Skipping the schemas saves memory.
-#[derive(Deserialize)]
+#[derive(Clone, Debug, Deserialize, Resource)]
+#[resource(inherit = CustomResourceDefinition)]
 struct Definition {
-    metadata: Named,
+    metadata: ObjectMeta,
     spec: DefinitionSpec,
 }
 
-#[derive(Deserialize)]
-struct Named {
-    name: String,
-}
-
-#[derive(Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 struct DefinitionSpec {
     #[serde(default)]
     conversion: Value,
@@ -102,18 +91,12 @@ struct DefinitionSpec {
 }
 
 async fn conversions(ctx: &Context) -> Result<Vec<ApiBackend>> {
-    let (mut all, mut next) = (vec![], Some(String::new()));
-    while let Some(token) = next {
-        let token: String = url::form_urlencoded::byte_serialize(token.as_bytes()).collect();
-        let path = format!("{DEFINITIONS}?limit={PAGE}&continue={token}");
-        let page: Definitions =
-            request::read(&ctx.client, &path).await.during("list the CustomResourceDefinitions")?;
-        next = page.metadata.continue_.filter(|token| !token.is_empty());
-        // A CRD with one version needs no conversion.
-        let converted = page.items.iter().filter(|found| found.spec.versions.len() > 1);
-        all.extend(
-            converted.filter_map(|d| conversion_backend(&d.metadata.name, &d.spec.conversion)),
-        );
-    }
-    Ok(all)
+    let api: Api<Definition> = Api::all(ctx.client.clone());
+    // A CRD with one version needs no conversion.
+    let backend = |it: Definition| {
+        conversion_backend(&it.name_any(), &it.spec.conversion)
+            .filter(|_| it.spec.versions.len() > 1)
+    };
+
+    Pages::of(PAGE).filter_map(&api, backend).await.during("list the CustomResourceDefinitions")
 }

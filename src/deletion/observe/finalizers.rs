@@ -134,14 +134,12 @@ async fn list(ctx: &Context, kind: &Kind, namespace: Option<&str>) -> Result<Vec
         WithFinalizers::of(&kind.resource.kind, resource.clone(), &object.metadata)
     };
     let (mut pages, mut all, mut read) = (Pages::of(PAGE), vec![], 0);
-    while let Some(params) = pages.next() {
-        if namespace.is_none() && read == MAX_PAGES {
+    while let Some(page) = pages.read_metadata(&api).await.during(format!("list the {plural}"))? {
+        all.extend(page.into_iter().filter_map(found));
+        read += 1;
+        if namespace.is_none() && read == MAX_PAGES && pages.next().is_some() {
             return Ok(vec![]);
         }
-        let page = api.list_metadata(params).await.during(format!("list the {plural}"))?;
-        pages.advance(&page.metadata);
-        all.extend(page.items.into_iter().filter_map(found));
-        read += 1;
     }
     Ok(all)
 }

@@ -238,10 +238,8 @@ async fn partly_restored(ctx: &Context, site: &Site) -> Result<Option<String>> {
     for namespace in site.namespace_names() {
         let apps: Api<App> = Api::namespaced(ctx.client.clone(), &namespace);
         let mut pages = Pages::of(PAGE);
-        while let Some(params) = pages.next() {
-            let page = apps.list_metadata(params).await;
-            let page = page.during(format!("list Apps in namespace {namespace}"))?;
-            pages.advance(&page.metadata);
+        let operation = format!("list Apps in namespace {namespace}");
+        while let Some(page) = pages.read_metadata(&apps).await.during(&operation)? {
             let marked =
                 page.iter().find(|app| app.annotations().contains_key(names::ANNOTATION_RESTORE));
             if let Some(app) = marked {

@@ -252,6 +252,7 @@ fn webhook_backend_requires_an_override(stage: &TestCluster) {
         }],
     });
     stage.admin.create(&webhook).expect_ok();
+    stage.admin.create(&kind_with_conversion()).expect_ok();
     let live = stage.request_deletion("checks-gone", "Site", &["site-checks"], 10);
     let words = [
         "False OverrideRequired: Site checks",
@@ -271,6 +272,9 @@ fn webhook_backend_requires_an_override(stage: &TestCluster) {
     let served = json!([{
         "name": "ValidatingWebhookConfiguration/label-check", "refused": true,
         "requests": "CREATE nothings.nothing.example.com",
+    }, {
+        "name": "CustomResourceDefinition/zones.example.com", "refused": true,
+        "requests": "requests for zones.example.com that need a version conversion",
     }]);
     assert_eq!(live["status"]["plan"]["entities"][0]["serves"], served);
     // The condition stays on one line, even if the tenant's name contains line breaks.
@@ -278,6 +282,28 @@ fn webhook_backend_requires_an_override(stage: &TestCluster) {
     expect_condition(&live, "Approved", &words);
     stage.request_cancel("checks-known");
     stage.admin.kubectl("delete validatingwebhookconfiguration label-check").expect_ok();
+    stage.admin.kubectl("delete crd zones.example.com").expect_ok();
+}
+
+/// The kind has no objects, so the API server never calls its conversion webhook.
+fn kind_with_conversion() -> Value {
+    let versions = ["v1", "v2"].map(|name| {
+        let schema = json!({"openAPIV3Schema": {"type": "object"}});
+        json!({"name": name, "served": true, "storage": name == "v1", "schema": schema})
+    });
+    let webhook = json!({
+        "conversionReviewVersions": ["v1"],
+        "clientConfig": {"service": {"name": "convert", "namespace": "checks"}},
+    });
+
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "zones.example.com"},
+        "spec": {
+            "group": "example.com", "scope": "Cluster", "names": {"kind": "Zone", "plural": "zones"},
+            "versions": versions, "conversion": {"strategy": "Webhook", "webhook": webhook},
+        },
+    })
 }
 
 /// Reinstalls a policy binding during the purge, as every upgrade does.
