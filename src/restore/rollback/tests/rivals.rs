@@ -27,8 +27,10 @@ impl State {
             Some(Decision { mut status, effects, .. }) if effects.is_empty() => {
                 world.restore.spec.rollback.as_mut().unwrap().confirm =
                     status.rollback.as_ref().map(|it| it.digest.clone());
-                // Progress messages would only multiply the states.
-                status.conditions.retain(|_| status.completion_time.is_some());
+                // Other progress messages would only multiply the states.
+                status.conditions.retain(|it| {
+                    status.completion_time.is_some() || it.message.contains("the earlier rollback")
+                });
                 world.restore.status = Some(status);
             }
             Some(mut decision) => {
@@ -40,7 +42,10 @@ impl State {
     fn key(&self) -> String {
         let World { restore, other, site, set, claims, volumes, pod, namespace, .. } = &self.world;
         let plan = |status: &crate::kinds::RestoreStatus| {
-            status.rollback.as_ref().map(|it| (it.stage, it.digest.clone()))
+            status
+                .rollback
+                .as_ref()
+                .map(|it| (it.stage, it.digest.clone(), status.conditions.len()))
         };
         let stored = [restore, other.as_ref().unwrap()]
             .map(|it| (it.has_ended(), it.status.as_ref().map(plan)));
@@ -74,9 +79,21 @@ fn two_rollbacks_lose_no_volume_in_any_order_of_their_steps() {
             )
         };
         assert!(!stages.iter().all(acts), "both rollbacks act: {stages:?}");
+        let reasons = [&world.restore, world.other.as_ref().unwrap()].map(|it| {
+            let status = it.status.as_ref().filter(|_| it.has_ended())?;
+            Some(status.conditions.get(ConditionType::Succeeded)?.reason.to_string())
+        });
         if stages == [Some(RollbackStage::Finished), Some(RollbackStage::Starting)] {
-            outcomes.insert(world.outcome().split(':').next().unwrap().to_owned());
+            outcomes.extend(reasons[0].clone());
         }
+        // Both can fail only if one has planned with a new PVC, which was bound after the other had made way.
+        let plans = [&world.restore, world.other.as_ref().unwrap()]
+            .map(|it| it.status.as_ref()?.rollback.as_ref());
+        let was_unbound = plans.iter().flatten().any(|it| it.volumes[0].kept_volume.is_none());
+        assert!(
+            reasons.contains(&None) || was_unbound,
+            "each rollback has made way for the other: {reasons:?}"
+        );
         let [mut first, mut second, mut controllers] = [(); 3].map(|()| state.clone());
         first.step();
         second.swap();

@@ -374,12 +374,20 @@ impl<'a> Sequence<'a> {
         self.undo = undo.map(|line| (line, before));
     }
 
-    /// The PVCs have the files of a rollback that has succeeded, or else their own.
+    /// The PVCs have the files of a rollback that has succeeded, or else of one that has made way for
+    /// a newer one after replacing them, or else their own.
     fn after_rollbacks(&mut self, all: &[(Answer, Vec<Content>)]) {
-        let mut allowed: Vec<_> =
-            all.iter().filter(|(it, _)| it.is_success).flat_map(|(_, it)| it.clone()).collect();
+        let files_of = |has_replaced: fn(&Answer) -> bool| -> Vec<Content> {
+            all.iter().filter(|(it, _)| has_replaced(it)).flat_map(|(_, it)| it.clone()).collect()
+        };
+        let mut allowed = files_of(|it| it.is_success);
+        let displaced = files_of(|it| it.text.contains("; now Restore "));
         if all.len() > 1 {
-            self.oracle.recent.extend(allowed.clone());
+            self.oracle.recent.extend(allowed.iter().chain(&displaced).cloned());
+        }
+        if allowed.is_empty() && !displaced.is_empty() {
+            eventually("the start of the tenant", || self.site.runs());
+            allowed = displaced;
         }
         if allowed.is_empty() {
             allowed.push(self.content());
