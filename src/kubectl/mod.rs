@@ -86,6 +86,8 @@ enum Command {
     /// The namespaces and their objects stay. The request needs the same approvals as a deletion. In the
     /// guard's mode Warn, an administrator needs no other approver.
     #[command(override_usage = target_usage("release --reason <TEXT>"))]
+    // A release has no retention window, but earlier versions have accepted the flag.
+    #[command(mut_arg("retention_seconds", |flag| flag.hide(true)))]
     Release(request::ReleaseArgs),
     /// Request that the backups of purged Sites are erased before they expire.
     ///
@@ -367,6 +369,16 @@ mod tests {
 #[cfg(test)]
 mod help_tests {
     use super::*;
+
+    #[test]
+    fn a_release_accepts_a_retention_window_but_does_not_offer_one() {
+        for (name, is_offered) in [("request", true), ("erase", true), ("release", false)] {
+            let help = command().find_subcommand_mut(name).unwrap().render_long_help().to_string();
+            assert_eq!(help.contains("--retention"), is_offered, "{help}");
+            let line = ["plugin", name, "--reason=r", "--retention=72h", "site", "a", "b"];
+            parse(line.map(Into::into).into()).unwrap();
+        }
+    }
 
     #[test]
     fn the_help_fits_a_screen_and_the_full_one_has_everything_once() {
