@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::plugin::PluginUser;
 use crate::support::checks::{elements, text};
-use crate::support::user::{REPRIEVE, User, WAIT_TIMEOUT, grant, request};
+use crate::support::user::{REPRIEVE, User, WAIT_TIMEOUT, expect_condition, grant, request};
 
 pub struct Stage {
     pub sandbox: Sandbox,
@@ -152,8 +152,31 @@ impl Stage {
     pub fn back_up(&self, site: &str, name: &str) -> Value {
         self.start_backup(site, name);
         let backup = self.ended_backup(name);
-        crate::support::user::expect_condition(&backup, "Verified", &["True"]);
+        expect_condition(&backup, "Verified", &["True"]);
         backup
+    }
+
+    /// Takes a backup in which one PVC gets its snapshot after all others, and after `meanwhile`.
+    pub fn back_up_with_late_claim(
+        &self,
+        site: &str,
+        name: &str,
+        claim: &str,
+        meanwhile: impl FnOnce(),
+    ) {
+        let earlier = self.stored("snapshots");
+        let others = elements(&self.admin.get(&format!("pvc -n {site}"))["items"]).len() - 1;
+        let (_, handle) = self.volume_of(site, claim);
+        let fault = self.fault(&format!("refuse-snapshots.{handle}"), "rate limit");
+
+        self.start_backup(site, name);
+        eventually("the other snapshots", || {
+            self.stored("snapshots").difference(&earlier).count() >= others
+        });
+        meanwhile();
+        fs::remove_file(fault).expect("remove the fault");
+
+        expect_condition(&self.ended_backup(name), "Verified", &["True"]);
     }
 
     /// Deletes Sites through an approved DeletionRequest.

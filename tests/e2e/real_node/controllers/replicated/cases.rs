@@ -3,10 +3,8 @@
 use serde_json::Value;
 
 use super::tenant::{Tenant, retry};
-use crate::real_node::stage::eventually;
 use crate::real_node::tenant::Rows;
 use crate::support::checks::{elements, text};
-use crate::support::user::expect_condition;
 
 const CLAIM: &str = "PersistentVolumeClaim";
 
@@ -122,20 +120,10 @@ impl Tenant<'_> {
 
     /// Takes a backup in which this member's snapshot has writes that the others lack.
     pub fn back_up_with_late_member(&self, name: &'static str, member: &str) -> Saved {
-        let stage = self.stage;
         let writes = self.acknowledged();
-        let earlier = stage.stored("snapshots");
-        let (_, handle) = stage.volume_of("acme", &format!("data-{member}"));
-        let fault = stage.fault(&format!("refuse-snapshots.{handle}"), "rate limit");
-
-        stage.start_backup("acme", name);
-        eventually("the other members' snapshots", || {
-            stage.stored("snapshots").difference(&earlier).count() >= self.members.len() - 1
+        self.stage.back_up_with_late_claim("acme", name, &format!("data-{member}"), || {
+            self.wait_for_write();
         });
-        self.wait_for_write();
-        std::fs::remove_file(fault).expect("remove the fault");
-
-        expect_condition(&stage.ended_backup(name), "Verified", &["True"]);
         Saved { name, writes }
     }
 

@@ -90,9 +90,37 @@ impl<P: Program> Tenant<'_, P> {
         self.expect_serving("scaled to zero", &self.acknowledged());
     }
 
+    /// Takes the backup `good`, in which the disk of the Pod `ahead` has writes that the others lack.
+    fn back_up(&self, ahead: Option<&str>) {
+        let Some(pod) = ahead else {
+            self.stage.back_up("acme", "good");
+            return;
+        };
+        self.stage.back_up_with_late_claim("acme", "good", &format!("data-{pod}"), || {
+            self.wait_for_writes()
+        });
+    }
+
+    /// Replicas that are behind their primary must catch up without help.
     pub fn is_rolled_back(&self, state: &[&str]) {
+        self.roll_back(self.program.primary(self.stage).as_deref(), state, |_| {});
+    }
+
+    /// A replica that is ahead of its primary may never follow it. The rollback advises a rebuild, and
+    /// its undo must still work after that.
+    pub fn is_rolled_back_with_a_replica_ahead(&self, replica: &str, state: &[&str]) {
+        self.roll_back(Some(replica), state, |output| {
+            assert!(output.contains("rebuild all but the primary"), "{output}");
+            self.wait_for_writes();
+            assert_ne!(self.program.primary(self.stage).as_deref(), Some(replica));
+            self.kubectl(&format!("delete pvc/data-{replica} pod/{replica}"));
+        });
+    }
+
+    /// `follow_advice` gets the output of the rollback.
+    fn roll_back(&self, ahead: Option<&str>, state: &[&str], follow_advice: impl FnOnce(&str)) {
         let saved = self.acknowledged();
-        self.stage.back_up("acme", "good");
+        self.back_up(ahead);
         self.wait_for_writes();
         let after_backup = self.acknowledged();
         self.program.advance(self.stage);
@@ -100,6 +128,7 @@ impl<P: Program> Tenant<'_, P> {
         let latest = self.acknowledged();
 
         let output = self.reprieve("rollback site-acme --backup=good --yes", 0, state);
+        follow_advice(&output);
         let stored = self.expect_serving("a rollback", &saved);
         assert!(stored.is_disjoint(&(&latest - &after_backup)), "the data has not gone back");
 
@@ -177,7 +206,7 @@ pub async fn survives_crashes(stage: &Stage, program: impl Program) {
     let operator = stage.sandbox.start_operator(&[]).await.expect("start the operator");
     let tenant = Tenant::create(stage, program);
     let saved = tenant.acknowledged();
-    stage.back_up("acme", "good");
+    tenant.back_up(tenant.program.primary(stage).as_deref());
     tenant.program.advance(stage);
 
     let spec = json!({"source": {"backupRefs": [{"name": "good"}]}, "rollback": {}});

@@ -62,6 +62,10 @@ impl Program for Patroni {
         sql(stage, "select id from orders")
     }
 
+    fn primary(&self, stage: &Stage) -> Option<String> {
+        Some(text(&self.roles(stage)["leader"]).to_owned())
+    }
+
     fn is_settled(&self, stage: &Stage) -> bool {
         let standbys = sql(
             stage,
@@ -95,7 +99,8 @@ async fn patroni_keeps_every_row_through_undos() {
 
     tenant.is_deleted();
     tenant.is_recreated_by_a_sync(&["ConfigMap/acme/db-config"]);
-    tenant.is_rolled_back(&["ConfigMap/acme/db-leader"]);
+    let standby = text(&tenant.program.roles(stage)["sync_standby"]).to_owned();
+    tenant.is_rolled_back_with_a_replica_ahead(&standby, &["ConfigMap/acme/db-leader"]);
     tenant.is_hit_by_a_script(false);
     tenant.is_scaled_to_zero();
     tenant.gets_a_wrong_image(|| tenant.wait_for_writes());

@@ -19,6 +19,10 @@ pub trait Program {
     fn manifests(&self) -> String;
     /// Asks the Service for all writes.
     fn stored(&self, stage: &Stage) -> Option<Rows>;
+    /// Returns the Pod that the others replicate, if there is one.
+    fn primary(&self, _: &Stage) -> Option<String> {
+        None
+    }
     /// Whether its replicas follow their primary.
     fn is_settled(&self, _: &Stage) -> bool {
         true
