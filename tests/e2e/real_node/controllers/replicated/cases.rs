@@ -1,5 +1,7 @@
 //! The accidents that several of the databases go through.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::tenant::{Tenant, retry};
@@ -7,6 +9,9 @@ use crate::real_node::tenant::Rows;
 use crate::support::checks::{elements, text};
 
 const CLAIM: &str = "PersistentVolumeClaim";
+
+/// Deletions in one Site share an entry if they are at most 10 whole seconds apart.
+const BETWEEN_ACCIDENTS: Duration = Duration::from_secs(12);
 
 /// A Backup, and the writes that were acknowledged before it began.
 pub struct Saved {
@@ -45,6 +50,8 @@ impl Tenant<'_> {
 
     /// Causes an accident that harms an object of this kind. Returns its entries, except additions.
     pub fn entries_of(&self, kind: &str, accident: impl FnOnce()) -> Vec<Value> {
+        // An accident that joins an earlier entry has no ID of its own.
+        std::thread::sleep(BETWEEN_ACCIDENTS);
         let earlier = self.timeline();
         accident();
 
@@ -166,7 +173,7 @@ impl Tenant<'_> {
         self.give_up_all_except(&saved.writes);
         self.wait_for_write();
 
-        std::thread::sleep(std::time::Duration::from_secs(15));
+        std::thread::sleep(Duration::from_secs(15));
         if self.stage.admin.get(restore)["status"]["completionTime"].is_null() {
             self.stage.patch(restore, r#"{"spec":{"cancel":true}}"#);
             self.stage
