@@ -72,8 +72,8 @@ struct Scope {
     /// policy's window.
     #[arg(long, visible_alias = "retention", value_name = "DURATION", value_parser = times::seconds)]
     retention_seconds: Option<i64>,
-    /// Delete nothing before this time: `2027-03-31`, `2027-03-31 18:00` or `90d` from now. The targets
-    /// stay in service until one retention window before it.
+    /// Delete nothing before this time: `2027-03-31`, `2027-03-31 18:00` or `90d` from now. If the request
+    /// has a retention window, the targets stay in service until one window before it.
     #[arg(long, value_name = "TIME", value_parser = times::ahead)]
     not_before: Option<Time>,
     /// Name of an alert that is expected and must not cancel the deletion. Can be repeated.
