@@ -386,10 +386,17 @@ fn check_failing_receivers(admin: &User, mail: &Mail, hooks: &Hooks) {
         "a retry keeps the message ID"
     );
     admin.wait_until("ntf hooks", "the unreachable recipients", |live| {
-        let errors = live["status"]["unreachable"].to_string();
-        let all =
+        let unreachable = crate::support::checks::elements(&live["status"]["unreachable"]);
+        let causes =
             ["500 Internal Server Error", "302 Found", "operation timed out", "connection closed"];
-        all.iter().all(|expected| errors.contains(expected)) && !errors.contains("429")
+        let cause_of = |it: &Value| {
+            causes
+                .into_iter()
+                .find(|cause| it["message"].as_str().is_some_and(|it| it.contains(cause)))
+        };
+        // The busy recipient has recovered, so it has no entry.
+        std::collections::BTreeSet::from_iter(unreachable.iter().map(cause_of))
+            == causes.map(Some).into()
     });
     assert!(hooks.at("/elsewhere").is_empty(), "a redirect was followed");
     // Loopback addresses are not public, so a Notifier without allowedNetworks must not connect.
